@@ -1,6 +1,6 @@
 """The requests of the raw client: one function for each, in one or two non-flexible versions."""
 
-from .wire import In, Out
+from .wire import In, Out, Wire
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA = 0, 1, 2, 3
 OFFSET_COMMIT, OFFSET_FETCH, FIND_COORDINATOR, JOIN_GROUP = 8, 9, 10, 11
@@ -8,6 +8,7 @@ HEARTBEAT, LEAVE_GROUP, SYNC_GROUP, DESCRIBE_GROUPS, LIST_GROUPS = 12, 13, 14, 1
 API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS, DELETE_RECORDS = 18, 19, 20, 21
 DESCRIBE_LOG_DIRS, DELETE_GROUPS, OFFSET_DELETE = 35, 42, 47
 INCREMENTAL_ALTER_CONFIGS, GROUP_RESOURCE = 44, 32
+SHARE_GROUP_HEARTBEAT = 76
 
 
 def _api_range(answer):
@@ -155,6 +156,18 @@ def send_join(wire, group, member, topics, version=0, session_ms=6000, rebalance
     body.text(member).text("consumer")
     body.array(protocols, lambda out, name: out.text(name).blob(subscription(topics)))
     return wire.send(JOIN_GROUP, version, body.data())
+
+
+def send_share_join(wire: Wire, group: str, topics: list[str]) -> int:
+    """Sends the first ShareGroupHeartbeat (version 1) of a member without waiting. Counts and lengths must be below 127."""
+
+    def text(value: str) -> bytes:
+        return bytes([len(value.encode()) + 1]) + value.encode()
+
+    no_tags = no_rack = b"\0"
+    body = Out().raw(no_tags + text(group) + text("member")).pack("i", 0).raw(no_rack)
+    body.pack("B", len(topics) + 1).raw(b"".join(map(text, topics)) + no_tags)
+    return wire.send(SHARE_GROUP_HEARTBEAT, 1, body.data())
 
 
 def read_join(wire, request, version=0):

@@ -66,6 +66,9 @@ class Round:
     def run(self, fault: str, outage_seconds: float, phase: str = "split") -> Pauses:
         """Does the fault, which ends when reading has gone on or after `outage_seconds`. Checks all."""
         crew = self.crew
+        # A node that earlier rounds have killed would get no work for minutes.
+        for node in self._site.nodes:
+            console.run(self._context, "cluster", "undrain", node.bootstrap)
         crew.write(BACKLOG)
         self._start_tail()
         with crew.writing(RECORDS_PER_SECOND, pace=BATCH_SECONDS):
@@ -131,7 +134,7 @@ class Round:
         raise Failure("no other node has got two of 40 new topics")
 
     def _begin_move(self, fault: str) -> Outage:
-        """Draws the topic to another node, by a join that also names two of that node's topics.
+        """Draws the topic to another node, by a share group that also reads two of that node's topics.
 
         Returns a fault of the sender as the split leaves it, or of the receiver as the split arrives.
         """
@@ -140,7 +143,7 @@ class Round:
         if hits_receiver:
             context.broker, self.victim = receiver, "the receiver"
         outage = self._choose(fault)
-        messages.send_join(wire, context.name("drawing"), "", [self.crew.topic, *anchors], version=4)
+        messages.send_share_join(wire, context.name("drawing"), [self.crew.topic, *anchors])
         if not hits_receiver:
             time.sleep(self._chance.uniform(0, 0.06))
             return outage

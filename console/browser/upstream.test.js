@@ -109,6 +109,16 @@ test("with automatic placement a shard has a standby, topics and groups", async 
   await close();
 });
 
+test("the page of nodes says why a node gets no work, and which groups tie the traffic to one", async () => {
+  const nodes = [NODES[0], { ...NODES[1], hindrance: "drained", reason: "an operator has drained it" }];
+  const knot = { node: 7, percent: 80, topics: ["a", "b"], groups: ["<b>jobs</b>"] };
+  const { page, faults, close } = await openNode({ cluster: { ...OWNER, nodes, knot } }, "#/nodes");
+  await page.getByText("no: an operator has drained it").waitFor();
+  await page.getByText(/80 % of the traffic must stay at node 7.*<b>jobs<\/b>.*a, b/).waitFor();
+  assert.deepEqual(faults, []);
+  await close();
+});
+
 test("a broker on its own log has no page of nodes", async () => {
   const { page, faults, close } = await open(browser, `${broker.url}/#/nodes`);
   await page.getByRole("link", { name: "billing" }).waitFor();

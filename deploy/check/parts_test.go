@@ -151,7 +151,7 @@ func checkParts(t *testing.T, release rendered, name string) {
 	checkSafety(t, test.Spec)
 	checkVolumes(t, release, set)
 	checkServices(t, release, set)
-	checkProbes(t, pod.Containers[0])
+	checkProbes(t, pod.Containers[0], name == "upstream" || name == "relay")
 	if name := pod.ServiceAccountName; name != "default" && release.of("ServiceAccount")[name] == "" {
 		t.Errorf("there is no ServiceAccount %s", name)
 	}
@@ -297,8 +297,10 @@ func checkServices(t *testing.T, release rendered, set workload) {
 	}
 }
 
-func checkProbes(t *testing.T, broker container) {
-	for name, one := range map[string]*probe{"/readyz": broker.StartupProbe, "/readyz ": broker.ReadinessProbe, "/healthz": broker.LivenessProbe} {
+func checkProbes(t *testing.T, broker container, isUpstream bool) {
+	// An outage of Kafka must restart no pod.
+	started := map[bool]string{false: "/readyz ", true: "/healthz "}[isUpstream]
+	for name, one := range map[string]*probe{started: broker.StartupProbe, "/readyz": broker.ReadinessProbe, "/healthz": broker.LivenessProbe} {
 		if one == nil || one.HTTPGet.Path != strings.TrimSpace(name) || one.HTTPGet.Port != "http" {
 			t.Errorf("%s is asked for by %+v", name, one)
 		}

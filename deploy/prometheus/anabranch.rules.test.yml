@@ -312,6 +312,43 @@ tests:
               description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
               runbook_url: docs/operate/alerts.md
 
+  - name: an unfit node beside a drained one, and ties that last beside ties that end
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_hindered{job="anabranch",instance="a:9099",cause="unfit"}'
+        values: "1x20"
+      - series: 'anabranch_upstream_hindered{job="anabranch",instance="b:9099",cause="drained"}'
+        values: "1x20"
+      - series: 'anabranch_upstream_tied_percent{job="anabranch",instance="c:9099",consumergroup="jobs"}'
+        values: "80x20"
+      - series: 'anabranch_upstream_tied_percent{job="anabranch",instance="c:9099",consumergroup="archive"}'
+        values: "80x10 stale"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AnabranchNodeGetsNoWork
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              cause: unfit
+            exp_annotations:
+              summary: "a:9099 gets no work: it is unfit"
+              description: "The other nodes have its topics and groups. Its log and the console's page Nodes say why."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 20m
+        alertname: AnabranchTopicsTiedToOneNode
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: c:9099
+              consumergroup: jobs
+            exp_annotations:
+              summary: "Group jobs ties 80 % of the traffic to c:9099"
+              description: "Further nodes cannot take any of it. The console's page Nodes lists the topics, and the other groups that tie them."
+              runbook_url: docs/operate/alerts.md
+
   - name: a node that reads four times, one that reads once, a quiet one and a standby
     interval: 1m
     input_series:

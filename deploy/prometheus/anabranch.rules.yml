@@ -227,6 +227,26 @@ groups:
           description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
           runbook_url: docs/operate/alerts.md
 
+      - alert: AnabranchNodeGetsNoWork
+        expr: anabranch_upstream_hindered{cause!~"drained|stopping"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} gets no work: it is {{ $labels.cause }}"
+          description: "The other nodes have its topics and groups. Its log and the console's page Nodes say why."
+          runbook_url: docs/operate/alerts.md
+
+      - alert: AnabranchTopicsTiedToOneNode
+        expr: anabranch_upstream_tied_percent > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} ties {{ $value }} % of the traffic to {{ $labels.instance }}"
+          description: "Further nodes cannot take any of it. The console's page Nodes lists the topics, and the other groups that tie them."
+          runbook_url: docs/operate/alerts.md
+
       # Below 1 MB/s the extra reads cost Kafka too little to matter.
       - alert: AnabranchReadAmplification
         expr: rate(anabranch_upstream_read_bytes_total[10m]) / rate(anabranch_fetched_bytes_total[10m]) > 2.5 and rate(anabranch_upstream_read_bytes_total[10m]) > 1000000

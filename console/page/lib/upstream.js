@@ -1,11 +1,12 @@
 // Upstream mode: whether this broker is a node in front of Kafka, and what it knows of the other nodes.
 
 /**
- * @typedef {{ id: number, kafka: string, http: string | null, shards: number[] }} Node
+ * @typedef {{ id: number, kafka: string, http: string | null, shards: number[], hindrance?: string, reason?: string }} Node
  * @typedef {{ shard: number, owner: number | null, kafka: string | null, http: string | null, standby?: number, topics?: number,
- *   groups?: number }} Shard The last three come with automatic placement.
+ *   groups?: number, bytes_per_second?: number }} Shard The last four come with automatic placement.
+ * @typedef {{ node: number, percent: number, topics: string[], groups: string[] }} Knot
  * @typedef {{ upstream: string[], name: string, node_id: number, shard: number, role: "owner" | "standby", nodes: Node[],
- *   shards: Shard[] }} Cluster The response of `GET /api/v1/cluster`.
+ *   shards: Shard[], knot?: Knot }} Cluster The response of `GET /api/v1/cluster`.
  */
 
 /**
@@ -33,4 +34,14 @@ export function ownerOf({ shard, shards, node_id }) {
   if (owner == null) return { words: "The shard has no owner at the moment, so its consumers wait.", address: null };
   if (owner === node_id) return { words: "It is taking the shard over, for which it must reach Kafka.", address: null };
   return { words: http ? "The owner's console has the groups:" : `The owner, node ${owner}, has no HTTP port.`, address: http };
+}
+
+/**
+ * Says which groups keep the traffic from being spread.
+ * @param {Knot} knot
+ */
+export function knotWords({ node, percent, topics, groups }) {
+  /** @param {string[]} names */
+  const list = (names) => names.slice(0, 10).join(", ") + (names.length > 10 ? ` and ${names.length - 10} more` : "");
+  return `${percent} % of the traffic must stay at node ${node}. These groups need their topics at one node: ${list(groups)}. The topics are ${list(topics)}.`;
 }

@@ -4,13 +4,14 @@ import { children, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
-import { consoleUrl, ownerOf, upstream } from "../lib/upstream.js";
+import { consoleUrl, knotWords, ownerOf, upstream } from "../lib/upstream.js";
 
 export function nodesView() {
   const isStandby = upstream.role === "standby";
   const about = h("p", { class: "about" });
   const [ownerWords, ownerLink] = [h("span"), h("span")];
   const notice = h("p", { class: "notice", role: "status", hidden: !isStandby }, "This node is a standby. ", ownerWords, " ", ownerLink);
+  const knot = h("p", { class: "notice", role: "status", hidden: true });
   const sums = tiles(["This node", "This shard", "Nodes", "Shards"]);
   /** @param {number} id */
   const nodeName = (id) => (id === upstream.cluster?.node_id ? `${id} (this node)` : String(id));
@@ -28,6 +29,7 @@ export function nodesView() {
     { title: "Standby", value: (row) => row.standby ?? null, show: (row) => (row.standby == null ? "none" : nodeName(row.standby)) },
     { title: "Topics", value: (row) => row.topics ?? 0, show: (row) => text.count(row.topics ?? 0) },
     { title: "Groups", value: (row) => row.groups ?? 0, show: (row) => text.count(row.groups ?? 0) },
+    { title: "Traffic", value: (row) => row.bytes_per_second ?? 0, show: (row) => `${text.bytes(row.bytes_per_second ?? 0)}/s` },
   ];
   const placedRows = table({ caption: "Shards and what is placed in them", key: (row) => row.shard, sort: [0, 1], columns: placedColumns });
   const shardRows = table({ caption: "Shards and their owners", key: (row) => row.shard, sort: [0, 1], columns: shardColumns });
@@ -39,6 +41,7 @@ export function nodesView() {
     { title: "Owner of shards", value: (row) => row.shards.length, show: (row) => row.shards.join(", ") || "none: a standby", className: "wrap" },
     { title: "Kafka address", value: (row) => row.kafka, show: (row) => row.kafka, className: "mono wrap" },
     { title: "Console", draw: (cell, row) => drawLink(cell, row.http, "#/nodes"), className: "mono wrap" },
+    { title: "Gets work", show: (row) => (row.reason ? `no: ${row.reason}` : "yes"), className: "wrap" },
   ];
   const empty = "No node is known. Nodes find each other through Kafka.";
   const nodeRows = table({ caption: "Live nodes", key: (row) => row.id, sort: [2, 1], columns: nodeColumns, empty });
@@ -48,7 +51,7 @@ export function nodesView() {
   const role = isStandby ? badge("standby", "warn") : badge("owner", "good");
   return {
     title: isStandby ? "Standby" : "Nodes",
-    element: [h("div", { class: "heading" }, h("h1", {}, "Nodes"), role, about), notice, sums.element, shards.element, nodes.element],
+    element: [h("div", { class: "heading" }, h("h1", {}, "Nodes"), role, about), notice, knot, sums.element, shards.element, nodes.element],
     update() {
       const { cluster } = upstream;
       if (!cluster) return;
@@ -57,6 +60,8 @@ export function nodesView() {
       put(ownerWords, words);
       drawLink(ownerLink, address, location.hash);
       ownerLink.hidden = address == null;
+      put(knot, cluster.knot ? knotWords(cluster.knot) : "");
+      knot.hidden = !cluster.knot;
       const unowned = cluster.shards.filter((one) => one.owner == null).length;
       sums.set("This node", cluster.node_id);
       sums.set("This shard", cluster.shard);

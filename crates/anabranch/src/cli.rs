@@ -94,7 +94,7 @@ pub(crate) enum Command {
     /// Write an archive for a bug report: settings, groups, decisions, metrics; no records, no secrets.
     #[command(alias = "b")]
     Bundle(bundle::Args),
-    /// Show the cluster's id and nodes; show and change the running broker's settings.
+    /// Show the cluster's id and nodes; show and change the running broker's settings; drain a node.
     Cluster(cluster::Args),
     /// Report by the exit code whether a broker serves clients.
     Health(health::Args),
@@ -189,6 +189,7 @@ impl Command {
         match self {
             Command::Topic(args) => Some(&mut args.admin),
             Command::Group(args) => Some(&mut args.admin),
+            Command::Cluster(args) => Some(&mut args.admin),
             Command::Decisions(args) => Some(&mut args.admin),
             Command::Top(args) => Some(&mut args.admin),
             Command::Health(args) => Some(&mut args.admin),

@@ -1,10 +1,12 @@
 //! `anabranch cluster`: which cluster this is, its nodes, and the settings that its broker stores.
 
+mod drain;
+
 use anabranch_core::node::is_internal;
 use clap::Subcommand;
 use serde::Serialize;
 
-use crate::client::{Admin, ConfigOwner, Connection, Node};
+use crate::client::{Admin, AdminUrl, ConfigOwner, Connection, Node};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, Table};
 use crate::stored_config;
@@ -15,13 +17,17 @@ Examples:
   anabranch cluster -b broker.example:9092 --format json
   anabranch cluster config                          the settings of the running broker
   anabranch cluster config elastic.mode=off         split nothing, except where a topic or group says so
-  anabranch cluster config --unset elastic.mode";
+  anabranch cluster config --unset elastic.mode
+  anabranch cluster drain 2                         move all work off node 2 (upstream mode)
+  anabranch cluster undrain 2";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
 pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) connection: Connection,
+    #[command(flatten)]
+    pub(crate) admin: AdminUrl,
     #[command(subcommand)]
     command: Option<ClusterCommand>,
 }
@@ -30,6 +36,10 @@ pub(crate) struct Args {
 enum ClusterCommand {
     /// Show or change settings of the running broker. A stored value survives restarts and overrides the broker's file and flags.
     Config(stored_config::Changes),
+    /// Move all topics and groups off a node in upstream mode. It gets none, also after a restart, until it is undrained.
+    Drain(drain::Args),
+    /// Let a node get work again: one that is drained, or that the deployment takes for unfit, unreached or crashing.
+    Undrain(drain::Args),
 }
 
 #[derive(Debug, Serialize)]
@@ -43,6 +53,11 @@ struct Cluster {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
+    match &args.command {
+        Some(ClusterCommand::Drain(which)) => return drain::run(&args.admin, which, true, format),
+        Some(ClusterCommand::Undrain(which)) => return drain::run(&args.admin, which, false, format),
+        _ => {}
+    }
     let admin = Admin::connect(&args.connection)?;
     let (cluster_id, mut nodes, controller) = admin.describe_cluster()?;
     nodes.sort_by_key(|node| node.id);

@@ -110,6 +110,7 @@ resources:
   limits: {memory: 1536Mi}
 
 # Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not read their responses.
+# In upstream mode a pod drains itself within this time: in about 4 s, and up to 10 s more with share groups.
 terminationGracePeriodSeconds: 30
 
 # Recovery after a crash reads back what was not sealed: up to startupSeconds until the pod is restarted.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{
-    Decisions, DiskSpace, Group, Health, Order, Overview, QueueWish, Queues, Refusal, Skip,
+    Cluster, Decisions, DiskSpace, Group, Health, Order, Overview, QueueWish, Queues, Refusal, Skip,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -196,6 +196,17 @@ impl AdminApi {
         self.get("overview", Duration::ZERO)
     }
 
+    /// Returns the nodes and shards of upstream mode.
+    pub(crate) fn cluster(&self) -> Outcome<Cluster> {
+        self.get("cluster", Duration::ZERO)
+    }
+
+    /// Drains a node, or has it take work again.
+    pub(crate) fn set_drained(&self, node: i32, is_drained: bool) -> Outcome<Cluster> {
+        let verb = if is_drained { "drain" } else { "undrain" };
+        self.post(&format!("cluster/nodes/{node}/{verb}"), &serde_json::Map::new())
+    }
+
     /// What the planner would decide now.
     pub(crate) fn plan(&self, group: &str) -> Outcome<Decisions> {
         self.get(&format!("groups/{}/plan", escape(group)), Duration::ZERO)
@@ -353,6 +364,8 @@ impl AdminApi {
 fn what_there_is(path: &str) -> &'static str {
     if path.starts_with("topics/") {
         "`anabranch topic list` shows all topics; `anabranch topic alter TOPIC --set elastic.mode=queues` switches queue mode on"
+    } else if path.starts_with("cluster") {
+        "`anabranch help upstream` explains nodes"
     } else {
         "`anabranch group list` shows all groups"
     }

@@ -129,6 +129,7 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         ["metrics" | "counters" | "broker" | "cluster"] => {
             vec![DESCRIBE_CLUSTER]
         }
+        ["cluster", "nodes", _, "drain" | "undrain"] => vec![(Alter, ResourceType::Cluster, CLUSTER_NAME)],
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
         ["groups", _] | ["groups", _, "offsets" | "plan" | "custody" | "health" | "lag"] => {
             vec![group(Describe)]

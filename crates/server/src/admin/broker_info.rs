@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anabranch_core::meta::Resource;
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
 
 use super::model::{BrokerConfigs, BrokerInfo, Cluster, DiskSpace, ListenerInfo};
@@ -88,6 +88,20 @@ pub(super) async fn cluster(Live(broker): Live) -> Result<Json<Cluster>, Rejecti
     Ok(Json(described.ok_or_else(|| {
         refused(StatusCode::NOT_FOUND, "not-found", text)
     })?))
+}
+
+pub(super) async fn drain(live: Live, Path(node): Path<i32>) -> Result<Json<Cluster>, Rejection> {
+    set_drained(live, node, true).await
+}
+
+pub(super) async fn undrain(live: Live, Path(node): Path<i32>) -> Result<Json<Cluster>, Rejection> {
+    set_drained(live, node, false).await
+}
+
+async fn set_drained(live: Live, node: i32, is_drained: bool) -> Result<Json<Cluster>, Rejection> {
+    let changed = live.0.backend.set_drained(node, is_drained).await;
+    changed.map_err(|why| refused(StatusCode::BAD_REQUEST, "not-possible", &why))?;
+    cluster(live).await
 }
 
 pub(super) async fn configs(Live(broker): Live) -> Result<Json<BrokerConfigs>, Rejection> {

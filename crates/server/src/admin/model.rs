@@ -19,7 +19,7 @@ mod topic_changes;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::broker::cluster::{Cluster, ClusterNode, ClusterShard, Custody};
+pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use gain::Gain;
 pub use health::{Health, HotKey, LagHistory, LagSample, Stall};

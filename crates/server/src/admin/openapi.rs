@@ -116,6 +116,8 @@ fn operations() -> Vec<Operation> {
         .body::<model::ResetOrder>(),
         post::<model::Skip>("/api/v1/groups/{group}/skip", "Keep one record from a group")
             .body::<model::Skip>(),
+        post::<model::Cluster>("/api/v1/cluster/nodes/{node}/drain", "Have a node give its work away, and take none (upstream mode)"),
+        post::<model::Cluster>("/api/v1/cluster/nodes/{node}/undrain", "Have a node take work, whatever has hindered it (upstream mode)"),
         post::<Queues>("/api/v1/topics/{topic}/queues/wish", "Override a topic's queue count")
             .body::<model::QueueWish>(),
         post::<Queues>("/api/v1/topics/{topic}/queues/force", "Remove queues without waiting until they are read"),

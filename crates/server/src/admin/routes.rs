@@ -96,6 +96,8 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/resume", post(resume)),
         ("/api/v1/groups/{group}/reset", post(offsets::reset)),
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
+        ("/api/v1/cluster/nodes/{node}/drain", post(broker_info::drain)),
+        ("/api/v1/cluster/nodes/{node}/undrain", post(broker_info::undrain)),
         ("/api/v1/topics/{topic}/queues/wish", post(wish_queues)),
         ("/api/v1/topics/{topic}/queues/force", post(force_queues)),
     ]
@@ -336,14 +338,18 @@ async fn ordered(
     };
     match authorized() {
         Ok((visible, key)) => {
-            let is_in_kafka =
-                |custody: super::model::Custody| matches!(custody.state.as_str(), "passed" | "taking");
+            // A split needs its group held, and its topic at the group's node.
+            let is_unprepared = |custody: super::model::Custody| match custody.state.as_str() {
+                "passed" | "taking" => {
+                    broker
+                        .group_read(|groups, topics| groups.allows_splits(topics, group, key.0))
+                        .0
+                }
+                state => state == "held" && broker.backend.is_elsewhere(&body.topic),
+            };
             let splits = !body.dry_run && matches!(kind(key), Order::Split(_));
             if splits
-                && broker.backend.custody(group).is_some_and(is_in_kafka)
-                && broker
-                    .group_read(|groups, topics| groups.allows_splits(topics, group, key.0))
-                    .0
+                && broker.backend.custody(group).is_some_and(is_unprepared)
                 && let Err(why) = broker.backend.hold_group(group, &body.topic, key.1).await
             {
                 return *unavailable("unavailable", &why);

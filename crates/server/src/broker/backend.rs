@@ -172,6 +172,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Has a node give its work away and take none, or take work again.
+    fn set_drained(&self, _node: i32, _is_drained: bool) -> Later<'_, ()> {
+        Box::pin(async { Err("this broker runs on its embedded log, and has no nodes".to_owned()) })
+    }
+
     /// Returns who coordinates a group; `None` if that is always this broker.
     fn custody(&self, _group: &str) -> Option<Custody> {
         None

@@ -20,6 +20,24 @@ pub struct Cluster {
     pub nodes: Vec<ClusterNode>,
     /// All shards.
     pub shards: Vec<ClusterShard>,
+    /// The ties that keep the traffic from being spread; absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub knot: Option<ClusterKnot>,
+}
+
+/// Topics that groups tie to one node, which then has over one and a half times its part of the traffic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ClusterKnot {
+    /// The id of that node.
+    pub node: i32,
+    /// The topics' part of all traffic, in percent.
+    pub percent: u8,
+    /// The topics.
+    pub topics: Vec<String>,
+    /// The groups that are tied to several of them.
+    pub groups: Vec<String>,
 }
 
 /// A live node.
@@ -34,6 +52,12 @@ pub struct ClusterNode {
     pub http: Option<String>,
     /// The shards that are assigned to it.
     pub shards: Vec<u16>,
+    /// Why it gets no work: `drained`, `stopping`, `unfit`, `unreached` or `crashing`; absent if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hindrance: Option<String>,
+    /// The same in a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// A shard, with the addresses at which its owner serves it.
@@ -57,6 +81,9 @@ pub struct ClusterShard {
     /// The number of groups that are placed in it; absent without automatic placement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups: Option<usize>,
+    /// About so many bytes a second are fetched from and produced to its topics; absent without automatic placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<u64>,
 }
 
 /// The sender of an HTTP request, as the node that has authenticated it describes it to another.

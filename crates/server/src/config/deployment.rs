@@ -50,6 +50,8 @@ pub struct NodeOptions {
     pub spreads: bool,
     /// How long a node that cannot share the work may be away before the others begin without it.
     pub spread_delay: std::time::Duration,
+    /// The names of the listeners, in their order. One without a name goes by its protocol.
+    pub listener_names: Vec<Option<String>>,
 }
 
 impl Default for UpstreamConfig {

@@ -10,6 +10,8 @@ rows! {
     OWN_SHARD: Gauge "anabranch_upstream_own_shard" [] "The number of this node's shard; absent unless the nodes share the work";
     NODES: Gauge "anabranch_upstream_nodes" [] "Live nodes of the deployment, as this node last heard from Kafka";
     OWNER: Gauge "anabranch_upstream_owner" [] "1 if this node serves the shard. 0 if it is a standby, or an owner whose writes Kafka does not confirm; then it shows no topics and groups";
+    HINDERED: Gauge "anabranch_upstream_hindered" ["cause"] "1 while this node gets no work because it is `drained`, `stopping`, `unfit`, `unreached` or `crashing`; else absent";
+    TIED: Gauge "anabranch_upstream_tied_percent" ["consumergroup"] "The part of the deployment's traffic that this group and others tie to this node, while that is over one and a half times the node's part; else absent";
     READ: Counter "anabranch_upstream_read_bytes_total" [] "Bytes of records read from Kafka since this node became the owner. Their rate over that of `anabranch_fetched_bytes_total` is the read amplification";
     CACHE: Gauge "anabranch_upstream_cache_bytes" ["tier"] "Bytes of Kafka's batches that are cached, in `memory` and on `disk`";
     GROUPS: Gauge "anabranch_upstream_groups" ["state"] "Groups that are `passed` through to Kafka; `held`, which means locked in Kafka and served here; and those whose members are `waiting` because neither is possible";
@@ -28,6 +30,8 @@ pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -
         .nodes
         .iter()
         .filter(|one| is_spread && one.id == cluster.node_id);
+    let hindrances = Vec::from_iter(own.clone().filter_map(|one| one.hindrance.clone()));
+    let knot = cluster.knot.iter().filter(|knot| knot.node == cluster.node_id);
     vec![
         INFO.with([(vec![cluster.name, of_port.to_string()], level(1))]),
         OWN_SHARD.with(
@@ -36,6 +40,12 @@ pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -
         ),
         NODES.alone(level(cluster.nodes.len())),
         OWNER.alone(level(is_serving.into())),
+        HINDERED.with(hindrances.iter().map(|cause| labelled(cause, level(1)))),
+        TIED.with(knot.flat_map(|knot| {
+            knot.groups
+                .iter()
+                .map(|id| labelled(id, level(knot.percent.into())))
+        })),
         READ.alone(usage.read_bytes),
         CACHE.with([
             labelled("memory", level(usage.cached_memory_bytes)),

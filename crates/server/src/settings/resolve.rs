@@ -303,6 +303,7 @@ impl<'a> Building<'a> {
         if !report.errors.is_empty() {
             return Err(SettingErrors(report.errors));
         }
+        settings.node.listener_names = settings.listen.iter().map(|one| one.name.clone()).collect();
         Ok(Resolved {
             settings,
             warnings: report.warnings,

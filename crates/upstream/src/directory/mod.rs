@@ -3,15 +3,20 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `table` | shards, topics, groups, state in transit, and settings |
-//! | `rules` | where topics and groups belong; pure |
+//! | `rules`, `load` | where topics and groups belong; how their traffic is evened out; pure |
+//! | `standing` | what nodes announce, and which get work; pure |
+//! | `routes` | the table as clients and operators see it |
 //! | `log` | which writes count; pure |
 //! | `mailbox` | requests between nodes, which never connect to each other |
 //!
 //! [`crate::shard::spread`] makes a node act on it.
 
+pub(crate) mod load;
 mod log;
 mod mailbox;
+mod routes;
 pub(crate) mod rules;
+pub(crate) mod standing;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
@@ -24,7 +29,10 @@ use std::time::Duration;
 use anabranch_wire::ErrorCode;
 use tokio::sync::{Mutex, watch};
 
+pub use load::Knot;
 pub use mailbox::{Mailbox, Question, Responses};
+pub use routes::{Routes, ShardSummary};
+pub use standing::{AGREED_SETTINGS, Cause, Hindrance, Listener, Profile};
 pub use table::Item;
 
 use self::log::Reader;
@@ -206,6 +214,7 @@ impl Directory {
     /// Follows the table. Returns why the node cannot continue without an operator.
     pub(crate) async fn follow(&self) -> String {
         let (name, mut read_at) = (&self.partition.topic.name, self.runtime.now());
+        let mut lost_at = None;
         loop {
             let mut read = self.read().await;
             if read == Err(Failure::Rejected(ErrorCode::OffsetOutOfRange).into()) {
@@ -214,8 +223,14 @@ impl Directory {
             if let Some(offset) = self.reader.lock().await.trim_to.take() {
                 self.partition.trim(offset);
             }
+            let lacks_snapshot = self.reader.lock().await.needs_snapshot;
+            lost_at = lacks_snapshot.then(|| lost_at.unwrap_or(self.runtime.now()));
             match read {
                 Ok(()) => read_at = self.runtime.now(),
+                // A node that has the table writes it again.
+                Err(Error::Unusable(_)) if lost_at.is_some_and(|at| self.runtime.now() < at + PATIENCE) => {
+                    self.runtime.wait(RETRY).await;
+                }
                 Err(Error::Unusable(why)) => return why,
                 Err(_) if self.runtime.now() < read_at + PATIENCE => self.runtime.wait(RETRY).await,
                 Err(error) => {
@@ -331,11 +346,64 @@ impl Directory {
         live.map(|(shard, _)| *shard).collect()
     }
 
+    /// Returns the shards that get work.
+    pub(crate) fn receivers(&self, table: &Table) -> Live {
+        standing::receivers(table, &self.live(table))
+    }
+
+    /// Returns whether another shard than this one takes work.
+    pub(crate) fn has_other_willing(&self, table: &Table, shard: u16) -> bool {
+        standing::willing(table, &self.live(table))
+            .iter()
+            .any(|other| *other != shard)
+    }
+
+    /// Has a node give its work away and take none, also after a restart. The reverse also overrules its other hindrances
+    /// until it restarts. The caller bounds the time.
+    ///
+    /// # Errors
+    /// Why that is not possible.
+    pub async fn set_drained(&self, node: i32, is_drained: bool) -> Result<(), String> {
+        let changed = |table: &Table| {
+            let shard = table.shard_at(node).filter(|_| self.nodes().contains(&node));
+            let found = match shard {
+                Some(shard) => table.announced(shard),
+                None => table.nodes.get(&node).filter(|_| !is_drained),
+            };
+            let mut entry = found.cloned().ok_or_else(|| match shard {
+                Some(_) => format!("node {node} is starting, or is of a version that cannot be drained"),
+                None => format!("no running node with a shard has the id {node}"),
+            })?;
+            if is_drained
+                && !entry.is_drained
+                && shard.is_some_and(|shard| !self.has_other_willing(table, shard))
+            {
+                return Err(format!("no other node can take the work of node {node}"));
+            }
+            let is_doubted = matches!(
+                entry.cause(),
+                Some(Cause::Unfit | Cause::Unreached | Cause::Crashing)
+            );
+            entry.is_forced = !is_drained && (entry.is_forced || is_doubted);
+            entry.is_drained = is_drained;
+            Ok((table.nodes.get(&node) != Some(&entry)).then(|| Change::Node(node, Some(Box::new(entry)))))
+        };
+        let mut outcome = Ok(());
+        self.update(|table| {
+            let change = changed(table);
+            outcome = change.clone().map(drop);
+            Vec::from_iter(change.ok().flatten())
+        })
+        .await;
+        outcome
+    }
+
     /// Returns where clients are sent now.
     pub fn routes(&self) -> Routes {
         let table = self.table();
         Routes {
             live: self.live(&table),
+            running: self.nodes(),
             table,
         }
     }
@@ -374,103 +442,4 @@ pub(crate) fn deleted(settings: &Settings) -> String {
         topic_name(&settings.deployment),
         settings.state_topic
     )
-}
-
-/// The table at one moment, as clients and operators see it. All ids are those of nodes.
-pub struct Routes {
-    table: Arc<Table>,
-    live: Live,
-}
-
-/// One shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ShardSummary {
-    /// Its number.
-    pub shard: u16,
-    /// The node that serves it.
-    pub owner: Option<i32>,
-    /// The node that follows its journal.
-    pub standby: Option<i32>,
-    /// The number of its topics.
-    pub topics: usize,
-    /// The number of its groups.
-    pub groups: usize,
-}
-
-impl Routes {
-    fn node_of(&self, shard: u16) -> Option<i32> {
-        Some(self.table.shards.get(self.live.get(&shard)?)?.node)
-    }
-
-    /// Iterates over the nodes that serve a shard. The first is shown as the controller.
-    pub fn nodes(&self) -> impl Iterator<Item = i32> {
-        self.live.iter().filter_map(|shard| self.node_of(*shard))
-    }
-
-    /// Iterates over the nodes that are gone, and whose topics and groups have not moved yet.
-    pub fn lost_nodes(&self) -> impl Iterator<Item = i32> {
-        let lost = self
-            .table
-            .shards
-            .iter()
-            .filter(|(shard, one)| one.phase != Phase::Starting && !self.live.contains(shard));
-        lost.map(|(_, one)| one.node)
-    }
-
-    /// Returns the leader of a topic or the coordinator of a group; `None` while its node is being replaced.
-    pub fn node(&self, item: Item<'_>) -> Option<i32> {
-        match (self.table.shard_of(item), item) {
-            (Some(shard), _) => self.node_of(shard),
-            (None, Item::Topic(name)) => self.any_node(name),
-            (None, Item::Group(_)) => self.nodes().next(),
-        }
-    }
-
-    /// Returns a node for a name that any node could serve.
-    pub fn any_node(&self, name: &str) -> Option<i32> {
-        self.node_of(rules::by_hash(&self.live, name)?)
-    }
-
-    /// Returns the shard of a node, which may not serve it yet.
-    pub fn shard_at(&self, node: i32) -> Option<u16> {
-        self.table.shard_at(node)
-    }
-
-    /// Returns whether no state is between two shards, and every shard has its owner.
-    pub fn is_settled(&self) -> bool {
-        self.table.transfers.is_empty() && self.live.len() == self.table.shards.len()
-    }
-
-    /// Returns the topics that a group has read lately.
-    pub fn topics_of(&self, group: &str) -> BTreeSet<String> {
-        self.table
-            .groups
-            .get(group)
-            .map(|entry| entry.topics.clone())
-            .unwrap_or_default()
-    }
-
-    /// Describes the shards that are in use.
-    pub fn shards(&self) -> Vec<ShardSummary> {
-        Vec::from_iter(self.table.shards.keys().map(|&shard| {
-            ShardSummary {
-                shard,
-                owner: self.node_of(shard),
-                standby: rules::standby(&self.live, shard).and_then(|next| self.node_of(next)),
-                topics: self
-                    .table
-                    .topics
-                    .values()
-                    .filter(|one| one.shard == shard)
-                    .count(),
-                groups: self
-                    .table
-                    .groups
-                    .values()
-                    .filter(|one| one.shard == shard)
-                    .count(),
-            }
-        }))
-    }
 }

@@ -3,21 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::load::{Loads, SLIGHT_TRAFFIC, traffic};
 use super::table::{Bundle, Change, GroupEntry, Item, Names, Phase, ShardEntry, Table, TopicEntry};
 
 /// Shards that serve, and whose node is alive.
 pub(crate) type Live = BTreeSet<u16>;
 
-/// A group that is not tied keeps its topics together only in a bundle of at most so many.
+/// Up to so many topics that are read together begin in one shard, and stay together unless they are busy.
 const LOOSE_TOPICS_MAX: usize = 4;
-
-/// The bytes per second at which the classes above 0 begin.
-const CLASSES: [u64; 3] = [1, 100_000, 10_000_000];
-
-/// Returns the class of a topic with this traffic. Topics of one class count as equally busy.
-pub(crate) fn traffic_class(bytes_per_second: u64) -> u8 {
-    CLASSES.partition_point(|least| *least <= bytes_per_second) as u8
-}
 
 /// Gives a node a shard unless it has one: the lowest free one below `shards`, or else one whose node is gone.
 pub(crate) fn take_shard(table: &Table, node: i32, nodes: &BTreeSet<i32>, shards: u16) -> Option<Change> {
@@ -54,127 +47,180 @@ pub(crate) fn by_hash(live: &Live, name: &str) -> Option<u16> {
         .max_by_key(|shard| mix(mix(mix((of_name << 16) | u64::from(*shard)))))
 }
 
-/// The number of topics in each live shard.
-struct Loads(BTreeMap<u16, usize>);
+/// What a request needs of the table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Wish {
+    /// These topics have a shard.
+    pub(crate) topics: Names,
+    /// This group has one, and reads them.
+    pub(crate) group: Option<String>,
+    /// The group is tied to these of them.
+    pub(crate) ties: Names,
+    /// It is tied to all that it reads.
+    pub(crate) is_tied: bool,
+}
 
-impl Loads {
-    fn of(table: &Table, live: &Live) -> Self {
-        let mut loads = Self::empty(live);
-        table.topics.values().for_each(|topic| loads.add(topic.shard, 1));
-        loads
-    }
-
-    fn empty(live: &Live) -> Self {
-        Self(live.iter().map(|shard| (*shard, 0)).collect())
-    }
-
-    fn add(&mut self, shard: u16, topics: usize) {
-        self.0.entry(shard).and_modify(|load| *load += topics);
-    }
-
-    fn lightest(&self) -> Option<u16> {
-        self.0
-            .iter()
-            .min_by_key(|(_, load)| **load)
-            .map(|(shard, _)| *shard)
-    }
-
-    /// Adds topics to the shard with the fewest, and returns it.
-    fn fill(&mut self, topics: usize) -> Option<u16> {
-        self.lightest().inspect(|shard| self.add(*shard, topics))
+impl Wish {
+    pub(crate) fn is_met(&self, table: &Table) -> bool {
+        self.topics.iter().all(|name| table.topics.contains_key(name))
+            && self.group.as_ref().is_none_or(|id| {
+                table.groups.get(id).is_some_and(|entry| {
+                    entry.is_tied >= self.is_tied
+                        && entry.topics.is_superset(&self.topics)
+                        && (self.ties.is_empty()
+                            || table
+                                .tied_topics(id)
+                                .is_some_and(|tied| tied.is_superset(&self.ties)))
+                })
+            })
     }
 }
 
-/// Gives each of these topics that has no entry to the shard with the fewest.
-pub(crate) fn place_topics(table: &Table, live: &Live, names: &Names) -> Vec<Change> {
-    let (new, mut loads) = (
-        names.iter().filter(|name| !table.topics.contains_key(*name)),
-        None,
-    );
-    Vec::from_iter(new.filter_map(|name| {
-        let shard = loads.get_or_insert_with(|| Loads::of(table, live)).fill(1)?;
-        Some(Change::Topic(name.clone(), Some(TopicEntry { shard, class: 0 })))
-    }))
-}
-
-/// Returns the live shard that has most of these topics.
-fn plurality(table: &Table, live: &Live, topics: &Names) -> Option<u16> {
-    let mut counts = Loads::empty(live);
-    topics
-        .iter()
-        .filter_map(|name| table.topics.get(name))
-        .for_each(|topic| counts.add(topic.shard, 1));
-    let used = counts.0.into_iter().filter(|(_, count)| *count > 0);
-    used.min_by_key(|(_, count)| Reverse(*count))
-        .map(|(shard, _)| shard)
-}
-
-/// Notes that a group reads these topics too. A new group goes where most of them are, or else stays at `asked`.
-pub(crate) fn place_group(
+/// Fulfils wishes in one write, of each group the first. A new group goes where most of its topics are, or else stays at
+/// `asked`. So nothing has to move for it.
+pub(crate) fn place<'a>(
     table: &Table,
-    live: &Live,
+    receivers: &Live,
     asked: u16,
-    id: &str,
-    topics: &Names,
-    is_tied: bool,
+    wishes: impl IntoIterator<Item = &'a Wish>,
 ) -> Vec<Change> {
-    let changes = place_topics(table, live, topics);
-    if !changes.is_empty() {
-        return changes;
-    }
-    let entry = match table.groups.get(id) {
-        Some(old) if old.is_tied >= is_tied && old.topics.is_superset(topics) => return Vec::new(),
-        Some(old) => GroupEntry {
-            shard: old.shard,
-            topics: &old.topics | topics,
-            is_tied: old.is_tied || is_tied,
-        },
-        None => match plurality(table, live, topics).or(live.get(&asked).copied()) {
-            Some(shard) => GroupEntry {
-                shard,
-                topics: topics.clone(),
-                is_tied,
-            },
-            None => return Vec::new(),
-        },
+    let Some(first) = receivers.first() else {
+        return Vec::new();
     };
-    vec![Change::Group(id.to_owned(), Some(entry))]
+    let (mut changes, mut loads) = (Vec::new(), None);
+    let (mut placed, mut groups) = (BTreeMap::<&String, u16>::new(), BTreeSet::new());
+    for wish in wishes.into_iter().filter(|wish| !wish.is_met(table)) {
+        let is_new = |name: &&String| !table.topics.contains_key(*name) && !placed.contains_key(name);
+        let new = Vec::from_iter(wish.topics.iter().filter(is_new));
+        let together = if new.len() <= LOOSE_TOPICS_MAX {
+            LOOSE_TOPICS_MAX
+        } else {
+            1
+        };
+        for names in new.chunks(together) {
+            let (loads, each) = loads.get_or_insert_with(|| Loads::for_new_topics(table, receivers));
+            let shard = loads.fill(*each * names.len() as u64).unwrap_or(*first);
+            placed.extend(names.iter().map(|name| (*name, shard)));
+        }
+        let Some(id) = wish.group.as_ref().filter(|id| groups.insert(*id)) else {
+            continue;
+        };
+        let shard_of = |name: &String| placed.get(name).copied().or(table.shard_of(Item::Topic(name)));
+        let mut entry = table.groups.get(id).cloned().unwrap_or_else(|| GroupEntry {
+            shard: most_frequent(receivers, wish.topics.iter().filter_map(shard_of))
+                .unwrap_or(*receivers.get(&asked).unwrap_or(first)),
+            topics: Names::new(),
+            is_tied: false,
+        });
+        entry.topics.extend(wish.topics.iter().cloned());
+        entry.is_tied |= wish.is_tied;
+        changes.push(Change::Group(id.clone(), Some(entry)));
+        if !wish.ties.is_empty() {
+            let ties = table
+                .ties
+                .get(id)
+                .map_or_else(|| wish.ties.clone(), |old| old | &wish.ties);
+            changes.push(Change::Ties(id.clone(), Some(ties)));
+        }
+    }
+    let entry = |shard| Some(TopicEntry { shard, class: 0 });
+    changes.extend(
+        placed
+            .into_iter()
+            .map(|(name, shard)| Change::Topic(name.clone(), entry(shard))),
+    );
+    changes
 }
 
-/// Divides all topics and groups into the bundles that belong in one shard each.
-pub(crate) fn bundles(table: &Table) -> Vec<Bundle> {
-    let mut index_of: BTreeMap<&String, usize> = table.topics.keys().zip(0..).collect();
-    let mut sets = Vec::from_iter(table.topics.keys().map(|name| vec![name]));
-    for is_tied in [true, false] {
-        for group in table.groups.values().filter(|group| group.is_tied == is_tied) {
-            let joined =
-                BTreeSet::from_iter(group.topics.iter().filter_map(|name| index_of.get(name).copied()));
-            let fits = is_tied || joined.iter().map(|at| sets[*at].len()).sum::<usize>() <= LOOSE_TOPICS_MAX;
-            let Some(largest) = joined
-                .iter()
-                .copied()
-                .max_by_key(|at| sets[*at].len())
-                .filter(|_| fits)
-            else {
-                continue;
-            };
-            for other in joined.into_iter().filter(|at| *at != largest) {
-                for name in std::mem::take(&mut sets[other]) {
-                    index_of.insert(name, largest);
-                    sets[largest].push(name);
-                }
+/// Of equals it returns the lowest, as nodes of 0.3.0 do: both versions must send a bundle to the same shard.
+fn most_frequent(receivers: &Live, shards: impl Iterator<Item = u16>) -> Option<u16> {
+    let mut counts = BTreeMap::<u16, usize>::new();
+    for shard in shards.filter(|shard| receivers.contains(shard)) {
+        *counts.entry(shard).or_default() += 1;
+    }
+    let (shard, _) = counts.into_iter().min_by_key(|(_, count)| Reverse(*count))?;
+    Some(shard)
+}
+
+/// Returns the receiver that has most of these topics.
+pub(super) fn plurality(table: &Table, receivers: &Live, topics: &Names) -> Option<u16> {
+    most_frequent(
+        receivers,
+        topics.iter().filter_map(|name| table.shard_of(Item::Topic(name))),
+    )
+}
+
+/// Disjoint sets of all placed topics.
+struct Sets<'a> {
+    index_of: BTreeMap<&'a String, usize>,
+    sets: Vec<Vec<&'a String>>,
+}
+
+impl<'a> Sets<'a> {
+    fn indexes(&self, topics: &Names) -> BTreeSet<usize> {
+        topics
+            .iter()
+            .filter_map(|name| self.index_of.get(name).copied())
+            .collect()
+    }
+
+    fn members<'b>(&'b self, indexes: &'b BTreeSet<usize>) -> impl Iterator<Item = &'a String> + 'b {
+        indexes.iter().flat_map(|at| &self.sets[*at]).copied()
+    }
+
+    fn join(&mut self, indexes: &BTreeSet<usize>) {
+        let Some(largest) = indexes.iter().copied().max_by_key(|at| self.sets[*at].len()) else {
+            return;
+        };
+        for other in indexes.iter().filter(|at| **at != largest) {
+            for name in std::mem::take(&mut self.sets[*other]) {
+                self.index_of.insert(name, largest);
+                self.sets[largest].push(name);
             }
         }
     }
+}
+
+/// Divides all topics and groups into the bundles that move as one. Only one that ties have made can span shards.
+pub(crate) fn bundles(table: &Table) -> Vec<Bundle> {
+    let mut sets = Sets {
+        index_of: table.topics.keys().zip(0..).collect(),
+        sets: table.topics.keys().map(|name| vec![name]).collect(),
+    };
+    for tied in table.groups.keys().filter_map(|id| table.tied_topics(id)) {
+        sets.join(&sets.indexes(tied));
+    }
+    let part = traffic(table, table.topics.keys()) / table.shards.len().max(1) as u64;
+    for group in table
+        .groups
+        .values()
+        .filter(|group| group.topics.len() <= LOOSE_TOPICS_MAX)
+    {
+        let indexes = sets.indexes(&group.topics);
+        let fits = sets.members(&indexes).nth(LOOSE_TOPICS_MAX).is_none()
+            && sets
+                .members(&indexes)
+                .all(|name| table.topics[name].shard == group.shard)
+            && traffic(table, sets.members(&indexes)) <= SLIGHT_TRAFFIC.max(part / 4);
+        if fits {
+            sets.join(&indexes);
+        }
+    }
+    let Sets { index_of, sets } = sets;
     let mut all = Vec::from_iter(sets.into_iter().map(|set| Bundle {
         topics: set.into_iter().cloned().collect(),
         groups: Names::new(),
     }));
     for (id, group) in &table.groups {
-        // A group that spans bundles goes with one of its own shard, if it can.
-        let placed = group.topics.iter().filter(|name| index_of.contains_key(name));
-        let anchor = placed.min_by_key(|name| table.topics[*name].shard != group.shard);
-        let at = anchor.map_or(all.len(), |name| index_of[name]);
+        let tied = table.tied_topics(id).into_iter().flatten();
+        let near = group
+            .topics
+            .iter()
+            .filter(|name| table.shard_of(Item::Topic(name)) == Some(group.shard));
+        let at = tied
+            .chain(near)
+            .find_map(|name| index_of.get(name).copied())
+            .unwrap_or(all.len());
         if at == all.len() {
             all.push(Bundle::default());
         }
@@ -184,106 +230,59 @@ pub(crate) fn bundles(table: &Table) -> Vec<Bundle> {
     all
 }
 
-/// What one shard is to give away, by receiver.
-pub(crate) type Moves = BTreeMap<u16, Bundle>;
-
-/// The moves of one shard.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
-    /// Its parts of bundles that are mostly elsewhere.
-    pub(crate) gather: Vec<(u16, Bundle)>,
-    /// Bundles that even out the load.
-    pub(crate) balance: Vec<(u16, Bundle)>,
+/// Topics and groups that are to change shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Move {
+    pub(crate) from: u16,
+    pub(crate) to: u16,
+    pub(crate) bundle: Bundle,
 }
 
-fn class_of(table: &Table, bundle: &Bundle) -> u8 {
-    bundle
-        .topics
-        .iter()
-        .map(|name| table.topics[name].class)
-        .max()
-        .unwrap_or(0)
-}
-
-/// Plans for all shards, and returns the moves of `own`.
-///
-/// The busiest class is spread first, and each further one fills up. A bundle moves only if its receiver then has fewer
-/// topics than its shard had, so the moves come to an end.
-pub(crate) fn plan(table: &Table, live: &Live, own: u16) -> Plan {
-    let (mut plan, mut loads) = (Plan::default(), Loads::empty(live));
-    let mut by_class = BTreeMap::<u8, Vec<(u16, Bundle)>>::new();
-    for bundle in bundles(table) {
-        let Some(home) = plurality(table, live, &bundle.topics) else {
-            continue;
-        };
-        if home != own && bundle.items().any(|item| table.resides(item, own)) {
-            let mut part = bundle.clone();
-            part.retain(|item| table.resides(item, own));
-            plan.gather.push((home, part));
-        }
-        by_class
-            .entry(class_of(table, &bundle))
-            .or_default()
-            .push((home, bundle));
+/// Joins the bundles of moves by receiver.
+pub(crate) fn by_receiver(moves: impl IntoIterator<Item = Move>) -> BTreeMap<u16, Bundle> {
+    let mut all = BTreeMap::<u16, Bundle>::new();
+    for one in moves {
+        all.entry(one.to).or_default().add(&one.bundle);
     }
-    for mut all in by_class.into_values().rev() {
-        // Moves take from the end: large bundles first, and of those the ones whose groups are disturbed least.
-        let tied = |bundle: &Bundle| {
-            bundle
-                .groups
-                .iter()
-                .filter(|id| table.groups[*id].is_tied)
-                .count()
-        };
-        all.sort_by_cached_key(|(_, bundle)| {
-            (bundle.topics.len(), Reverse((tied(bundle), bundle.groups.len())))
-        });
-        let mut movable = BTreeMap::<u16, Vec<Bundle>>::new();
-        for (home, bundle) in all {
-            loads.add(home, bundle.topics.len());
-            if bundle.items().all(|item| table.resides(item, home)) {
-                movable.entry(home).or_default().push(bundle);
-            }
-        }
-        while let Some(to) = loads.lightest()
-            && let Some((&from, left)) = movable
-                .iter_mut()
-                .filter(|(_, left)| !left.is_empty())
-                .max_by_key(|(shard, _)| loads.0[*shard])
-            && let Some(bundle) = left.pop()
-        {
-            let size = bundle.topics.len();
-            if loads.0[&to] + size < loads.0[&from] {
-                loads.add(to, size);
-                loads.0.entry(from).and_modify(|load| *load -= size);
-                plan.balance.extend((from == own).then_some((to, bundle)));
-            }
-        }
-    }
-    plan
+    all
 }
 
-/// Spreads what resides in a closing shard over the live ones.
-pub(crate) fn evacuate(table: &Table, live: &Live, closing: u16) -> Moves {
-    let (mut moves, mut loads, mut all) = (Moves::new(), Loads::empty(live), bundles(table));
-    let leaves = |item: Item<'_>| table.resides(item, closing);
-    let home_of = |bundle: &Bundle| plurality(table, live, &bundle.topics);
-    all.sort_by_cached_key(|bundle| {
-        Reverse((
-            class_of(table, bundle),
-            home_of(bundle).is_some(),
-            bundle.topics.len(),
-        ))
+/// Returns the moves of a shard that bring groups together with the topics that they are tied to.
+pub(crate) fn gather(table: &Table, receivers: &Live, from: u16) -> Vec<Move> {
+    let is_apart = |(id, group): (&String, &GroupEntry)| {
+        let mut tied = table.tied_topics(id).into_iter().flatten();
+        tied.any(|name| {
+            table
+                .topics
+                .get(name)
+                .is_some_and(|topic| topic.shard != group.shard)
+        })
+    };
+    if !table.groups.iter().any(is_apart) {
+        return Vec::new();
+    }
+    Vec::from_iter(bundles(table).into_iter().filter_map(|mut bundle| {
+        let to = plurality(table, receivers, &bundle.topics).filter(|home| *home != from)?;
+        bundle.retain(|item| table.resides(item, from));
+        (!bundle.is_empty()).then_some(Move { from, to, bundle })
+    }))
+}
+
+/// Returns the moves of a shard's groups that read none of its topics. The planner judges a group by its fetches.
+pub(crate) fn follow_topics(table: &Table, receivers: &Live, from: u16) -> Vec<Move> {
+    let is_near = |name: &String| table.shard_of(Item::Topic(name)) == Some(from);
+    let apart = table.groups.iter().filter(|(id, group)| {
+        group.shard == from && table.tied_topics(id).is_none() && !group.topics.iter().any(is_near)
     });
-    for mut bundle in all {
-        let Some(to) = home_of(&bundle).or(loads.lightest()) else {
-            break;
+    Vec::from_iter(apart.filter_map(|(id, group)| {
+        let bundle = Bundle {
+            topics: Names::new(),
+            groups: [id.clone()].into(),
         };
-        loads.add(to, bundle.topics.len());
-        bundle.retain(leaves);
-        if !bundle.is_empty() {
-            moves.entry(to).or_default().add(&bundle);
-        }
-    }
-    moves
+        Some(Move {
+            from,
+            to: plurality(table, receivers, &group.topics)?,
+            bundle,
+        })
+    }))
 }

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use anabranch_core::codec::{CodecError, Decoder, Encoder};
 use anabranch_core::node::{Parcel, SharedSettings};
 
+use super::standing::NodeEntry;
+
 /// The names of topics, or the ids of groups.
 pub(crate) type Names = BTreeSet<String>;
 
 /// How far a shard is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Its journal may still have the groups of a former use, so nothing is placed in it.
+    /// Nothing is placed in it: its journal may still have the groups of a former use, or its node takes no work.
     Starting = 0,
     Serving = 1,
     /// Its node is gone, and its standby moves everything out.
@@ -30,7 +32,7 @@ pub(crate) struct ShardEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TopicEntry {
     pub(crate) shard: u16,
-    /// See [`super::rules::traffic_class`].
+    /// See [`super::load::class_of`].
     pub(crate) class: u8,
 }
 
@@ -38,7 +40,7 @@ pub(crate) struct TopicEntry {
 pub(crate) struct GroupEntry {
     pub(crate) shard: u16,
     pub(crate) topics: Names,
-    /// Whether its topics must be in its shard, however many they are.
+    /// Whether all its topics must be in its shard. Otherwise [`Table::ties`] has those that must.
     pub(crate) is_tied: bool,
 }
 
@@ -107,6 +109,8 @@ pub(crate) enum Change {
     Group(String, Option<GroupEntry>),
     Transfer(TransferId, Option<Transfer>),
     Setting(Vec<u8>, Option<Vec<u8>>),
+    Node(i32, Option<Box<NodeEntry>>),
+    Ties(String, Option<Names>),
 }
 
 /// Which node has which shard, which shard has which topics and groups, and the settings of all.
@@ -119,6 +123,9 @@ pub(crate) struct Table {
     pub(crate) groups: BTreeMap<String, GroupEntry>,
     pub(crate) transfers: BTreeMap<TransferId, Transfer>,
     pub(crate) settings: Arc<SharedSettings>,
+    pub(crate) nodes: BTreeMap<i32, NodeEntry>,
+    /// The topics that must be in the shard of a group.
+    pub(crate) ties: BTreeMap<String, Names>,
 }
 
 pub(crate) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
@@ -136,6 +143,8 @@ impl Table {
             Change::Group(key, value) => set(&mut self.groups, key, value),
             Change::Transfer(key, value) => set(&mut self.transfers, key, value),
             Change::Setting(key, value) => set(Arc::make_mut(&mut self.settings), key, value),
+            Change::Node(key, value) => set(&mut self.nodes, key, value.map(|entry| *entry)),
+            Change::Ties(key, value) => set(&mut self.ties, key, value),
         }
     }
 
@@ -166,7 +175,35 @@ impl Table {
                 .iter()
                 .map(|(key, one)| Change::Setting(key.clone(), Some(one.clone()))),
         );
+        all.extend(
+            self.nodes
+                .into_iter()
+                .map(|(key, one)| Change::Node(key, Some(Box::new(one)))),
+        );
+        all.extend(
+            self.ties
+                .into_iter()
+                .map(|(key, one)| Change::Ties(key, Some(one))),
+        );
         all
+    }
+
+    /// Returns the topics that must be in a group's shard; `None` if there are none.
+    pub(crate) fn tied_topics(&self, group: &str) -> Option<&Names> {
+        let entry = self.groups.get(group)?;
+        let tied = if entry.is_tied {
+            &entry.topics
+        } else {
+            self.ties.get(group)?
+        };
+        Some(tied).filter(|tied| !tied.is_empty())
+    }
+
+    /// Returns whether a shard has no topic and no group, and none is on its way there.
+    pub(crate) fn is_empty(&self, shard: u16) -> bool {
+        self.topics.values().all(|one| one.shard != shard)
+            && self.groups.values().all(|one| one.shard != shard)
+            && self.transfers.values().all(|one| one.to != shard)
     }
 
     /// Returns the shard that has an item, or that it is on its way to.
@@ -232,6 +269,43 @@ impl Table {
 
 type Read<T> = Result<T, CodecError>;
 
+/// These entries are stored as settings of further kinds, which a node of 0.3.0 keeps and ignores.
+const NODE_KEY: u8 = 64;
+const TIES_KEY: u8 = 65;
+
+/// Returns the key of a setting.
+pub(crate) fn setting_key(kind: u8, resource: &[u8], name: &str) -> Vec<u8> {
+    let mut e = Encoder::new();
+    e.u8(kind);
+    e.bytes(resource);
+    e.str(name);
+    e.into_bytes()
+}
+
+fn as_setting(kind: u8, resource: &[u8], value: Option<&impl serde::Serialize>) -> Change {
+    let value = value.map(|value| serde_json::to_vec(value).unwrap_or_default());
+    Change::Setting(setting_key(kind, resource, ""), value)
+}
+
+/// Returns the change that a setting stands for; `None` if it is a setting, or cannot be read.
+fn from_setting(key: &[u8], value: Option<&[u8]>) -> Option<Change> {
+    fn parse<T: serde::de::DeserializeOwned>(value: Option<&[u8]>) -> serde_json::Result<Option<T>> {
+        value.map(serde_json::from_slice).transpose()
+    }
+    let mut d = Decoder::new(key);
+    match (d.u8().ok()?, d.bytes().ok()?) {
+        (NODE_KEY, id) => Some(Change::Node(
+            i32::from_be_bytes(id.try_into().ok()?),
+            parse(value).ok()?,
+        )),
+        (TIES_KEY, id) => Some(Change::Ties(
+            String::from_utf8(id.to_vec()).ok()?,
+            parse(value).ok()?,
+        )),
+        _ => None,
+    }
+}
+
 fn get_shard(d: &mut Decoder<'_>) -> Read<u16> {
     let found = u16::try_from(d.uvar()?)
         .ok()
@@ -290,6 +364,8 @@ impl Change {
                 e.bytes(key);
                 e.opt(value.as_deref(), Encoder::bytes);
             }
+            Self::Node(id, entry) => as_setting(NODE_KEY, &id.to_be_bytes(), entry.as_ref()).put(e),
+            Self::Ties(id, topics) => as_setting(TIES_KEY, id.as_bytes(), topics.as_ref()).put(e),
         }
     }
 
@@ -334,7 +410,10 @@ impl Change {
             2 => Self::Topic(d.string()?, d.opt(topic)?),
             3 => Self::Group(d.string()?, d.opt(group)?),
             4 => Self::Transfer((d.uvar()?, get_shard(d)?), d.opt(transfer)?),
-            5 => Self::Setting(d.bytes()?.to_vec(), d.opt(|d| d.bytes().map(<[u8]>::to_vec))?),
+            5 => {
+                let (key, value) = (d.bytes()?.to_vec(), d.opt(|d| d.bytes().map(<[u8]>::to_vec))?);
+                from_setting(&key, value.as_deref()).unwrap_or(Self::Setting(key, value))
+            }
             _ => return Err(d.invalid("the byte before is no kind of change")),
         })
     }

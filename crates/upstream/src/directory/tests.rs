@@ -1,132 +1,10 @@
+mod placement;
+mod standing;
+
+use anabranch_core::codec::{Decoder, Encoder};
+
 use super::log::{Reader, encode};
-use super::rules::*;
 use super::table::*;
-
-fn names(range: std::ops::Range<usize>) -> Names {
-    range.map(|index| format!("t{index:03}")).collect()
-}
-
-fn with_topics(count: usize, live: &Live) -> Table {
-    let mut table = Table::default();
-    place_topics(&table, live, &names(0..count))
-        .into_iter()
-        .for_each(|change| table.apply(change));
-    table
-}
-
-fn join(table: &mut Table, live: &Live, id: &str, topics: &Names, is_tied: bool) {
-    place_group(table, live, 0, id, topics, is_tied)
-        .into_iter()
-        .for_each(|change| table.apply(change));
-}
-
-fn shift(table: &mut Table, to: u16, bundle: &Bundle) {
-    bundle
-        .topics
-        .iter()
-        .for_each(|name| table.topics.get_mut(name).unwrap().shard = to);
-    bundle
-        .groups
-        .iter()
-        .for_each(|id| table.groups.get_mut(id).unwrap().shard = to);
-}
-
-/// Carries out the plans of all shards until there is none. Returns the number of topics moved.
-fn settle(table: &mut Table, live: &Live) -> usize {
-    let mut moved = 0;
-    for _ in 0..10 {
-        let plans = live.iter().map(|shard| plan(table, live, *shard));
-        let moves = Vec::from_iter(plans.flat_map(|plan| plan.gather.into_iter().chain(plan.balance)));
-        if moves.is_empty() {
-            return moved;
-        }
-        for (to, bundle) in moves {
-            shift(table, to, &bundle);
-            moved += bundle.topics.len();
-        }
-    }
-    panic!("the moves do not end");
-}
-
-fn loads(table: &Table, live: &Live, class_min: u8) -> Vec<usize> {
-    let count = |shard: &u16| {
-        table
-            .topics
-            .values()
-            .filter(|one| one.shard == *shard && one.class >= class_min)
-            .count()
-    };
-    live.iter().map(count).collect()
-}
-
-#[test]
-fn an_added_shard_gets_its_part_and_nothing_else_moves() {
-    let mut table = with_topics(24, &[0].into());
-    for shards in 2..=4 {
-        let live = Live::from_iter(0..shards);
-        assert_eq!(settle(&mut table, &live), 24 / live.len());
-        assert_eq!(loads(&table, &live, 0), vec![24 / live.len(); live.len()]);
-    }
-    let live = Live::from([0, 2, 3]);
-    evacuate(&table, &live, 1)
-        .iter()
-        .for_each(|(to, bundle)| shift(&mut table, *to, bundle));
-    assert_eq!(loads(&table, &live, 0), [8; 3]);
-}
-
-#[test]
-fn busy_topics_are_spread_whatever_the_idle_ones() {
-    let live = Live::from([0, 1, 2]);
-    let mut table = with_topics(72, &live);
-    table
-        .topics
-        .values_mut()
-        .filter(|one| one.shard == 0)
-        .for_each(|one| one.class = traffic_class(500_000));
-    settle(&mut table, &live);
-    assert_eq!(
-        (loads(&table, &live, 2), loads(&table, &live, 0)),
-        (vec![8; 3], vec![24; 3])
-    );
-}
-
-#[test]
-fn a_wide_group_draws_its_topics_together_only_while_it_is_tied() {
-    let live = Live::from([0, 1, 2]);
-    let mut table = with_topics(24, &live);
-    join(&mut table, &live, "wide", &names(0..24), false);
-    assert_eq!(settle(&mut table, &live), 0);
-    join(&mut table, &live, "narrow", &names(1..3), false);
-    settle(&mut table, &live);
-    assert!(
-        names(1..3)
-            .iter()
-            .all(|name| table.topics[name].shard == table.groups["narrow"].shard)
-    );
-    join(&mut table, &live, "wide", &Names::new(), true);
-    settle(&mut table, &live);
-    assert_eq!(loads(&table, &live, 0), [24, 0, 0]);
-    table.groups.get_mut("wide").unwrap().is_tied = false;
-    settle(&mut table, &live);
-    assert_eq!(loads(&table, &live, 0), [8; 3]);
-}
-
-#[test]
-fn each_shard_has_one_standby_and_names_without_an_entry_are_spread() {
-    let live = Live::from([0, 2, 5]);
-    assert_eq!(
-        [0, 1, 2, 5].map(|shard| standby(&live, shard)),
-        [2, 2, 5, 0].map(Some)
-    );
-    assert_eq!(standby(&[3].into(), 3), None);
-    for shard in &live {
-        let count = names(0..900)
-            .iter()
-            .filter(|name| by_hash(&live, name) == Some(*shard))
-            .count();
-        assert!((240..360).contains(&count), "{count}");
-    }
-}
 
 fn setting(node: i32, base: u64, is_snapshot: bool, bytes: usize) -> Vec<Vec<u8>> {
     encode(
@@ -217,4 +95,40 @@ fn a_node_gets_no_shard_without_a_partition() {
         [1, 2, 3].map(|node| table.shard_at(node)),
         [Some(0), Some(1), None]
     );
+}
+
+/// Returns a change with a key and a value as a node of 0.3.0 reads it, and writes it into its snapshots.
+fn setting_bytes(key: &[u8], value: &str) -> Vec<u8> {
+    let mut e = Encoder::new();
+    Change::Setting(key.to_vec(), Some(value.into())).put(&mut e);
+    e.into_bytes()
+}
+
+#[test]
+fn nodes_and_ties_are_stored_as_settings_that_no_engine_has() {
+    let node = r#"{"seat":[1,7],"started_ms":5,"crashes":2,"profile":{"listeners":[{"name":"A","protocol":"SASL_SSL","mechanisms":["PLAIN"],"relays_logins":true,"is_loopback":false}],"settings":{"elastic.mode":"off"}},"is_reached":true,"used":["A"],"hindrance":{"cause":"drained","text":"why"},"is_drained":true,"is_forced":false}"#;
+    let stored = [
+        (&b"\x40\x04\0\0\0\x09\0"[..], node),
+        (b"\x41\x01g\0", r#"["a","b"]"#),
+    ];
+    let mut table = Table::default();
+    for (key, value) in stored {
+        let (bytes, mut e) = (setting_bytes(key, value), Encoder::new());
+        let change = Change::get(&mut Decoder::new(&bytes)).unwrap();
+        change.put(&mut e);
+        assert_eq!(e.into_bytes(), bytes);
+        table.apply(change);
+    }
+    assert_eq!(
+        (table.nodes[&9].seat, table.ties["g"].len(), table.settings.len()),
+        ((1, 7), 2, 0)
+    );
+    assert_eq!(table.into_changes().len(), 2);
+    let engine = anabranch_core::node::Node::new(Default::default()).unwrap();
+    let settings = stored.map(|(key, value)| (key.to_vec(), value.into())).into();
+    assert!(engine.adopt_settings(&settings).is_empty());
+
+    let later = setting_bytes(stored[0].0, r#"{"hindrance":{"cause":"new","text":""},"new":1}"#);
+    let change = Change::get(&mut Decoder::new(&later));
+    assert!(matches!(change, Ok(Change::Node(9, Some(entry))) if !entry.takes_work()));
 }

@@ -26,6 +26,7 @@ use super::{
     truncation,
 };
 use crate::Failure;
+use crate::directory::Profile;
 use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
 use crate::logs::{Logs, Sizes};
@@ -39,6 +40,9 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(15);
 
 /// How long an owner that hands over waits for its clients' requests in flight, and then for its mirrors.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// How long it waits for the requests if no other node waits for its shard.
+const LAST_DRAIN_TIME: Duration = Duration::from_secs(8);
 
 /// Added to the members' first sessions if the former owner may be frozen. Clients need up to 70 s to leave it.
 /// It ends early for a member whose client joins again as a new member.
@@ -62,6 +66,10 @@ pub trait Driver {
     fn serve(&mut self);
     /// Accepts no further request, and waits for those in flight.
     fn drain(&mut self) -> impl Future<Output = ()> + Send;
+    /// Returns what the node announces in a directory.
+    fn profile(&self) -> Profile {
+        Profile::default()
+    }
 }
 
 enum Role<H: Host> {
@@ -341,7 +349,9 @@ impl<D: Driver> Supervisor<'_, D> {
     }
 
     async fn hand_over(&mut self, mut owner: Ownership<D::Host>) -> Role<D::Host> {
-        self.runtime.within(DRAIN_TIME, self.driver.drain()).await;
+        let is_awaited = self.seat.is_none() && self.view.borrow().placement.nodes.len() > 1;
+        let time = if is_awaited { DRAIN_TIME } else { LAST_DRAIN_TIME };
+        self.runtime.within(time, self.driver.drain()).await;
         self.runtime.within(DRAIN_TIME, owner.shard.locks.flush()).await;
         self.runtime
             .within(DRAIN_TIME, owner.shard.share_locks.flush())

@@ -97,7 +97,12 @@ spec:
               containerPort: {{ add $.Values.http.port . }}
             {{- end }}
           startupProbe:
+            {{- if .Values.upstream.bootstrap }}
+            # A node is not ready while Kafka is down, and a restart would not help.
+            httpGet: {path: /healthz, port: http}
+            {{- else }}
             httpGet: {path: /readyz, port: http}
+            {{- end }}
             periodSeconds: 2
             failureThreshold: {{ div (add .Values.probes.startupSeconds 1) 2 }}
           readinessProbe:

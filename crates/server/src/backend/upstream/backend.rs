@@ -35,7 +35,7 @@ use crate::security::RelayedClient;
 use crate::support::BoxFuture;
 use crate::support::durable::Failed;
 
-/// How long a scrape in upstream mode waits until what it saw is stored in Kafka.
+/// How long an HTTP request waits until what it saw or changed is stored in Kafka.
 const KAFKA_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The error of what a node only forwards for Kafka clients, so that Kafka's ACLs apply.
@@ -177,10 +177,10 @@ impl Backend for Shard {
     }
 
     fn outage(&self) -> Option<&'static str> {
-        let login = self.node.login.as_ref()?;
-        login
-            .is_locked_out(tokio::time::Instant::now())
-            .then_some("the node cannot log in to Kafka\n")
+        match &self.node.login {
+            Some(login) if login.is_locked_out(Instant::now()) => Some("the node cannot log in to Kafka\n"),
+            _ => api::outage(self),
+        }
     }
 
     fn reject_http(&self, request: &Request) -> Option<Response> {
@@ -238,6 +238,17 @@ impl Backend for Shard {
 
     fn cluster(&self) -> Option<Cluster> {
         Some(shown::cluster(self))
+    }
+
+    fn set_drained(&self, node: i32, is_drained: bool) -> Later<'_, ()> {
+        Box::pin(async move {
+            let alone = "only nodes that share the work can be drained: there must be several, without upstream.shards";
+            let directory = self.node.directory().ok_or(alone)?;
+            let late = "Kafka has not stored the change in time; it may still take effect";
+            timeout(KAFKA_WAIT_MAX, directory.set_drained(node, is_drained))
+                .await
+                .or(Err(late))?
+        })
     }
 
     fn custody(&self, group: &str) -> Option<Custody> {

@@ -11,7 +11,8 @@ use crate::admin::routes::refused;
 fn is_served(method: &Method, route: &str) -> bool {
     let parts: Vec<&str> = route.split('/').collect();
     match parts[..] {
-        ["groups", _, "split" | "merge" | "pause" | "resume" | "skip"] => true,
+        ["groups", _, "split" | "merge" | "pause" | "resume" | "skip"]
+        | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
         | ["topics", _, "record"]

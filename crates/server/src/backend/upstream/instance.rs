@@ -6,6 +6,7 @@ use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::Options;
 use anabranch_engine::Recovery;
+use anabranch_upstream::directory::Profile;
 use anabranch_upstream::journal::Contents;
 use anabranch_upstream::logs::Sizes;
 use anabranch_upstream::shard::{self, Driver, Host, Locked, Settings, ShardState, spread};
@@ -25,6 +26,9 @@ use crate::security::first_users;
 use crate::support::clock::Clock;
 use crate::support::durable::Durable;
 use crate::support::shutdown::Phase;
+
+/// How long a node that has given its work away still tells its clients where that is. They may know no other node.
+const FAREWELL_TIME: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Runs a shard until the node stops. `owns` says whether it serves as the owner.
 pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: watch::Sender<bool>) {
@@ -192,7 +196,10 @@ impl Driver for Brokers<'_> {
 
     async fn drain(&mut self) {
         let Some(owner) = &self.owner else { return };
-        // Half of the time that a shard handover has for all of this.
+        if owner.shard.tenure().is_some_and(|tenure| tenure.has_withdrawn()) {
+            let _ = tokio::time::timeout(FAREWELL_TIME, owner.door.empty()).await;
+        }
+        // Half of the shortest time that a shard handover has for all of this.
         owner
             .broker
             .drain_shares(std::time::Duration::from_millis(500))
@@ -201,6 +208,10 @@ impl Driver for Brokers<'_> {
         owner.broker.shared.shutdown.enter(Phase::Draining);
         owner.broker.release_parked();
         owner.door.empty().await;
+    }
+
+    fn profile(&self) -> Profile {
+        self.node.profile.clone()
     }
 }
 

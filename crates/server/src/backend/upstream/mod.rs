@@ -8,6 +8,7 @@
 //! | `config`, `check` | the settings, and whether they can work |
 //! | `commands` | what an administrator of Kafka must run |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
+//! | `profile` | what it announces of its listeners and settings |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shared_logins` | the connections that clients with the same credentials share |
@@ -28,6 +29,7 @@ mod instance;
 mod liveness;
 mod node;
 mod peers;
+mod profile;
 mod relay;
 mod shared_logins;
 mod shown;
@@ -36,7 +38,7 @@ mod skip;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_upstream::cluster::Cluster;
-use anabranch_upstream::directory::{Directory, Item};
+use anabranch_upstream::directory::{Directory, Item, Profile};
 use anabranch_upstream::nodes::View;
 use anabranch_upstream::shard::spread::{Layout, Location};
 use tokio::sync::{Semaphore, watch};
@@ -51,6 +53,7 @@ use crate::config::deployment::{Auth, NodeOptions, RESERVED_PREFIX, UpstreamConf
 pub(crate) struct Context {
     pub(crate) config: UpstreamConfig,
     options: NodeOptions,
+    profile: Profile,
     /// Whether the service account has a login or a certificate.
     has_identity: bool,
     /// The SASL login of the service account, if it has one.

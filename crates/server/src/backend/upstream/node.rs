@@ -142,6 +142,7 @@ impl Node {
         let context = Arc::new(Context {
             spreading: spreads.then(|| membership.offer_spreading()),
             layout: watch::Sender::new(if spreads { Layout::Undecided } else { Layout::Fixed }),
+            profile: super::profile::of(&config, upstream.auth, &options, &node),
             config: upstream,
             options,
             has_identity,
@@ -207,9 +208,7 @@ impl Node {
                 Layout::Fixed => (0..).zip(&self.owned).all(is_settled),
                 Layout::Spread(directory) => {
                     let routes = directory.routes();
-                    *self.owned[0].borrow()
-                        && routes.nodes().any(|node| node == self.context.id)
-                        && routes.is_settled()
+                    *self.owned[0].borrow() && routes.is_running(self.context.id) && routes.is_settled()
                 }
                 _ => false,
             }
@@ -263,7 +262,7 @@ impl Node {
         NodeError::Upstream(why.unwrap_or_default())
     }
 
-    /// Hands the shards over and leaves the nodes' group. Groups stay locked in Kafka for the next owner.
+    /// Hands the work over, sends the clients after it, and leaves the nodes' group. Groups stay locked in Kafka for the next owner.
     pub async fn shutdown(mut self) {
         self.context.stop.send_replace(true);
         for shard in self.shards.drain(..) {

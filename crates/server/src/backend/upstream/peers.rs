@@ -161,7 +161,7 @@ impl Peers {
     }
 
     fn is_live(&self, node: i32) -> bool {
-        self.tenure.directory().routes().nodes().any(|live| live == node)
+        self.tenure.directory().routes().is_running(node)
     }
 
     /// Returns the node that serves a subject, which is this one if it has no shard.

@@ -10,7 +10,7 @@ use anabranch_upstream::placeholder;
 use anabranch_upstream::shard::topics;
 
 use super::Shard;
-use crate::admin::model::{Cluster, ClusterNode, ClusterShard};
+use crate::admin::model::{Cluster, ClusterKnot, ClusterNode, ClusterShard};
 use crate::broker::backend::KafkaOffsets;
 
 /// How long a response waits for Kafka's offsets.
@@ -39,6 +39,7 @@ fn node_of(placement: &Placement, node: &Node) -> ClusterNode {
         kafka: (node.listeners.first()).map_or_else(String::new, |first| address(first, 0)),
         http: node.http.as_ref().map(|http| address(http, 0)),
         shards: owned.map(|(shard, _)| shard).collect(),
+        ..ClusterNode::default()
     }
 }
 
@@ -53,12 +54,23 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
         role: if shard.is_owner { "owner" } else { "standby" }.to_owned(),
         nodes: Vec::from_iter(placement.nodes.iter().map(|node| node_of(placement, node))),
         shards: Vec::from_iter((0..config.shards).map(|index| shard_of(placement, index))),
+        knot: None,
     };
     if let Some(routes) = shard.node.directory().map(|directory| directory.routes()) {
         shown.shard = routes.shard_at(shard.node.id).unwrap_or(0);
         for node in &mut shown.nodes {
             node.shards = Vec::from_iter(routes.shard_at(node.id));
+            let hindrance = routes.hindrance(node.id);
+            (node.hindrance, node.reason) = hindrance
+                .map(|one| (one.cause.name().to_owned(), one.text.clone()))
+                .unzip();
         }
+        shown.knot = routes.knot().map(|knot| ClusterKnot {
+            node: knot.node,
+            percent: knot.percent,
+            topics: knot.topics.into_iter().collect(),
+            groups: knot.groups.into_iter().collect(),
+        });
         shown.shards = Vec::from_iter(routes.shards().into_iter().map(|one| {
             let owner = shown.nodes.iter().find(|node| Some(node.id) == one.owner);
             ClusterShard {
@@ -69,6 +81,7 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
                 standby: one.standby,
                 topics: Some(one.topics),
                 groups: Some(one.groups),
+                bytes_per_second: Some(one.bytes_per_second),
             }
         }));
     }

@@ -32,9 +32,6 @@ impl<'a> HeldGroup<'a> {
         if !broker.with(|core| core.node().groups().groups().contains_key(group)) {
             return Ok(None);
         }
-        let entered = group_lock::take_over(shard, group).await;
-        let entered =
-            entered.map_err(|why| format!("cannot lock group {group:?} in Kafka: {}", why.message()))?;
         let failed = |failure| format!("cannot look up {topic}-{partition} in Kafka: {failure}");
         let missing = topics::missing(shard, [topic]);
         topics::adopt(shard, &missing).await.map_err(failed)?;
@@ -46,6 +43,9 @@ impl<'a> HeldGroup<'a> {
                 "topic {topic:?} is on its way to the node of group {group:?}; retry"
             ));
         }
+        let entered = group_lock::take_over(shard, group).await;
+        let entered =
+            entered.map_err(|why| format!("cannot lock group {group:?} in Kafka: {}", why.message()))?;
         shard.logs.refresh(&[log]).await;
         let wanted = Partitions::from([(topic.to_owned(), [partition].into())]);
         let offsets = placeholder::committed(&shard.node.cluster, group, Some(&wanted), false).await;

@@ -60,6 +60,12 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
         "/api/v1/groups/{group}/merge",
         &[(Group, AlterConfigs), (Topic, Describe)],
     ),
+    ("POST", "/api/v1/cluster/nodes/{node}/drain", &[(Cluster, Alter)]),
+    (
+        "POST",
+        "/api/v1/cluster/nodes/{node}/undrain",
+        &[(Cluster, Alter)],
+    ),
     ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/resume", &[(Group, AlterConfigs)]),
     (
@@ -94,7 +100,10 @@ pub(super) fn basic(password: &str) -> String {
 /// Sends a request. Returns its status, and the connection after the head of the response.
 async fn open(server: &TestServer, method: &str, path: &str, headers: &str) -> (u16, TcpStream) {
     // The names are percent-encoded, which must not change the decision.
-    let path = path.replace("{group}", "%67").replace("{topic}", "%74");
+    let path = path
+        .replace("{group}", "%67")
+        .replace("{topic}", "%74")
+        .replace("{node}", "%31");
     let body = r#"{"topic":"t","partition":0,"offset":0,"to":"earliest"}"#;
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}Content-Type: application/json\r\n\

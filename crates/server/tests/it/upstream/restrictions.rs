@@ -109,6 +109,26 @@ async fn state_outlasts_the_retention_of_older_records_and_its_loss_is_explained
 }
 
 #[tokio::test]
+async fn running_nodes_write_their_state_again_when_kafka_has_deleted_it() {
+    let kafka = kafka().await;
+    let nodes = [spreading(&kafka).await, spreading(&kafka).await];
+    until_both_serve(nodes.each_ref()).await;
+    expire(&kafka, SHARDS, 0, -1).await;
+    for partition in [2, 3] {
+        expire(
+            &kafka,
+            SHARDS,
+            partition,
+            bound(&kafka, SHARDS, partition, -1).await - 1,
+        )
+        .await;
+    }
+    assert_ne!(faults(kafka.address()).await, []);
+    until(async || faults(kafka.address()).await.is_empty()).await;
+    assert_eq!(spreading(&kafka).await.owned_shards(), [2]);
+}
+
+#[tokio::test]
 async fn a_new_node_takes_a_shard_whose_journal_has_expired() {
     let kafka = kafka().await;
     kafka.client().await.create_topic(SHARDS, 4, WEEK).await;

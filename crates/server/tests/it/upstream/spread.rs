@@ -13,7 +13,7 @@ pub(crate) async fn start_spreading(config: Config, upstream: UpstreamConfig) ->
     Node::start_with(config, upstream, with_delay(3_600)).await
 }
 
-fn with_delay(seconds: u64) -> NodeOptions {
+pub(super) fn with_delay(seconds: u64) -> NodeOptions {
     let mut options = NodeOptions::default();
     (options.spreads, options.spread_delay) = (true, std::time::Duration::from_secs(seconds));
     options
@@ -25,7 +25,7 @@ pub(crate) async fn spreading(kafka: &TestServer) -> Node {
         .unwrap()
 }
 
-async fn with_topics(names: &[&str]) -> TestServer {
+pub(super) async fn with_topics(names: &[&str]) -> TestServer {
     let kafka = kafka().await;
     for name in names {
         kafka.client().await.create_topic(name, 1, &[]).await;
@@ -33,7 +33,7 @@ async fn with_topics(names: &[&str]) -> TestServer {
     kafka
 }
 
-fn port(node: &Node) -> i32 {
+pub(super) fn port(node: &Node) -> i32 {
     node.endpoint().port().into()
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn leaders(at: &Node, names: &[&str]) -> Vec<i32> {
         .collect()
 }
 
-async fn coordinator(at: &Node) -> i32 {
+pub(super) async fn coordinator(at: &Node) -> i32 {
     let request = FindCoordinatorRequest {
         key: "g".to_owned(),
         ..Default::default()
@@ -60,7 +60,7 @@ async fn coordinator(at: &Node) -> i32 {
     client(at).await.call(3, &request).await.port
 }
 
-async fn get(at: &Node, path: &str) -> serde_json::Value {
+pub(super) async fn get(at: &Node, path: &str) -> serde_json::Value {
     let response = http_get(at.http_address().unwrap(), &format!("/api/v1/{path}")).await;
     assert_eq!(parts(&response).0, 200, "{response}");
     serde_json::from_str(parts(&response).1).unwrap()
@@ -120,9 +120,47 @@ async fn an_added_node_gets_its_part_of_the_topics_and_a_group_follows_its_topic
     );
     assert_eq!(coordinator(&nodes[1]).await, leader);
     Member::enter(&nodes[0], LIBRDKAFKA).await.commit(0).await;
+    // librdkafka repeats an OffsetFetch only for the error of the partition.
+    let [elsewhere, unstable] =
+        [ErrorCode::NotCoordinator, ErrorCode::UnstableOffsetCommit].map(ErrorCode::code);
+    for (require_stable, expected) in [(false, elsewhere), (true, unstable)] {
+        let response = misled
+            .call(
+                7,
+                &OffsetFetchRequest {
+                    require_stable,
+                    ..request::offset()
+                },
+            )
+            .await;
+        assert_eq!(
+            (response.error_code, response.topics[0].partitions[0].error_code),
+            (elsewhere, expected)
+        );
+    }
+    let groups = vec![offset_fetch::OffsetFetchRequestGroup {
+        group_id: "g".to_owned(),
+        topics: Some(vec![offset_fetch::OffsetFetchRequestTopics {
+            name: "t".to_owned(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        }]),
+        ..Default::default()
+    }];
+    let group = misled
+        .call(
+            9,
+            &OffsetFetchRequest {
+                groups,
+                ..Default::default()
+            },
+        )
+        .await
+        .groups
+        .remove(0);
     assert_eq!(
-        misled.call(7, &request::offset()).await.error_code,
-        ErrorCode::NotCoordinator.code()
+        (group.error_code, group.topics[0].partitions[0].error_code),
+        (elsewhere, unstable)
     );
     for node in &nodes {
         let info = r#"anabranch_upstream_info{name="default",shard="0"}"#;
@@ -303,26 +341,44 @@ async fn a_batch_is_served_for_the_groups_that_are_here() {
 }
 
 #[tokio::test]
-async fn a_wide_group_with_a_dead_letter_topic_draws_its_topics_together() {
+async fn a_wide_group_with_a_dead_letter_topic_goes_to_the_topic_at_which_its_members_leave() {
     let names = ["a", "b", "c", "d", "e", "t"];
     let kafka = with_topics(&names).await;
     let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);
-    let request = ConsumerGroupHeartbeatRequest {
-        group_id: "g".to_owned(),
-        member_id: "m".to_owned(),
-        rebalance_timeout_ms: 60_000,
-        subscribed_topic_names: Some(names.map(str::to_owned).into()),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
-    until(async || client(&first).await.call(1, &request).await.error_code == 0).await;
-    assert!(leaders(&first, &names).await.contains(&port(&second)));
-    let mut admin = client(&second).await;
+    let before = leaders(&first, &names).await;
+    let (failing, _) = names
+        .iter()
+        .zip(&before)
+        .find(|(_, at)| **at == port(&second))
+        .unwrap();
+    kafka.client().await.produce(failing, 0, numbered(0..3)).await;
+    let mut at = client(&first).await;
     assert_eq!(
-        consumer::configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t").await,
+        consumer::configure(&mut at, "errors.deadletterqueue.topic.name", "dlq.t").await,
         0
     );
-    until(async || leaders(&first, &names).await == [port(&first); 6]).await;
+    for member_id in ["m1", "m2"] {
+        let mut request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".to_owned(),
+            member_id: member_id.to_owned(),
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: Some(names.map(str::to_owned).into()),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        until(async || {
+            at.call(1, &request)
+                .await
+                .assignment
+                .is_some_and(|all| all.topic_partitions.len() == 6)
+        })
+        .await;
+        assert_eq!(coordinator(&first).await, port(&first));
+        request.member_epoch = -1;
+        assert_eq!(at.call(1, &request).await.error_code, 0);
+    }
+    until(async || coordinator(&first).await == port(&second)).await;
+    assert_eq!(leaders(&first, &names).await, before);
 }
 
 #[tokio::test]

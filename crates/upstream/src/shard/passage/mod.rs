@@ -95,6 +95,9 @@ impl Passage {
 }
 
 fn observe(shard: &Shard<impl Host>, group: &str, observed: Observed<'_>) {
+    if matches!(observed, Observed::Left(_)) {
+        super::spread::note_members(shard, group);
+    }
     shard
         .host
         .with(|core| core.group(|groups, topics, now| groups.observe(now, topics, group, observed)));

@@ -14,17 +14,24 @@
 //! | here | the way from one owner with standbys to a shard on every node |
 //! | `tenure`, `stay` | what an owner may serve; ending the requests and tasks of a group that leaves |
 //! | `requests` | placing the topics and groups that clients name |
-//! | `upkeep` | keeping the table true, and when to move |
-//! | `moves` | departures and arrivals |
+//! | `upkeep`, `traffic` | keeping the table true; measuring the topics |
+//! | `ties`, `suspects` | which topics a group needs in its shard |
+//! | `fitness` | whether this node gets work; giving it away before a stop |
+//! | `departures`, `moves` | when to move; how |
 //! | `standby` | following the next journal, and emptying it when its node is gone |
 //! | `settings` | settings, users, ACLs and quotas |
 
+mod departures;
+mod fitness;
 mod moves;
 mod requests;
 mod settings;
 mod standby;
 mod stay;
+mod suspects;
 mod tenure;
+mod ties;
+mod traffic;
 mod upkeep;
 
 use std::collections::BTreeSet;
@@ -37,6 +44,7 @@ use tokio::sync::watch;
 pub use requests::{admit, gather, moved_during, place_topics};
 pub use settings::publish_settings;
 pub use stay::Stay;
+pub(super) use suspects::note_members;
 pub(super) use tenure::Seat;
 pub use tenure::{Location, Tenure};
 pub(super) use upkeep::start;
@@ -398,6 +406,7 @@ async fn serve(
     if directory.table().version > 0 {
         driver.stand_by(Some(&settings::as_journal(&directory.table())))?;
     }
+    let process = fitness::Process::new(&directory.runtime, driver.profile());
     while let Some(shard) = unless(stopped(stop.clone()), take_shard(directory))
         .await
         .transpose()?
@@ -405,13 +414,18 @@ async fn serve(
         let seat = Seat {
             directory: Arc::clone(directory),
             shard,
+            process: Arc::clone(&process),
         };
         let _standby = directory.runtime.spawn(standby::run(seat.clone()));
+        let withdrawn = async {
+            stopped(stop.clone()).await;
+            fitness::withdraw(&seat).await;
+        };
         let end = unless(
-            stopped(stop.clone()),
+            withdrawn,
             directory.wait_for(|table| table.shard_at(node) != Some(shard)),
         );
-        supervise_until(driver, settings, Some(seat), &directory.view, end).await?;
+        supervise_until(driver, settings, Some(seat.clone()), &directory.view, end).await?;
     }
     // The standby need not wait for the nodes' group. The last node keeps its shard for its next start.
     if directory.routes().nodes().any(|other| other != node) {

@@ -13,24 +13,19 @@ use anabranch_engine::journal::Appender;
 use anabranch_wire::ErrorCode;
 
 use super::Tenure;
-use crate::directory::Item;
-use crate::directory::table::{Bundle, Change, Table, Transfer, TransferId};
+use crate::directory::table::{Bundle, Change, Names, Table, Transfer, TransferId};
 use crate::kafka::Mutant;
 use crate::shard::role::{PATIENCE, RETRY};
 use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics, truncation};
 use crate::{Failure, lock};
 
-/// How long the members of a share group have to acknowledge their records before it leaves.
-const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
+/// How long the members of a share group have to acknowledge their records before it leaves. A record that they have not
+/// stays locked for the rest of a lock's time, and with it its key.
+pub(super) const ACKNOWLEDGE_TIME: Duration = Duration::from_secs(10);
 
 /// Tells the planner which topics it may split.
 pub(super) fn set_led_topics(tenure: &Tenure, core: &mut Locked<'_, impl Appender>) {
-    let table = tenure.directory.table();
-    let own = table
-        .topics
-        .iter()
-        .filter(|(name, entry)| entry.shard == tenure.shard && tenure.has(Item::Topic(name)));
-    let led = own.map(|(name, _)| name.clone()).collect();
+    let led = tenure.topics_here();
     core.group(|groups, _, _| {
         groups.set_led_topics(led);
         Effects::default()
@@ -90,12 +85,16 @@ fn detach(shard: &Shard<impl Host>, tenure: &Tenure, mut more: Bundle) -> (Bundl
     }
 }
 
+/// Locks no further records for these groups, which must then [`depart`], and waits for those that their members have.
+pub(super) async fn await_acknowledgements(shard: &Shard<impl Host>, groups: &Names) {
+    let deadline = shard.now() + ACKNOWLEDGE_TIME;
+    while shard.share(|shares| shares.prepare_departure(groups)) && shard.now() < deadline {
+        shard.runtime.wait(Duration::from_millis(10)).await;
+    }
+}
+
 /// Sends a bundle to another shard, or back to this one if the other is gone by then.
 pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, bundle: Bundle) {
-    let deadline = shard.now() + ACKNOWLEDGE_TIME;
-    while shard.share(|shares| shares.prepare_departure(&bundle.groups)) && shard.now() < deadline {
-        shard.runtime.wait(ACKNOWLEDGE_TIME / 50).await;
-    }
     let (bundle, parcel) = detach(shard, tenure, bundle);
     let parcel = Arc::new(parcel);
     let send = |table: &Table| {

@@ -1,5 +1,6 @@
 //! Places the topics and groups that clients name. Without a directory every function here lets its request pass.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anabranch_core::Refused;
@@ -9,9 +10,12 @@ use anabranch_engine::rights::Denied;
 use anabranch_wire::ErrorCode;
 
 use super::tenure::WAIT_MAX;
-use super::{Location, Tenure};
-use crate::directory::table::{Bundle, Names, Table};
-use crate::directory::{Item, rules};
+use super::{Location, Tenure, ties};
+use crate::directory::Item;
+use crate::directory::rules::{self, Wish};
+use crate::directory::table::{Names, Table};
+use crate::kafka::unless;
+use crate::lock;
 use crate::shard::{Host, Shard};
 
 /// How long Metadata waits for the directory. A topic without an entry is served all the same.
@@ -27,17 +31,48 @@ fn known<'a>(shard: &Shard<impl Host>, names: impl IntoIterator<Item = &'a Strin
     })
 }
 
+/// Waits until the table fulfils a wish, or cannot. One write serves all requests that wait.
+async fn fulfil(tenure: &Tenure, wish: Wish) {
+    let (directory, wish) = (&tenure.directory, Arc::new(wish));
+    if wish.is_met(&directory.table()) {
+        return;
+    }
+    {
+        let mut wishes = lock(&tenure.wishes);
+        wishes.retain(|one| one.strong_count() > 0);
+        wishes.push(Arc::downgrade(&wish));
+    }
+    let place = |table: &Table, wishes: &[Arc<Wish>]| {
+        rules::place(
+            table,
+            &directory.receivers(table),
+            tenure.shard,
+            wishes.iter().map(Arc::as_ref),
+        )
+    };
+    let all = directory.update(|table| match wish.is_met(table) {
+        true => Vec::new(),
+        false => place(
+            table,
+            &Vec::from_iter(lock(&tenure.wishes).iter().filter_map(Weak::upgrade)),
+        ),
+    });
+    unless(directory.wait_for(|table| wish.is_met(table)), all).await;
+}
+
 /// Gives those of these topics a shard that this one has adopted.
 pub async fn place_topics(shard: &Shard<impl Host>, names: &[String]) {
-    if let Some(Tenure { directory, .. }) = shard.tenure().map(|tenure| &**tenure) {
-        let names = known(shard, names);
-        let placed = directory.update(|table| rules::place_topics(table, &directory.live(table), &names));
-        shard.runtime.within(PLACE_TIME, placed).await;
+    if let Some(tenure) = shard.tenure() {
+        let wish = Wish {
+            topics: known(shard, names),
+            ..Wish::default()
+        };
+        shard.runtime.within(PLACE_TIME, fulfil(tenure, wish)).await;
     }
 }
 
-/// Places a group that is about to get state and read these adopted topics, and waits briefly for those that belong with
-/// it. If it `is_tied`, all do. Call it within the group's [`Stay`](super::Stay).
+/// Places a group that is about to get state and read these adopted topics, and waits briefly for those that it is tied
+/// to. If it `is_tied`, that is all. Call it within the group's [`Stay`](super::Stay).
 ///
 /// # Errors
 /// NOT_COORDINATOR if the group is another shard's, and COORDINATOR_LOAD_IN_PROGRESS if it has no shard yet.
@@ -50,38 +85,41 @@ pub async fn admit(
     let Some(tenure) = shard.tenure() else {
         return Ok(());
     };
-    let (directory, topics, item) = (&tenure.directory, known(shard, topics), Item::Group(group));
+    let wish = Wish {
+        topics: known(shard, topics),
+        group: Some(group.to_owned()),
+        ties: Names::new(),
+        is_tied,
+    };
+    admit_for(shard, tenure, group, wish).await
+}
+
+async fn admit_for(
+    shard: &Shard<impl Host>,
+    tenure: &Tenure,
+    group: &str,
+    wish: Wish,
+) -> Result<(), Refused> {
+    let (directory, item) = (&tenure.directory, Item::Group(group));
     let groups_max = shard.read(|node| node.groups().settings().groups_max);
     let is_full = |table: &Table| table.groups.len() >= groups_max.saturating_mul(2 * table.shards.len());
     if tenure.locate(item) == Location::Unplaced && is_full(&directory.table()) {
         let text = "the deployment has its maximum of groups: delete some, or raise groups.max";
         return Err(Refused::new(ErrorCode::GroupMaxSizeReached, text));
     }
-    let place = |table: &Table| {
-        rules::place_group(
-            table,
-            &directory.live(table),
-            tenure.shard,
-            group,
-            &topics,
-            is_tied,
-        )
-    };
     let is_placed = shard
         .runtime
-        .within(WAIT_MAX, directory.update(place))
+        .within(WAIT_MAX, fulfil(tenure, wish))
         .await
         .is_some();
-    let is_here = |name: &String| tenure.has(Item::Topic(name));
-    let mut awaited = Bundle::default();
-    if is_placed && tenure.has(item) && !topics.iter().all(is_here) {
-        awaited = rules::bundles(&directory.table())
-            .into_iter()
-            .find(|bundle| bundle.contains(item))
-            .unwrap_or_default();
-    }
+    let awaited = directory
+        .table()
+        .tied_topics(group)
+        .filter(|_| is_placed)
+        .cloned()
+        .unwrap_or_default();
     let is_settled = || match tenure.locate(item) {
-        Location::Here => awaited.topics.iter().all(is_here),
+        Location::Here => awaited.iter().all(|name| tenure.has(Item::Topic(name))),
         other => other != Location::Moving,
     };
     tenure.wait_until(is_settled).await;
@@ -98,13 +136,16 @@ pub async fn admit(
     }
 }
 
-/// Brings a group together with all its topics, and with `more`. Returns whether they are in this shard now.
+/// Brings a group together with the topics that it needs for a split, and with `more`. Returns whether they are in this
+/// shard now.
 pub async fn gather(shard: &Shard<impl Host>, group: &str, more: Option<&str>) -> bool {
     let Some(tenure) = shard.tenure() else { return true };
-    let mut topics = Vec::from_iter(shard.read(|node| node.topics_read_by(group)));
-    topics.extend(more.map(str::to_owned));
-    let is_gathered = || topics.iter().all(|name| tenure.has(Item::Topic(name)));
-    is_gathered() || (admit(shard, group, &topics, true).await.is_ok() && is_gathered())
+    let Some(wish) = ties::needs(shard, tenure, group, more) else {
+        return more.is_none_or(|name| tenure.has(Item::Topic(name)));
+    };
+    let needed = if wish.is_tied { &wish.topics } else { &wish.ties }.clone();
+    let is_gathered = || needed.iter().all(|name| tenure.has(Item::Topic(name)));
+    is_gathered() || (admit_for(shard, tenure, group, wish).await.is_ok() && is_gathered())
 }
 
 impl Location {

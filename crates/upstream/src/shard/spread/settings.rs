@@ -11,10 +11,14 @@ use anabranch_engine::Update;
 use anabranch_engine::journal::Appender;
 
 use super::Tenure;
-use crate::directory::table::{Change, Table, set};
+use crate::directory::standing::cautious_values;
+use crate::directory::table::{Change, Table, set, setting_key};
 use crate::journal::Contents;
 use crate::lock;
 use crate::shard::{Host, Shard};
+
+/// The kind of the keys of settings for all brokers.
+const ALL_BROKERS: u8 = 2;
 
 /// One engine's copy.
 pub(super) struct Replica {
@@ -43,10 +47,17 @@ impl Tenure {
             .chain(merged.keys())
             .filter(|key| own.get(*key) != merged.get(*key));
         unpublished.extend(changed.map(|key| (key.clone(), own.get(key).cloned())));
-        let mut wanted = SharedSettings::clone(&self.directory.table().settings);
+        let table = self.directory.table();
+        let mut wanted = SharedSettings::clone(&table.settings);
         unpublished
             .iter()
             .for_each(|(key, value)| set(&mut wanted, key.clone(), value.clone()));
+        // Only this engine gets these. With the space, an operator who stores the same value makes a change.
+        for (name, value) in cautious_values(&table, &self.process.profile) {
+            wanted
+                .entry(setting_key(ALL_BROKERS, &[], name))
+                .or_insert_with(|| format!("{value} ").into_bytes());
+        }
         let commands = update.node().adopt_settings(&wanted);
         if commands
             .iter()

@@ -9,7 +9,7 @@ use anabranch_core::node::{Node, Options};
 use super::{Seat, close, confirm_view, grace_ms};
 use crate::directory::rules::{self, Live};
 use crate::directory::table::{Change, Phase, ShardEntry, Table, Transfer};
-use crate::directory::{Directory, Item, POLL_MS};
+use crate::directory::{Directory, Item, POLL_MS, load, standing};
 use crate::journal::{Error, Kind};
 use crate::kafka::unless;
 use crate::shard::replay;
@@ -20,6 +20,7 @@ pub(super) async fn run(
     Seat {
         directory,
         shard: own,
+        ..
     }: Seat,
 ) {
     let mut tasks = BTreeMap::new();
@@ -134,11 +135,16 @@ fn evacuation(mut table: Table, live: &Live, shard: u16, node: &Node, grace_ms: 
             && table.resides(Item::Group(id), shard)
             && let Some(entry) = table.groups.get_mut(id)
         {
-            entry.topics.extend(split);
-            entry.is_tied = true;
+            entry.topics.extend(split.iter().cloned());
+            table.ties.entry(id.clone()).or_default().extend(split);
         }
     }
     let mut changes = vec![Change::Shard(shard, None)];
+    let tied = table
+        .ties
+        .iter()
+        .filter(|(id, _)| table.resides(Item::Group(id), shard));
+    changes.extend(tied.map(|(id, topics)| Change::Ties(id.clone(), Some(topics.clone()))));
     for (id, transfer) in table
         .transfers
         .iter()
@@ -153,7 +159,8 @@ fn evacuation(mut table: Table, live: &Live, shard: u16, node: &Node, grace_ms: 
             },
         ));
     }
-    for (to, bundle) in rules::evacuate(&table, live, shard) {
+    for (to, bundle) in rules::by_receiver(load::evacuate(&table, &standing::receivers(&table, live), shard))
+    {
         let parcel = Arc::new(node.parcel(&bundle.topics, &bundle.groups));
         changes.extend(table.send(
             (table.version, to),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
@@ -12,8 +12,11 @@ use anabranch_store::Replay;
 use tokio::sync::watch;
 
 use super::Stay;
+use super::fitness::Process;
 use super::settings::Replica;
-use crate::directory::table::{Bundle, Change, ShardEntry, Table, TransferId};
+use super::suspects::Suspects;
+use crate::directory::rules::Wish;
+use crate::directory::table::{Bundle, Change, Names, ShardEntry, Table, TransferId};
 use crate::directory::{Directory, Item};
 use crate::journal::{Error, Kind, Writer, put_entry};
 use crate::kafka::Mutant;
@@ -30,6 +33,7 @@ const WAIT_STEP: Duration = Duration::from_millis(10);
 pub(in crate::shard) struct Seat {
     pub(in crate::shard) directory: Arc<Directory>,
     pub(in crate::shard) shard: u16,
+    pub(super) process: Arc<Process>,
 }
 
 impl Seat {
@@ -76,6 +80,8 @@ impl Seat {
             directory,
             shard,
             term,
+            process: Arc::clone(&self.process),
+            wishes: Mutex::default(),
             local: Mutex::default(),
             replica: Mutex::new(Replica::of(state.node())),
             security_changed: watch::Sender::default(),
@@ -112,6 +118,7 @@ pub(super) struct Local {
     pub(super) stays: BTreeMap<String, Stay>,
     /// Bytes that clients have fetched or produced since the last review, by topic.
     pub(super) traffic: BTreeMap<String, u64>,
+    pub(super) suspects: Suspects,
 }
 
 /// The owner of a shard, towards the directory.
@@ -119,6 +126,9 @@ pub struct Tenure {
     pub(super) directory: Arc<Directory>,
     pub(super) shard: u16,
     pub(super) term: i64,
+    pub(super) process: Arc<Process>,
+    /// What the waiting requests need of the table.
+    pub(super) wishes: Mutex<Vec<Weak<Wish>>>,
     pub(super) local: Mutex<Local>,
     /// Locked after the engine.
     pub(super) replica: Mutex<Replica>,
@@ -136,6 +146,18 @@ impl Tenure {
     pub fn locate(&self, item: Item<'_>) -> Location {
         // In this order: an item stops being listed here only after the table has changed.
         let (local, table) = (lock(&self.local), self.directory.table());
+        self.locate_by(&local, &table, item)
+    }
+
+    pub(super) fn topics_here(&self) -> Names {
+        let (local, table) = (lock(&self.local), self.directory.table());
+        let own = table.topics.iter().filter(|(_, entry)| entry.shard == self.shard);
+        let here =
+            own.filter(|(name, _)| self.locate_by(&local, &table, Item::Topic(name)) == Location::Here);
+        here.map(|(name, _)| name.clone()).collect()
+    }
+
+    fn locate_by(&self, local: &Local, table: &Table, item: Item<'_>) -> Location {
         let is_leaving =
             local.leaving.contains(item) && !self.directory.runtime.breaks(Mutant::ServedWhileLeaving);
         match table.shard_of(item) {

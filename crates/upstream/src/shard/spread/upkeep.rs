@@ -4,63 +4,91 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_core::group::Effects;
 use anabranch_core::node::Node;
 use tokio::time::Instant;
 
-use super::{Location, Tenure, moves, publish_settings};
-use crate::directory::Item;
-use crate::directory::rules::{self, Live, Moves, Plan};
-use crate::directory::table::{Bundle, Change, GroupEntry, Names, Phase, ShardEntry, Table, TopicEntry};
+use super::departures::{self, Departures};
+use super::traffic::Traffic;
+use super::{Location, Tenure, fitness, moves, publish_settings, suspects, ties};
+use crate::directory::table::{Bundle, Change, GroupEntry, Names, Phase, Table, TopicEntry};
+use crate::directory::{Item, rules, standing};
 use crate::lock;
 use crate::shard::{Host, Shard, topics};
 
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The load must be uneven for so long before anything moves: the shards report their traffic at different times.
-const BALANCE_DELAY: Duration = Duration::from_millis(2_500);
-
-/// A group's entry keeps topics, and its tie, for so long after the group has ceased to need them.
+/// A group's entry keeps a topic, or a tie, for so long after the group has ceased to need it.
 const GROUP_LINGER: Duration = Duration::from_secs(30);
 
-/// A topic keeps its class for so long after its traffic has fallen. Its entry stays for as long after its last use.
+/// A topic's entry stays for so long after the shard has dropped the topic.
 const TOPIC_LINGER: Duration = Duration::from_secs(300);
 
 /// Starts the tasks, if the shard has a directory. Call it just before the shard serves.
 pub(in crate::shard) fn start(shard: &Shard<impl Host>) {
     let Some(tenure) = shard.tenure() else { return };
     shard.host.with(|core| moves::set_led_topics(tenure, core));
+    shard.update(|update| tenure.merge_settings(update));
     shard.spawn(follow(shard.clone(), Arc::clone(tenure)));
+    shard.spawn(fitness::run(shard.clone(), Arc::clone(tenure)));
+    shard.spawn(suspects::run(shard.clone(), Arc::clone(tenure)));
     shard.spawn(watch_foreign_topics(shard.clone(), Arc::clone(tenure)));
     let upkeep = Upkeep {
         shard: shard.clone(),
         tenure: Arc::clone(tenure),
-        reviewed_at: shard.now(),
         groups: BTreeMap::new(),
-        topics: BTreeMap::new(),
-        planned: Default::default(),
-        uneven_since: None,
+        ties: BTreeMap::new(),
+        unused_since: BTreeMap::new(),
+        traffic: Traffic::new(shard.now()),
     };
     shard.spawn(upkeep.run());
 }
 
 /// Brings each new table to the engine, and ends the term when the table does.
 async fn follow(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
-    let mut settings = Arc::default();
+    let (mut settings, mut cautious) = (Arc::default(), BTreeMap::new());
     loop {
         let table = tenure.directory.table();
         if !table.is_owned(tenure.shard, tenure.term) {
             return shard.lease.end();
         }
-        if !Arc::ptr_eq(&settings, &table.settings) {
-            settings = Arc::clone(&table.settings);
+        let values = standing::cautious_values(&table, &tenure.process.profile);
+        for (name, value) in values
+            .iter()
+            .filter(|(name, value)| cautious.get(*name) != Some(*value))
+        {
+            tracing::warn!(
+                "another node was started with {name}={value}, which is more cautious, and holds here too while that node serves"
+            );
+        }
+        if !Arc::ptr_eq(&settings, &table.settings) || values != cautious {
+            (settings, cautious) = (Arc::clone(&table.settings), values);
             shard.update(|update| tenure.merge_settings(update));
         }
+        start_arrivals(&shard, &tenure);
         shard.host.with(|core| moves::set_led_topics(&tenure, core));
         tenure
             .directory
             .wait_for(|next| next.version > table.version)
             .await;
+    }
+}
+
+fn start_arrivals(shard: &Shard<impl Host>, tenure: &Arc<Tenure>) {
+    // In this order: an arrival is listed until the table no longer has its transfer.
+    let (mut local, table) = (lock(&tenure.local), tenure.directory.table());
+    let own = table
+        .transfers
+        .iter()
+        .filter(|(_, one)| one.to == tenure.shard && table.is_owned(one.to, tenure.term));
+    for (id, transfer) in own {
+        if local.arriving.insert(*id, transfer.bundle.clone()).is_none() {
+            shard.spawn(moves::arrive(
+                shard.clone(),
+                Arc::clone(tenure),
+                *id,
+                transfer.clone(),
+            ));
+        }
     }
 }
 
@@ -102,112 +130,34 @@ async fn watch_foreign_topics(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
     }
 }
 
-/// The traffic of a topic since it last justified its entry.
-struct Lull {
-    since: Instant,
-    /// The highest class since then; `None` if the topic was not in use.
-    peak: Option<u8>,
-}
-
 struct Upkeep<H> {
     shard: Shard<H>,
     tenure: Arc<Tenure>,
-    reviewed_at: Instant,
     /// Since when the entry of a group has had more than the group needs.
     groups: BTreeMap<String, Instant>,
-    topics: BTreeMap<String, Lull>,
-    /// The last plan, with the version and the shards that it was made for.
-    planned: (u64, Live, Plan),
-    uneven_since: Option<Instant>,
+    /// Since when a group has not needed its tie to a topic.
+    ties: BTreeMap<(String, String), Instant>,
+    /// Since when a topic with an entry has been neither adopted nor used.
+    unused_since: BTreeMap<String, Instant>,
+    traffic: Traffic,
 }
 
 impl<H: Host> Upkeep<H> {
     async fn run(mut self) {
         let (shard, tenure) = (self.shard.clone(), Arc::clone(&self.tenure));
-        let serving = |table: &Table| {
-            let entry = table
-                .shards
-                .get(&tenure.shard)
-                .filter(|entry| entry.phase == Phase::Starting);
-            Vec::from_iter(entry.map(|entry| {
-                Change::Shard(
-                    tenure.shard,
-                    Some(ShardEntry {
-                        phase: Phase::Serving,
-                        ..*entry
-                    }),
-                )
-            }))
-        };
-        tenure.update(serving).await;
+        let (mut reviewed_at, mut departures) = (shard.now(), Departures::new(shard.now()));
         loop {
             let version = tenure.directory.table().version;
-            self.start_arrivals();
-            if shard.now() >= self.reviewed_at + REVIEW_INTERVAL {
+            if shard.now() >= reviewed_at + REVIEW_INTERVAL {
+                reviewed_at = shard.now();
                 self.review().await;
             }
             if shard.lease.holds() {
-                self.start_departures().await;
+                let due = departures.due(&shard, &tenure, &self.traffic);
+                departures::carry_out(&shard, &tenure, due).await;
             }
-            shard
-                .runtime
-                .within(
-                    REVIEW_INTERVAL / 4,
-                    tenure.directory.wait_for(|table| table.version > version),
-                )
-                .await;
-        }
-    }
-
-    fn start_arrivals(&self) {
-        // In this order: an arrival is listed until the table no longer has its transfer.
-        let (mut local, table) = (lock(&self.tenure.local), self.tenure.directory.table());
-        let own = table
-            .transfers
-            .iter()
-            .filter(|(_, one)| one.to == self.tenure.shard && table.is_owned(one.to, self.tenure.term));
-        for (id, transfer) in own {
-            if local.arriving.insert(*id, transfer.bundle.clone()).is_none() {
-                self.shard.spawn(moves::arrive(
-                    self.shard.clone(),
-                    Arc::clone(&self.tenure),
-                    *id,
-                    transfer.clone(),
-                ));
-            }
-        }
-    }
-
-    async fn start_departures(&mut self) {
-        let (shard, tenure, table) = (&self.shard, &self.tenure, self.tenure.directory.table());
-        let live = tenure.directory.live(&table);
-        if (self.planned.0, &self.planned.1) != (table.version, &live) {
-            self.planned = (
-                table.version,
-                live.clone(),
-                rules::plan(&table, &live, tenure.shard),
-            );
-        }
-        let (plan, now) = (&self.planned.2, shard.now());
-        self.uneven_since = (!plan.balance.is_empty()).then(|| self.uneven_since.unwrap_or(now));
-        let is_due = self
-            .uneven_since
-            .is_some_and(|since| now >= since + BALANCE_DELAY);
-        let calm = plan
-            .balance
-            .iter()
-            .filter(|(_, bundle)| is_due && bundle.groups.iter().all(|id| shard.locks.is_calm(id)));
-        let mut all = Moves::new();
-        for (to, bundle) in plan.gather.iter().chain(calm) {
-            if bundle.items().all(|item| tenure.has(item)) {
-                all.entry(*to).or_default().add(bundle);
-            }
-        }
-        for (to, bundle) in all {
-            // An earlier departure may have taken a part of it along.
-            if bundle.items().all(|item| tenure.has(item)) {
-                moves::depart(shard, tenure, to, bundle).await;
-            }
+            let changed = tenure.directory.wait_for(|table| table.version > version);
+            shard.runtime.within(REVIEW_INTERVAL / 4, changed).await;
         }
     }
 
@@ -218,7 +168,9 @@ impl<H: Host> Upkeep<H> {
         changes.extend(self.review_topics(&before, &changes));
         // A request may change an entry meanwhile, and knows better.
         let is_current = |table: &Table, change: &Change| match change {
-            Change::Group(id, _) => table.groups.get(id) == before.groups.get(id),
+            Change::Group(id, _) | Change::Ties(id, _) => {
+                table.groups.get(id) == before.groups.get(id) && table.ties.get(id) == before.ties.get(id)
+            }
             Change::Topic(name, new) => {
                 table.topics.get(name) == before.topics.get(name)
                     && match new {
@@ -242,48 +194,42 @@ impl<H: Host> Upkeep<H> {
         }
     }
 
-    /// Returns the entry that a group needs now; `None` if the engine does not have the group.
-    fn needed(&self, id: &str) -> Option<GroupEntry> {
-        let is_held = self.shard.locks.is_held(id);
-        self.shard.host.with(|core| {
-            let node = core.node();
-            let share_group = node.shares().groups().get(id);
-            if share_group.is_none() && !node.groups().groups().contains_key(id) {
-                return None;
-            }
-            let topics = node.topics_read_by(id);
-            // The search for a failing record must see the group's fetches.
-            let is_watched = share_group.is_none() && node.share_settings(id).dead_letter_topic.is_some();
-            let mut is_tied = is_held
-                || is_watched
-                || node.groups().has_own_state(id)
-                || share_group.is_some_and(|group| !group.members().is_empty());
-            if !is_tied && !topics.iter().all(|name| self.tenure.has(Item::Topic(name))) {
-                core.group(|groups, topics, now| {
-                    is_tied = groups.would_split(now, topics, id);
-                    Effects::default()
-                });
-            }
-            Some(GroupEntry {
-                shard: self.tenure.shard,
-                topics,
-                is_tied,
-            })
-        })
-    }
-
     fn review_groups(&mut self, table: &Table) -> Vec<Change> {
-        let (now, before, mut changes) = (self.shard.now(), std::mem::take(&mut self.groups), Vec::new());
-        for (id, entry) in table
-            .groups
-            .iter()
-            .filter(|(_, entry)| entry.shard == self.tenure.shard)
-        {
+        let (now, shard, mut changes) = (self.shard.now(), self.tenure.shard, Vec::new());
+        let (before, ties_before) = (std::mem::take(&mut self.groups), std::mem::take(&mut self.ties));
+        for (id, entry) in table.groups.iter().filter(|(_, entry)| entry.shard == shard) {
             if !self.tenure.has(Item::Group(id)) {
                 continue;
             }
+            let needs = ties::needs(&self.shard, &self.tenure, id, None);
+            let (needed, mut tied) = match needs {
+                Some(rules::Wish {
+                    topics,
+                    ties,
+                    is_tied,
+                    ..
+                }) => (
+                    Some(GroupEntry {
+                        shard,
+                        topics,
+                        is_tied,
+                    }),
+                    ties,
+                ),
+                // A member that fails at a record may take minutes to return.
+                None => (None, lock(&self.tenure.local).suspects.topics_of(id)),
+            };
+            for name in table.ties.get(id).map(|all| all - &tied).unwrap_or_default() {
+                let key = (id.clone(), name.clone());
+                let since = ties_before.get(&key).copied().unwrap_or(now);
+                if now < since + GROUP_LINGER {
+                    self.ties.insert(key, since);
+                    tied.insert(name);
+                }
+            }
+            let tied = Some(tied).filter(|tied| !tied.is_empty());
             let since = before.get(id).copied().unwrap_or(now);
-            match self.needed(id) {
+            match needed {
                 Some(needed) if needed == *entry => {}
                 Some(mut needed)
                     if (needed.is_tied && !entry.is_tied) || !needed.topics.is_subset(&entry.topics) =>
@@ -292,12 +238,18 @@ impl<H: Host> Upkeep<H> {
                     needed.is_tied |= entry.is_tied;
                     changes.push(Change::Group(id.clone(), Some(needed)));
                 }
-                needed if now >= since + GROUP_LINGER && (needed.is_some() || self.close_unused(id)) => {
+                needed
+                    if now >= since + GROUP_LINGER
+                        && (needed.is_some() || (tied.is_none() && self.close_unused(id))) =>
+                {
                     changes.push(Change::Group(id.clone(), needed));
                 }
                 _ => {
                     self.groups.insert(id.clone(), since);
                 }
+            }
+            if tied.as_ref() != table.ties.get(id) {
+                changes.push(Change::Ties(id.clone(), tied));
             }
         }
         changes
@@ -319,13 +271,7 @@ impl<H: Host> Upkeep<H> {
 
     fn review_topics(&mut self, table: &Table, of_groups: &[Change]) -> Vec<Change> {
         let (now, shard) = (self.shard.now(), self.tenure.shard);
-        let seconds = (now - std::mem::replace(&mut self.reviewed_at, now)).as_secs_f64();
         let traffic = std::mem::take(&mut lock(&self.tenure.local).traffic);
-        let class_of = |name: &str| {
-            traffic
-                .get(name)
-                .map(|bytes| rules::traffic_class((*bytes as f64 / seconds).ceil() as u64))
-        };
         let changed = of_groups.iter().filter_map(|change| {
             if let Change::Group(_, entry) = change {
                 entry.as_ref()
@@ -347,35 +293,32 @@ impl<H: Host> Upkeep<H> {
         let live = self.tenure.directory.live(table);
         let mut changes = Vec::from_iter(new.into_iter().map(|name| {
             // Its clients are here already, or where Metadata has sent them.
-            let (class, hashed) = (class_of(&name), rules::by_hash(&live, &name));
-            let shard = hashed.filter(|_| class.is_none()).unwrap_or(shard);
+            let (is_used, hashed) = (traffic.contains_key(&name), rules::by_hash(&live, &name));
+            let shard = hashed
+                .filter(|_| !is_used || !live.contains(&shard))
+                .unwrap_or(shard);
             Change::Topic(
                 name,
                 Some(TopicEntry {
                     shard,
-                    class: class.unwrap_or(0),
+                    class: is_used.into(),
                 }),
             )
         }));
-        let mut before = std::mem::take(&mut self.topics);
-        for (name, entry) in table.topics.iter().filter(|(_, entry)| entry.shard == shard) {
-            let is_adopted = || self.shard.read(|node| node.topic_by_name(name).is_some());
-            let class = class_of(name).or_else(|| is_adopted().then_some(0));
-            if class == Some(entry.class) || self.tenure.locate(Item::Topic(name)) != Location::Here {
-                continue;
+        let own = || table.topics.iter().filter(|(_, entry)| entry.shard == shard);
+        self.traffic
+            .add(now, own().map(|(name, entry)| (name, entry.class)), &traffic);
+        let before = std::mem::take(&mut self.unused_since);
+        for (name, entry) in own() {
+            let class = self.traffic.class(name).unwrap_or(entry.class);
+            let is_unused = class == 0 && self.shard.read(|node| node.topic_by_name(name).is_none());
+            let since = before.get(name).copied().unwrap_or(now);
+            if is_unused {
+                self.unused_since.insert(name.clone(), since);
             }
-            let mut lull = before.remove(name).unwrap_or(Lull {
-                since: now,
-                peak: None,
-            });
-            lull.peak = lull.peak.max(class);
-            if class > Some(entry.class) || now >= lull.since + TOPIC_LINGER {
-                changes.push(Change::Topic(
-                    name.clone(),
-                    lull.peak.map(|class| TopicEntry { shard, class }),
-                ));
-            } else {
-                self.topics.insert(name.clone(), lull);
+            let wanted = (!is_unused || now < since + TOPIC_LINGER).then_some(TopicEntry { shard, class });
+            if wanted != Some(*entry) && self.tenure.locate(Item::Topic(name)) == Location::Here {
+                changes.push(Change::Topic(name.clone(), wanted));
             }
         }
         changes

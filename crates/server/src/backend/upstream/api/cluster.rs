@@ -27,7 +27,13 @@ use crate::net::connection::{Close, Peer};
 /// Returns the nodes that run the shard, or any shard of its directory, at the listener that the client has used.
 /// The first is the controller.
 pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
-    let serving = routes(shard).map(|routes| Vec::from_iter(routes.nodes()));
+    let routes = routes(shard);
+    let serving = routes.as_ref().map(|routes| Vec::from_iter(routes.nodes()));
+    let namesake = |node| {
+        routes
+            .as_ref()?
+            .listener(node, &shard.node.profile.listeners.get(peer.listener)?.name)
+    };
     let view = shard.node.view.borrow();
     let at = |node_id, host: &str, port: u16| MetadataResponseBroker {
         node_id,
@@ -41,7 +47,7 @@ pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponse
         .iter()
         .filter(|node| node.id != shard.node.id && shard.settings.index < node.shards);
     let others = others.filter_map(|node| {
-        let (host, port) = node.listeners.get(peer.listener)?;
+        let (host, port) = node.listeners.get(namesake(node.id).unwrap_or(peer.listener))?;
         Some(at(node.id, host, port.checked_add(shard.settings.index)?))
     });
     let mut all: Vec<_> = others

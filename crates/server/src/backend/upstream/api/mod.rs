@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 use anabranch_core::security::{CLUSTER_NAME, ResourceType};
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::Cluster;
+use anabranch_upstream::directory::Cause;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::Incoming;
 use anabranch_wire::msg::*;
@@ -260,6 +261,20 @@ impl Standby {
         } else {
             Self::TakingOver
         }
+    }
+}
+
+/// Returns the line for `/readyz` if the node cannot serve clients, or send them to one that can.
+pub(super) fn outage(shard: &Shard) -> Option<&'static str> {
+    let routes = shard.node.directory().map(|directory| directory.routes());
+    let cause = routes.and_then(|routes| Some(routes.hindrance(shard.node.id)?.cause));
+    match (Standby::of(shard), cause) {
+        _ if *shard.node.stop.borrow() => Some("shutting down\n"),
+        (Standby::CutOff, _) => Some("the node cannot reach Kafka\n"),
+        (Standby::TakingOver, _) if !shard.is_owner => Some("the node has no shard yet\n"),
+        (_, Some(Cause::Unfit)) => Some("the node's listeners cannot serve the clients of the other nodes\n"),
+        (_, Some(Cause::Unreached)) => Some("no client has reached the node at its advertised address\n"),
+        _ => None,
     }
 }
 

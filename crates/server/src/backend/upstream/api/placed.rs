@@ -174,6 +174,20 @@ fn publishing(routed: Routed<'_, '_>) -> Handled {
 pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Handled {
     use ApiKey::*;
     let (key, version, gate) = (routed.1.header.api_key, routed.1.version(), Gate(tenure, routed));
+    if let Some(tenure) = &gate.0
+        && matches!(
+            key,
+            Fetch
+                | Produce
+                | JoinGroup
+                | Heartbeat
+                | ConsumerGroupHeartbeat
+                | ShareGroupHeartbeat
+                | ShareFetch
+        )
+    {
+        tenure.note_client(gate.1.1.peer.listener);
+    }
     macro_rules! with_one_error {
         ($request:ty) => {
             gate.of(

@@ -1,0 +1,110 @@
+//! Which topics must be in a group's shard, because the shard has to see the group's fetches of them.
+//!
+//! A share group needs all its topics. A consumer group needs those that it has split or that a split would help, and those
+//! in which it has a record to skip or to [find](super::suspects). Signs against a split can show in any topic, so a
+//! group that is not declared needs all topics while it needs one for a split.
+
+use anabranch_core::elastic::{self, MemberState, RecordOrder, SlotCounts};
+use anabranch_core::group::{Counts, Effects, Topics};
+use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::node::Node;
+use anabranch_engine::journal::Appender;
+
+use super::Tenure;
+use crate::directory::Item;
+use crate::directory::rules::Wish;
+use crate::directory::table::Names;
+use crate::lock;
+use crate::shard::{Host, Locked, Shard};
+
+/// Without counts the planner only names the partitions that it would split.
+struct Uncounted;
+
+impl Counts for Uncounted {
+    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
+        None
+    }
+}
+
+/// Returns the topics in which the planner would consider a split if they were here, and it saw the members fetch.
+fn worth_splitting(core: &mut Locked<'_, impl Appender>, tenure: &Tenure, id: &str, is_held: bool) -> Names {
+    let mut found = None;
+    core.group(|groups, topics, now| {
+        if is_held || groups.is_wanted(id) || groups.would_split(now, topics, id) {
+            found = groups.look_at(now, topics, id, &Uncounted);
+        }
+        Effects::default()
+    });
+    let Some(mut snapshot) = found else {
+        return Names::new();
+    };
+    snapshot.unrevocable.clear();
+    for member in snapshot
+        .members
+        .values_mut()
+        .filter(|one| one.state == MemberState::Paused)
+    {
+        member.state = MemberState::Drained;
+    }
+    // The topics of a held group are excluded while they are elsewhere.
+    for topic in snapshot
+        .topics
+        .values_mut()
+        .filter(|one| is_held && !tenure.has(Item::Topic(&one.name)))
+    {
+        topic.excluded = None;
+    }
+    let candidates = elastic::plan(&snapshot).uncounted.into_iter();
+    candidates
+        .filter_map(|one| Some(snapshot.topics.get(&one.topic)?.name.clone()))
+        .collect()
+}
+
+fn is_declared(node: &Node, id: &str, read: &Names) -> bool {
+    let mut topics = read.iter().filter_map(|name| node.topic_by_name(name));
+    topics.all(|topic| node.partitions().record_order(id, topic.id) != RecordOrder::Auto)
+}
+
+/// Returns the topics in which a group has a record that it has yet to skip, or searches for one.
+fn with_failing_records(node: &Node, id: &str) -> Names {
+    let groups = node.groups();
+    let skipped = groups
+        .groups()
+        .get(id)
+        .into_iter()
+        .flat_map(|group| &group.skipped);
+    let ahead = skipped.filter(|(key, offsets)| groups.committed(id, **key).as_ref() <= offsets.last());
+    let sought = groups.failing_records(id).into_iter().map(|record| record.key.0);
+    let topics = ahead.map(|(key, _)| key.0).chain(sought);
+    topics
+        .filter_map(|topic| Some(node.topic_by_id(topic)?.name.clone()))
+        .collect()
+}
+
+/// Returns what a group needs now, if it is about to split or skip in `more`; `None` if the engine does not have the group.
+pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: Option<&str>) -> Option<Wish> {
+    let is_held = shard.locks.is_held(id);
+    shard.host.with(|core| {
+        let node = core.node();
+        let mut wish = Wish {
+            group: Some(id.to_owned()),
+            topics: node.topics_read_by(id),
+            ..Wish::default()
+        };
+        if let Some(group) = node.shares().groups().get(id) {
+            wish.is_tied = !group.members().is_empty();
+            return Some(wish);
+        }
+        node.groups().groups().get(id)?;
+        wish.ties = node.topics_split_by(id);
+        wish.ties.extend(more.map(str::to_owned));
+        if !wish.topics.iter().all(|name| tenure.has(Item::Topic(name))) {
+            wish.ties.extend(worth_splitting(core, tenure, id, is_held));
+        }
+        wish.is_tied = !wish.ties.is_empty() && !is_declared(core.node(), id, &(&wish.topics | &wish.ties));
+        wish.ties.extend(with_failing_records(core.node(), id));
+        wish.ties.extend(lock(&tenure.local).suspects.topics_of(id));
+        wish.topics.extend(wish.ties.iter().cloned());
+        Some(wish)
+    })
+}
