@@ -334,19 +334,22 @@ impl Run {
             let (Some(home), None) = (keeping.next(), keeping.next()) else {
                 bail!("{SETTLES}: not exactly one engine has {id}")
             };
-            let needed = if is_tied || topics.len() < TIED_TOPICS {
-                topics.len()
-            } else {
-                1
-            };
+            let needed = if is_tied { topics.len() } else { 1 };
             ensure!(
                 topics.iter().filter(|name| has(home, name)).count() >= needed,
                 "{SETTLES}: {id} is not with its topics"
             );
         }
+        // A node that has crashed repeatedly gets no work yet.
+        let is_hindered = |shard: &Shard<Handle>| {
+            let routes = shard.tenure().map(|tenure| tenure.directory().routes());
+            routes.is_some_and(|routes| routes.hindrance(shard.host.link.node).is_some())
+        };
+        let has_any = |shard: &Shard<Handle>| (0..TOPICS).any(|index| has(shard, &topic(index)));
         let mut loads = Vec::from_iter(
             serving
                 .iter()
+                .filter(|shard| !is_hindered(shard) || has_any(shard))
                 .map(|shard| (0..TOPICS).filter(|index| has(shard, &topic(*index))).count()),
         );
         loads.sort_unstable();
