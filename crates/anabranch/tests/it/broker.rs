@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use crate::support::{Broker, Process, finish, program};
+use crate::support::{Broker, Process, finish, program, run, serve};
 
 /// Bytes that a careless tool would change: empty lines, carriage returns, bytes that are not UTF-8, zero bytes.
 fn awkward_lines(count: usize) -> Vec<u8> {
@@ -428,4 +428,35 @@ fn the_cluster_is_described() {
         cluster["nodes"][0]["port"]
     );
     assert_eq!(address, broker.address);
+}
+
+#[test]
+fn a_node_is_drained_by_its_address_and_undrained() {
+    let folders = [(); 3].map(|()| tempfile::TempDir::new().unwrap());
+    let start = |index: usize, more: &[&str]| {
+        let (process, started) = serve(folders[index].path(), more);
+        (
+            process,
+            started["kafka"][0]["address"].as_str().unwrap().to_owned(),
+        )
+    };
+    let (_kafka, kafka) = start(0, &[]);
+    let [(_first, first), (_second, second)] = [1, 2].map(|index| start(index, &["--upstream", &kafka]));
+    let order = |verb: &str, node: &str, at: &str| {
+        run(&["cluster", verb, node, "--bootstrap", at, "--format", "json"])
+    };
+    assert!(order("drain", "1", &kafka).expect(3).err.contains("embedded log"));
+    assert!(order("drain", "other:1", &first).expect(3).err.contains(&second));
+    let drained = order("drain", &second, &first).expect(0).json();
+    assert_eq!(drained["drained"], true);
+    assert!(
+        order("drain", &first, &first)
+            .expect(1)
+            .err
+            .contains("no other node")
+    );
+    let undrained = order("undrain", &drained["node"].to_string(), &second)
+        .expect(0)
+        .json();
+    assert_eq!(undrained["drained"], false);
 }

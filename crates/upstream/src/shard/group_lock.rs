@@ -301,6 +301,7 @@ impl Admission {
             let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
             return Err(Refused::new(ErrorCode::InvalidGroupId, text));
         }
+        super::spread::admit_early(shard, &self.group, &self.topics).await?;
         let failed = |failure| retriable(format!("the topics cannot be looked up: {failure}"));
         let unwatched = topics::unwatched(shard, &self.topics);
         topics::adopt(shard, &unwatched).await.map_err(failed)?;

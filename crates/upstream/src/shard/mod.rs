@@ -8,10 +8,11 @@
 //! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
-//! | [`topics`], `topic_usage` | Kafka's topics in the state; which of them are watched and kept |
+//! | [`topics`], `adoption`, `topic_usage` | Kafka's topics in the state; adding many at once; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
 //! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
 
+mod adoption;
 pub mod bounds;
 pub mod group_lock;
 mod lease;
@@ -153,6 +154,7 @@ pub struct ShardState {
     mark: split_mark::SplitMark,
     share_locks: share_locks::ShareLocks,
     topics: topics::Directory,
+    adoptions: adoption::Batches,
     earlier_losses: Mutex<truncation::EarlierLosses>,
     /// Until when an unknown slice id may be from a journal that was lost.
     distrusts_slices_until: Option<Instant>,
@@ -175,6 +177,7 @@ impl ShardState {
             settings: settings.clone(),
             share_locks: share_locks::ShareLocks::default(),
             topics: topics::Directory::default(),
+            adoptions: adoption::Batches::default(),
             earlier_losses: Mutex::default(),
             distrusts_slices_until: None,
             session_grace_ms: 0,

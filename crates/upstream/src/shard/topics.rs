@@ -22,6 +22,7 @@ use anabranch_wire::msg::metadata::MetadataResponseTopic;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::adoption::{self, News};
 use super::topic_usage::TopicUsage;
 use super::{Host, Locked, RESERVED_PREFIX, Shard};
 use crate::cluster::metadata_request;
@@ -184,8 +185,7 @@ pub async fn take(shard: &Shard<impl Host>, described: &[MetadataResponseTopic])
 
 /// Brings the state up to what Kafka has said of these topics.
 async fn update_from(shard: &Shard<impl Host>, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
-    let cluster = &shard.settings.cluster;
-    let news: Vec<(String, TopicId, usize)> = shard.read(|node| {
+    let news: News = shard.read(|node| {
         let deleted = lock(&shard.topics.deleted_at);
         let exist = described
             .iter()
@@ -204,15 +204,21 @@ async fn update_from(shard: &Shard<impl Host>, described: &[MetadataResponseTopi
                 && !deleted.contains_key(id)
                 && !name.starts_with(RESERVED_PREFIX)
         });
-        news.map(|(name, id, count)| (name.clone(), id, count)).collect()
+        news.map(|(name, id, count)| (name.clone(), (id, count)))
+            .collect()
     });
     if news.is_empty() {
         return Ok(());
     }
-    let names: Vec<String> = news.iter().map(|(name, ..)| name.clone()).collect();
+    adoption::adopt(shard, news).await
+}
+
+/// Asks Kafka for the policies and bounds of topics, and creates or grows them.
+pub(super) async fn add_all(shard: &Shard<impl Host>, news: News) -> Result<(), Failure> {
+    let (cluster, names) = (&shard.settings.cluster, Vec::from_iter(news.keys().cloned()));
     let partitions = news
         .iter()
-        .flat_map(|(name, _, count)| (0..*count as i32).map(|index| (name.clone(), index)));
+        .flat_map(|(name, (_, count))| (0..*count as i32).map(|index| (name.clone(), index)));
     let partitions: Vec<_> = partitions.collect();
     let (policies, bounds) = tokio::join!(
         topics::configs(cluster, &names, &[POLICY]),
@@ -220,7 +226,7 @@ async fn update_from(shard: &Shard<impl Host>, described: &[MetadataResponseTopi
     );
     let mut policies = policies?;
     shard.update(|update| {
-        for (name, id, count) in news {
+        for (name, (id, count)) in news {
             let configs = match policies.remove(&name) {
                 Some(Ok(configs)) => configs,
                 // It is looked at again, and until then not split.

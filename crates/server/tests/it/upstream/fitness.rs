@@ -170,7 +170,7 @@ async fn a_node_that_is_cut_off_from_kafka_is_not_ready_and_a_standby_is() {
     let kafka = kafka().await;
     let (owner, standby) = (node(&kafka).await, node(&kafka).await);
     assert!(is_ready(&owner).await && is_ready(&standby).await);
-    drop(kafka);
+    kafka.running.shutdown().await.unwrap();
     until(async || !is_ready(&owner).await && !is_ready(&standby).await).await;
     assert_eq!(
         parts(&http_get(owner.http_address().unwrap(), "/healthz").await).0,

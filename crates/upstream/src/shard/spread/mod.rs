@@ -41,6 +41,7 @@ use std::time::Duration;
 use anabranch_core::node::Options;
 use tokio::sync::watch;
 
+pub(super) use requests::admit_early;
 pub use requests::{admit, gather, moved_during, place_topics};
 pub use settings::publish_settings;
 pub use stay::Stay;

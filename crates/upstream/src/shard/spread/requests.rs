@@ -16,7 +16,7 @@ use crate::directory::rules::{self, Wish};
 use crate::directory::table::{Names, Table};
 use crate::kafka::unless;
 use crate::lock;
-use crate::shard::{Host, Shard};
+use crate::shard::{Host, RESERVED_PREFIX, Shard};
 
 /// How long Metadata waits for the directory. A topic without an entry is served all the same.
 const PLACE_TIME: Duration = Duration::from_secs(1);
@@ -60,11 +60,15 @@ async fn fulfil(tenure: &Tenure, wish: Wish) {
     unless(directory.wait_for(|table| wish.is_met(table)), all).await;
 }
 
-/// Gives those of these topics a shard that this one has adopted.
+/// Gives these topics a shard. They must exist in Kafka.
 pub async fn place_topics(shard: &Shard<impl Host>, names: &[String]) {
     if let Some(tenure) = shard.tenure() {
         let wish = Wish {
-            topics: known(shard, names),
+            topics: names
+                .iter()
+                .filter(|name| !name.starts_with(RESERVED_PREFIX))
+                .cloned()
+                .collect(),
             ..Wish::default()
         };
         shard.runtime.within(PLACE_TIME, fulfil(tenure, wish)).await;
@@ -90,6 +94,30 @@ pub async fn admit(
         group: Some(group.to_owned()),
         ties: Names::new(),
         is_tied,
+    };
+    admit_for(shard, tenure, group, wish).await
+}
+
+/// Does what [`admit`] does for a new group whose topics all have a shard, so that only the group's shard adopts them.
+pub(in crate::shard) async fn admit_early(
+    shard: &Shard<impl Host>,
+    group: &str,
+    topics: &[String],
+) -> Result<(), Refused> {
+    let Some(tenure) = shard.tenure() else {
+        return Ok(());
+    };
+    let table = tenure.directory.table();
+    if table.groups.contains_key(group)
+        || topics.is_empty()
+        || !topics.iter().all(|name| table.topics.contains_key(name))
+    {
+        return Ok(());
+    }
+    let wish = Wish {
+        topics: topics.iter().cloned().collect(),
+        group: Some(group.to_owned()),
+        ..Wish::default()
     };
     admit_for(shard, tenure, group, wish).await
 }

@@ -296,8 +296,6 @@ async fn describe_topics(
         });
     }
     if shard.is_owner && asked.topics.is_some() {
-        // Otherwise the request that needs the topic tries again.
-        let _ = topics::take(shard, &described).await;
         let names = Vec::from_iter(
             described
                 .iter()
@@ -305,6 +303,12 @@ async fn describe_topics(
                 .filter_map(|topic| topic.name.clone()),
         );
         spread::place_topics(shard, &names).await;
+        let is_own = |topic: &&MetadataResponseTopic| {
+            let name = topic.name.as_deref().unwrap_or_default();
+            shard.locate(Item::Topic(name)) != spread::Location::Elsewhere
+        };
+        // After a failure the request that needs the topic tries again.
+        let _ = topics::take(shard, &Vec::from_iter(described.iter().filter(is_own).cloned())).await;
         let items = Vec::from_iter(names.iter().map(String::as_str).map(Item::Topic));
         Leaders::wait_for(shard, &items).await;
     }

@@ -267,11 +267,16 @@ impl Standby {
 /// Returns the line for `/readyz` if the node cannot serve clients, or send them to one that can.
 pub(super) fn outage(shard: &Shard) -> Option<&'static str> {
     let routes = shard.node.directory().map(|directory| directory.routes());
-    let cause = routes.and_then(|routes| Some(routes.hindrance(shard.node.id)?.cause));
+    let cause = routes
+        .as_ref()
+        .and_then(|routes| Some(routes.hindrance(shard.node.id)?.cause));
+    // Until then it has not judged its own fitness.
+    let is_announced =
+        routes.is_none_or(|routes| cause.is_some() || routes.nodes().any(|node| node == shard.node.id));
     match (Standby::of(shard), cause) {
         _ if *shard.node.stop.borrow() => Some("shutting down\n"),
         (Standby::CutOff, _) => Some("the node cannot reach Kafka\n"),
-        (Standby::TakingOver, _) if !shard.is_owner => Some("the node has no shard yet\n"),
+        (Standby::TakingOver, _) if !shard.is_owner || !is_announced => Some("the node has no shard yet\n"),
         (_, Some(Cause::Unfit)) => Some("the node's listeners cannot serve the clients of the other nodes\n"),
         (_, Some(Cause::Unreached)) => Some("no client has reached the node at its advertised address\n"),
         _ => None,
