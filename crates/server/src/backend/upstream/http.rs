@@ -15,7 +15,8 @@ fn is_served(method: &Method, route: &str) -> bool {
             "groups",
             _,
             "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release",
-        ] => true,
+        ]
+        | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
         | ["topics", _, "record"]
