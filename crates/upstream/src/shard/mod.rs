@@ -69,6 +69,10 @@ pub trait Host: Clone + Send + Sync + 'static {
     fn passes_groups(&self) -> bool {
         true
     }
+    /// Returns whether the host forwards the requests of this group's members.
+    fn passes_group(&self, _group: &str) -> bool {
+        self.passes_groups()
+    }
     /// Reports that the entries up to this one are durable, and that the lease is renewed.
     fn committed(&self, upto: Lsn);
     /// Reports that groups have come from another shard. What their members were delivered must be read again.

@@ -72,7 +72,7 @@ impl<H: Host> Mirror<H> {
                 is_modern,
             )
         });
-        is_released &= self.shard.host.passes_groups() && self.lock.pinned().is_none();
+        is_released &= self.shard.host.passes_group(&self.group) && self.lock.pinned().is_none();
         if is_released && !self.lock.is_released.load(Ordering::Relaxed) {
             // An operator's request may just have taken the group.
             is_released = !self.lock.expects_join(self.shard.now());
