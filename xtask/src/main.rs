@@ -45,7 +45,7 @@ usage: cargo xtask COMMAND [ARGS]
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
   soak     one broker under changing clients must level off (--minutes N, default 30)
   kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092)
-  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream; --share; --letters; --placement; --mutants; --tuned for long runs)
+  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream, --fixed-shards; --share; --letters; --placement; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)

@@ -15,7 +15,8 @@
 //! map; so a seed is a run, and the same seed twice is the same run, byte for byte of its trace. What nobody asks for is not told:
 //! a run keeps a hash of its course, and makes words of itself only to be compared or shown ([`world::Keep`]).
 //!
-//! With `--upstream` a model Kafka takes the place of the store and its disk (`broker/upstream`).
+//! With `--upstream` a model Kafka takes the place of the store and its disk (`broker/upstream`). Share groups, dead
+//! letters and placement have clients and oracles of their own (`workloads`).
 //!
 //! A violation is reported with its seed, and with its story: what concerned the partition that it is about.
 //! `cargo xtask sim --first SEED --seeds 1` runs it again.
@@ -31,19 +32,18 @@ pub mod declaration;
 pub mod disk;
 pub mod faults;
 pub mod focus;
-pub mod letters;
+pub mod known;
 pub mod message;
 pub mod mutants;
 pub mod net;
 pub mod oracle;
-pub mod placement;
 pub mod plan;
 pub mod record;
 pub mod rng;
 pub mod run;
-pub mod share;
 pub mod sights;
 pub mod twins;
+pub mod workloads;
 pub mod world;
 
 pub use run::{Outcome, Run};

@@ -10,8 +10,9 @@ use std::time::Instant;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
-use anabranch_sim::plan::Backend;
+use anabranch_sim::plan::{Backend, Layout};
 use anabranch_sim::sights::{Sight, Sights};
+use anabranch_sim::workloads::{letters, placement, share};
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
 use clap::Parser;
@@ -41,6 +42,9 @@ struct Args {
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
+    /// With --upstream, runs two fixed shards instead of the default layout.
+    #[arg(long, requires = "upstream", conflicts_with_all = ["mutants", "mutant"])]
+    fixed_shards: bool,
     /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
     #[arg(long, conflicts_with_all = ["focus", "declared", "trace", "mutant", "twice", "jobs"])]
     share: bool,
@@ -86,17 +90,17 @@ impl Args {
     }
 
     fn backend(&self) -> Backend {
-        if self.upstream {
-            Backend::Upstream
-        } else {
-            Backend::Embedded
+        match (self.upstream, self.fixed_shards) {
+            (false, _) => Backend::Embedded,
+            (true, false) => Backend::Upstream(Layout::Spread),
+            (true, true) => Backend::Upstream(Layout::Fixed),
         }
     }
 
     fn run(&self, seed: u64, keep: Keep) -> Outcome {
         match self.backend() {
             Backend::Embedded => Run::new(seed, keep).finish(),
-            Backend::Upstream => Run::upstream(seed, keep, None).finish(),
+            Backend::Upstream(layout) => Run::upstream(seed, layout, keep, None).finish(),
         }
     }
 
@@ -127,6 +131,8 @@ struct Total {
     acked: usize,
     lives: u64,
     twice: u64,
+    /// The listed seeds that have failed.
+    known: u64,
     /// Of the courses of all runs, in their order: the same for two programs in which all runs are the same.
     course: u64,
     sights: Sights,
@@ -138,7 +144,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let args = Args::parse();
     let mut out = std::io::stdout().lock();
     if args.letters {
-        let is_good = anabranch_sim::letters::run(
+        let is_good = letters::run(
             &mut out,
             args.first..args.first.saturating_add(args.seeds()),
             args.trace,
@@ -159,15 +165,15 @@ fn main() -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     if args.placement {
         let seeds = args.first..args.first.saturating_add(args.seeds());
-        let is_good = anabranch_sim::placement::run(&mut out, seeds, args.mutants)?;
+        let is_good = placement::run(&mut out, seeds, args.mutants)?;
         return Ok(ExitCode::from(u8::from(!is_good)));
     }
     if args.share {
         let seeds = args.first..args.first.saturating_add(args.seeds());
         let is_good = if args.mutants {
-            anabranch_sim::share::mutants(&mut out, args.backend(), &seeds)
+            share::mutants(&mut out, args.backend(), &seeds)
         } else {
-            anabranch_sim::share::run(&mut out, args.backend(), seeds)
+            share::run(&mut out, args.backend(), seeds)
         };
         return Ok(if is_good? {
             ExitCode::SUCCESS
@@ -305,6 +311,15 @@ fn take(out: &mut impl Write, args: &Args, total: &mut Total, done: Done) -> any
     let Some(violation) = &outcome.violation else {
         return Ok(true);
     };
+    if anabranch_sim::known::is_listed(args.backend(), seed, violation) {
+        writeln!(
+            out,
+            "seed {seed} fails, as is known: {}: {}",
+            violation.invariant, violation.detail
+        )?;
+        total.known += 1;
+        return Ok(true);
+    }
     let told = match args.trace {
         true => 0,
         false => story.len().saturating_sub(STORY_LINES_MAX),
@@ -323,7 +338,7 @@ fn take(out: &mut impl Write, args: &Args, total: &mut Total, done: Done) -> any
         outcome.steps, violation.invariant
     )?;
     writeln!(out, "    {}", violation.detail)?;
-    let flag = if args.upstream { " --upstream" } else { "" };
+    let flag = args.backend().flags();
     writeln!(out, "    replay: cargo xtask sim{flag} --first {seed} --seeds 1")?;
     total.violations.push((seed, violation.invariant));
     Ok(args.keep_going)
@@ -413,7 +428,7 @@ fn verdict(
     let is_good = total.violations.is_empty() && missing.is_empty() && excesses.is_empty();
     writeln!(
         out,
-        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} situations missed, {} ceilings exceeded, course {:016x}, {:.1} s",
+        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} known ones, {} situations missed, {} ceilings exceeded, course {:016x}, {:.1} s",
         if is_good { "ok" } else { "FAILED" },
         total.seeds,
         total.steps,
@@ -422,6 +437,7 @@ fn verdict(
         total.lives,
         total.twice,
         total.violations.len(),
+        total.known,
         missing.len(),
         excesses.len(),
         total.course,

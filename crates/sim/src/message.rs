@@ -159,6 +159,21 @@ pub enum Request {
 }
 
 impl Request {
+    /// Returns the group whose coordinator handles it.
+    pub fn group(&self) -> Option<&str> {
+        Some(match self {
+            Self::Join(request) => &request.group_id,
+            Self::Sync(request) => &request.group_id,
+            Self::Heartbeat(request) => &request.group_id,
+            Self::Leave(request) => &request.group_id,
+            Self::ConsumerHeartbeat(request) => &request.group_id,
+            Self::OffsetCommit(request) => &request.group_id,
+            Self::OffsetFetch(request) | Self::StableOffsetFetch(request) => &request.group_id,
+            Self::OffsetDelete { group, .. } => group,
+            _ => return None,
+        })
+    }
+
     /// The gist of it, for the trace.
     pub fn brief(&self) -> String {
         let what = match self {

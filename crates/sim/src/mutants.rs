@@ -9,10 +9,11 @@ use anabranch_core::cursor::Fault;
 
 use crate::broker::Mutant;
 use crate::focus::Focus;
-use crate::plan::{Backend, Plan};
+use crate::plan::{Backend, Layout, Plan};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
+/// They are tried on fixed shards.
 const UPSTREAM: [Mutant; 11] = [
     Mutant::GapUnread,
     Mutant::NoLease,
@@ -27,19 +28,22 @@ const UPSTREAM: [Mutant; 11] = [
     Mutant::ReleasedUnrevoked,
 ];
 
+/// They are tried in the default layout.
+const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurable];
+
 /// The rule that a mutant breaks.
 #[derive(Clone, Copy)]
 enum Rule {
     /// It is tried on the embedded log.
     Split(Fault),
-    Upstream(Mutant),
+    Upstream(Mutant, Layout),
 }
 
 impl std::fmt::Debug for Rule {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Split(fault) => fault.fmt(f),
-            Self::Upstream(mutant) => mutant.fmt(f),
+            Self::Upstream(mutant, _) => mutant.fmt(f),
         }
     }
 }
@@ -93,7 +97,8 @@ impl Trial<'_> {
             split()
                 .copied()
                 .map(Rule::Split)
-                .chain(UPSTREAM.map(Rule::Upstream))
+                .chain(UPSTREAM.map(|mutant| Rule::Upstream(mutant, Layout::Fixed)))
+                .chain(MOVES.map(|mutant| Rule::Upstream(mutant, Layout::Spread)))
         };
         let is_chosen = |fault: &Rule| self.only.is_none_or(|only| format!("{fault:?}") == only);
         let chosen: Vec<Rule> = all().filter(is_chosen).collect();
@@ -193,8 +198,9 @@ fn focus_for(fault: Fault) -> Option<Focus> {
 /// Returns whether a run is of the kind in which a fault is likely to show.
 fn can_show(rule: Rule, seed: u64) -> bool {
     let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
-    let Rule::Split(fault) = rule else {
-        return draw(Backend::Upstream).broker.is_elastic();
+    let fault = match rule {
+        Rule::Split(fault) => fault,
+        Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_elastic(),
     };
     let plan = draw(Backend::Embedded);
     if let Some(focus) = focus_for(fault) {
@@ -220,7 +226,9 @@ fn can_show(rule: Rule, seed: u64) -> bool {
 fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
     match rule {
         Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault)).finish(),
-        Rule::Upstream(mutant) => Run::upstream(seed, Keep::Nothing, is_broken.then_some(mutant)).finish(),
+        Rule::Upstream(mutant, layout) => {
+            Run::upstream(seed, layout, Keep::Nothing, is_broken.then_some(mutant)).finish()
+        }
     }
 }
 

@@ -25,7 +25,27 @@ pub enum Backend {
     /// In the embedded log, on a simulated disk.
     Embedded,
     /// In a model Kafka. Such runs have no queue mode, transactions, compaction or ACLs.
-    Upstream,
+    Upstream(Layout),
+}
+
+impl Backend {
+    /// Returns the simulator's flags for it, each after a space.
+    pub fn flags(self) -> &'static str {
+        match self {
+            Self::Embedded => "",
+            Self::Upstream(Layout::Spread) => " --upstream",
+            Self::Upstream(Layout::Fixed) => " --upstream --fixed-shards",
+        }
+    }
+}
+
+/// How the nodes of upstream mode divide the work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// The default: each node has a shard, and the directory moves topics and groups between them.
+    Spread,
+    /// With `upstream.shards=2`: the nodes' group moves whole shards.
+    Fixed,
 }
 
 /// A group and what it reads.
@@ -102,13 +122,9 @@ impl Plan {
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
         draw_producers(rng, scope, backend, &mut clients);
-        broker.upstream = (!is_embedded).then(|| Upstream {
-            producers: 1..clients.len(),
-            visitors: 0..0,
-            protocol: crate::oracle::moves::Protocol::draw(rng),
-            failing_percent: rng.below(4),
-            mutant: None,
-        });
+        if let Backend::Upstream(layout) = backend {
+            broker.upstream = Some(Upstream::draw(rng, layout, 1..clients.len()));
+        }
         if has_queues {
             let seat = draw_seat(&mut of_queues, clients.len());
             clients.push(Box::new(Idempotent::new(seat, QUEUED, of_queues.between(5, 150))));
@@ -236,7 +252,7 @@ fn draw_producers(rng: &mut Rng, scope: Scope, backend: Backend, clients: &mut V
         clients.push(match backend {
             Backend::Embedded => Box::new(Idempotent::new(seat, topic, pause_ms)),
             // Sequence numbers would test only the model Kafka.
-            Backend::Upstream => Box::new(Producer::new(seat, topic, 2 * pause_ms)),
+            Backend::Upstream(_) => Box::new(Producer::new(seat, topic, 2 * pause_ms)),
         });
     }
 }

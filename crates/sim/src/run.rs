@@ -25,7 +25,7 @@ use crate::net::Net;
 use crate::oracle::commits::Key;
 use crate::oracle::exemptions::{Exemption, Exemptions};
 use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
-use crate::plan::{Backend, Group, Plan};
+use crate::plan::{Backend, Group, Layout, Plan};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
 
@@ -104,8 +104,8 @@ impl Run {
     }
 
     /// The run of a seed in upstream mode, perhaps with nodes that break a rule.
-    pub fn upstream(seed: u64, keep: Keep, mutant: Option<Mutant>) -> Self {
-        Self::on(Backend::Upstream, seed, keep, |broker| {
+    pub fn upstream(seed: u64, layout: Layout, keep: Keep, mutant: Option<Mutant>) -> Self {
+        Self::on(Backend::Upstream(layout), seed, keep, |broker| {
             broker
                 .upstream
                 .iter_mut()
@@ -296,7 +296,7 @@ impl Run {
             Event::Start => self.with(|ctx, broker, _| broker.start(ctx)),
             Event::Fault => self.tick(),
         }
-        if matches!(self.stage, Stage::Last { .. }) && self.broker.is_up() {
+        if matches!(self.stage, Stage::Last { .. }) && self.broker.is_up(&self.oracle) {
             self.stage = Stage::Done;
         }
     }
@@ -363,7 +363,10 @@ impl Run {
                         };
                     }
                     Err(violation) => {
-                        if patience.is_over(now_ms, self.broker.with_node(|node| self.left(node))) {
+                        if patience.is_over(
+                            now_ms,
+                            self.broker.with_node(&self.oracle, |node| self.left(node)),
+                        ) {
                             self.oracle.judge(Err(violation));
                         }
                         self.stage = Stage::Calm(patience);
@@ -389,8 +392,8 @@ impl Run {
 
     /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
     fn check_drained(&mut self) -> Verdict {
-        let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest());
-        let found = at_rest.and_then(|broker| broker.with_node(|node| self.backlog(node)));
+        let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest(&self.oracle));
+        let found = at_rest.and_then(|broker| broker.with_node(&self.oracle, |node| self.backlog(node)));
         let down = "the broker is down, or has entries that are not committed";
         match found.unwrap_or_else(|| Some((None, down.to_owned()))) {
             Some((about, what)) => Err(Violation {
@@ -399,7 +402,7 @@ impl Run {
             }),
             None => self.oracle.check_replays().and_then(|()| {
                 self.broker
-                    .with_node(|node| self.check_outputs(node))
+                    .with_node(&self.oracle, |node| self.check_outputs(node))
                     .unwrap_or(Ok(()))
             }),
         }
@@ -452,8 +455,10 @@ impl Run {
 
     /// Returns a group's committed offset. In upstream mode a partition without a cursor has Kafka's.
     fn committed(&self, node: &Node, key: &Key) -> Option<i64> {
-        let own = node.groups().committed(&key.0, key.1);
-        own.or_else(|| self.broker.cluster.as_ref()?.committed(key))
+        match &self.broker.cluster {
+            Some(cluster) => cluster.shown_offset(node, key),
+            None => node.groups().committed(&key.0, key.1),
+        }
     }
 
     /// The logs that groups with members read and that have records, and for which group.

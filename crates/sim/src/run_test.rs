@@ -49,11 +49,11 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
     assert!(lines > 5_000, "the traces have only {lines} lines");
 }
 
-#[test]
-fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
+/// Runs seeds in upstream mode twice each, until they have met these situations.
+fn meet_upstream(layout: Layout, wanted: &[Sight]) {
     let mut sights = Sights::default();
     for seed in 1..=30 {
-        let [first, second] = [(); 2].map(|()| Run::upstream(seed, Keep::Hash, None).finish());
+        let [first, second] = [(); 2].map(|()| Run::upstream(seed, layout, Keep::Hash, None).finish());
         assert_eq!(first.violation, None, "seed {seed}");
         assert_eq!(
             (first.hash, first.course),
@@ -61,11 +61,24 @@ fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
             "seed {seed}"
         );
         sights.add(&first.sights);
-        if seed >= 3 && sights.count(Sight::CacheMissed) > 0 && sights.count(Sight::OwnerDeposed) > 0 {
+        if seed >= 3 && wanted.iter().all(|sight| sights.count(*sight) > 0) {
             return;
         }
     }
-    panic!("no run has missed the cache, or none has deposed an owner");
+    panic!("the runs have not met all of {wanted:?}");
+}
+
+#[test]
+fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
+    meet_upstream(Layout::Fixed, &[Sight::CacheMissed, Sight::OwnerDeposed]);
+}
+
+#[test]
+fn a_seed_in_the_default_layout_is_one_run_with_moves_of_split_groups_and_no_violation() {
+    meet_upstream(
+        Layout::Spread,
+        &[Sight::SplitGroupMoved, Sight::SplitGroupEvacuated],
+    );
 }
 
 #[test]
@@ -76,7 +89,7 @@ fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
         (Mutant::GuessMirrored, "the offset in Kafka"),
     ] {
         let violation = |seed| {
-            Run::upstream(seed, Keep::Nothing, Some(mutant))
+            Run::upstream(seed, Layout::Fixed, Keep::Nothing, Some(mutant))
                 .finish()
                 .violation
         };

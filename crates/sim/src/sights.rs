@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::Backend;
+use crate::plan::{Backend, Layout};
 
 macro_rules! sights {
     ($($name:ident: $text:literal,)*) => {
@@ -189,7 +189,6 @@ sights! {
     HandedOver: "a node handed the shard over",
     OwnerDeposed: "a node found a claim before its own record",
     FormerOwnerResponded: "a former owner responded after its successor's claim",
-    TwoOwners: "a former owner still ran when its successor began to serve",
     VoidWriteStored: "Kafka stored a write of a former owner after a claim",
     WriteStoredTwice: "Kafka stored a write twice",
     StateTrimmed: "the state partition was trimmed",
@@ -209,6 +208,20 @@ sights! {
     RecordsLost: "Kafka lost records in an unclean election",
     CacheMissed: "a fetch waited for batches from Kafka",
     ReadFromKafkaFailed: "a count or a recall failed since Kafka did not send its records",
+    TwoOwners: "a former owner still ran when its successor began to serve",
+    // From here on only in the default layout.
+    SpreadWhileSplit: "the nodes created their directory while a partition was split",
+    SplitGroupMoved: "a running node sent a split group to another by the directory",
+    SplitGroupEvacuated: "a standby sent the split group of a node that was gone to another",
+    MovedWhileSlotsMove: "a running node sent a group away while slots were between members",
+    MovedAheadOfJournal: "a group left a node with changes that its journal did not have yet",
+    ChangedAfterCopy: "an engine changed a group whose state it had copied for a move",
+    MovingGroupMoved: "a running node sent the moving group to another",
+    TransferRedirected: "a transfer got another receiver, since the first was gone",
+    JoinEndedByMove: "a JoinGroup or SyncGroup was waiting when its group left the node",
+    Misdirected: "a client asked a node that no longer had its topic or group",
+    DirectoryWriteVoid: "a write of the directory came after another of its version",
+    DirectoryTrimmed: "the directory's partition was trimmed",
 }
 
 impl Sight {
@@ -225,7 +238,14 @@ impl Sight {
                 | Self::RestartWhileSlotsMove
                 | Self::RecalledAfterRestart
         );
-        is_of_both || (self >= Self::NodeFrozen) == (backend == Backend::Upstream)
+        is_of_both
+            || match backend {
+                Backend::Embedded => self < Self::NodeFrozen,
+                Backend::Upstream(Layout::Fixed) => {
+                    (Self::NodeFrozen..Self::SpreadWhileSplit).contains(&self)
+                }
+                Backend::Upstream(Layout::Spread) => self >= Self::NodeFrozen,
+            }
     }
 }
 
@@ -270,7 +290,8 @@ mod tests {
     #[test]
     fn what_is_counted_is_not_missing() {
         let mut sights = Sights::default();
-        let [embedded, upstream] = [Backend::Embedded, Backend::Upstream].map(|on| sights.missing(on));
+        let [embedded, upstream] =
+            [Backend::Embedded, Backend::Upstream(Layout::Spread)].map(|on| sights.missing(on));
         assert!(
             Sight::ALL
                 .iter()

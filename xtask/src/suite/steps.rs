@@ -284,7 +284,15 @@ pub(super) const STEPS: &[Step] = &[
     .after(&["unit-build"]),
     step("sim-upstream", Background, |depth| {
         simulate(&["--upstream", "--seeds", depth.pick("500", "1000")])?;
-        simulate(&["--share", "--upstream", "--seeds", depth.pick("60", "2000")])?;
+        simulate(&[
+            "--upstream",
+            "--fixed-shards",
+            "--seeds",
+            depth.pick("200", "1000"),
+        ])?;
+        let seeds = depth.pick("60", "2000");
+        simulate(&["--share", "--upstream", "--seeds", seeds])?;
+        simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
         simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
     })
     .runs(&[SIMULATOR])

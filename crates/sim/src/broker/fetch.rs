@@ -1,10 +1,11 @@
 //! Fetch and ListOffsets: what is visible, from memory or disk.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use anabranch_core::cursor::Cursor;
 use anabranch_core::group::{Caller, OffsetLookup};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::ids::{LogId, Lsn, TopicId};
 use anabranch_core::node::TopicRef;
 use anabranch_engine::Outcome;
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
@@ -12,10 +13,11 @@ use anabranch_engine::fetch::{
     Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic, size,
 };
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
+use anabranch_upstream::directory::Item;
 use anabranch_wire::ErrorCode;
 
 use super::Process;
-use super::upstream::Preparation;
+use super::upstream::{FetchResponse, Preparation};
 use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
 use crate::oracle::scripts::Standing;
@@ -149,6 +151,10 @@ impl Process {
         if now.mono_ms < fetching.held_until_ms {
             return None;
         }
+        if let Some(checked) = &mut fetching.preparation.response {
+            let response = checked.try_recv().ok()?;
+            return Some(self.respond(ctx, fetching, response));
+        }
         #[cfg(feature = "planted-faults")]
         fetching.progress.plant(self.fault);
         if let Some(owner) = &self.owner
@@ -185,20 +191,15 @@ impl Process {
                     return None;
                 }
                 Step::Respond(reads, after) => {
-                    let leased = self.owner.as_mut().map(|owner| {
-                        let entry = anabranch_upstream::shard::bounds::waits_for(&fetching.fetch);
-                        owner.has_responded |=
-                            fetching.preparation.is_too_late && entry == Lsn(0) && size(&reads) > 0;
-                        entry
-                    });
-                    let found = fetching
-                        .fetch
-                        .topics
-                        .iter()
-                        .zip(fetching.progress.look())
-                        .zip(reads);
-                    let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
-                    return Some((got.collect(), after.max(leased.unwrap_or_default())));
+                    let mut response = FetchResponse {
+                        reads,
+                        after,
+                        moved: None,
+                    };
+                    if let Some(owner) = &self.owner {
+                        response = owner.check_moves(&mut fetching.preparation, &fetching.fetch, response)?;
+                    }
+                    return Some(self.respond(ctx, fetching, response));
                 }
             };
         }
@@ -208,6 +209,33 @@ impl Process {
             detail,
         )));
         None
+    }
+
+    fn respond(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        fetching: &Fetching,
+        response: FetchResponse,
+    ) -> (Vec<Got>, Lsn) {
+        let FetchResponse { reads, after, moved } = response;
+        let leased = self.owner.as_mut().map(|owner| {
+            let entry = anabranch_upstream::shard::bounds::waits_for(&fetching.fetch);
+            owner.has_responded |= fetching.preparation.is_too_late && entry == Lsn(0) && size(&reads) > 0;
+            entry
+        });
+        let mut look = Cow::Borrowed(fetching.progress.look());
+        if let Some(moved) = moved {
+            moved.mark(look.to_mut());
+        }
+        let found = fetching.fetch.topics.iter().zip(look.iter()).zip(reads);
+        let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
+        (got.collect(), after.max(leased.unwrap_or_default()))
+    }
+
+    /// Returns whether a topic has left the shard, so that no client hears what a Fetch sees of it.
+    fn has_left(&self, id: TopicId) -> bool {
+        let found = self.owner.as_ref().zip(self.node().topic_by_id(id));
+        found.is_some_and(|(owner, topic)| !owner.serves(Item::Topic(&topic.name)))
     }
 
     fn advance(&mut self, ctx: &Ctx<'_>, fetching: &mut Fetching) -> (Step, Option<Outcome>) {
@@ -262,7 +290,9 @@ impl Process {
             self.pass_on(outcome);
         }
         for (seen, topic) in look.iter().zip(&fetch.topics) {
-            if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first()) {
+            if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first())
+                && !self.has_left(*id)
+            {
                 let mut bounds = seen.bounds;
                 // A slice ends at the last stable offset, which a node may have learnt before the high watermark.
                 if let Some(log) = self.node().log(seen.log)

@@ -14,6 +14,7 @@ use super::{Process, Slot};
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Lane};
 use crate::oracle::commits::Key;
+use crate::oracle::moves;
 use crate::oracle::ownership::Ownership;
 use crate::oracle::slice_of;
 use crate::run::Ctx;
@@ -272,8 +273,8 @@ impl Process {
             ctx.saw(Sight::LateCommitRefused);
         }
         for ((key, offset), before) in keys.iter().zip(before) {
-            // The oracle of progress looks at a split cursor slot by slot.
-            let is_whole = slice_of(*offset).is_none();
+            // The oracle of progress looks at a split cursor slot by slot. The moving group has oracles of its own.
+            let is_whole = slice_of(*offset).is_none() && key.0 != moves::GROUP;
             if let (true, Some(before), Some(now)) = (is_member && is_whole, before, self.position(key)) {
                 let verdict = ctx.oracle.commits.forward(key, before, now);
                 ctx.oracle.judge(verdict);

@@ -15,10 +15,11 @@ use crate::oracle::replay::Entry;
 
 /// The journal of a process.
 #[derive(Debug)]
-pub(super) enum Watched {
+pub(crate) enum Watched {
     /// With what was appended and no oracle has heard of.
     Stored(Box<Store>, RefCell<Vec<(Lsn, Entry)>>),
-    Queued(Arc<Queue>),
+    /// In the default layout, with what was appended and not reported yet.
+    Queued(Arc<Queue>, Option<RefCell<Vec<Vec<u8>>>>),
 }
 
 impl Watched {
@@ -29,7 +30,7 @@ impl Watched {
     pub(super) fn store(&self) -> &Store {
         match self {
             Self::Stored(store, _) => store,
-            Self::Queued(_) => unreachable!("a node in upstream mode has no store"),
+            Self::Queued(..) => unreachable!("a node in upstream mode has no store"),
         }
     }
 
@@ -37,7 +38,15 @@ impl Watched {
     pub(super) fn news(&self) -> Vec<(Lsn, Entry)> {
         match self {
             Self::Stored(_, news) => news.take(),
-            Self::Queued(_) => Vec::new(),
+            Self::Queued(..) => Vec::new(),
+        }
+    }
+
+    /// Returns the state entries that a node in the default layout has appended since the last call.
+    pub(super) fn take_appended(&self) -> Vec<Vec<u8>> {
+        match self {
+            Self::Queued(_, Some(appended)) => appended.take(),
+            _ => Vec::new(),
         }
     }
 
@@ -59,14 +68,19 @@ impl Appender for Watched {
     fn last(&self) -> Lsn {
         match self {
             Self::Stored(store, _) => store.last(),
-            Self::Queued(queue) => queue.last(),
+            Self::Queued(queue, _) => queue.last(),
         }
     }
 
     fn append_state(&self, bytes: Vec<u8>) -> Lsn {
         match self {
             Self::Stored(store, _) => self.note(store.append_state(bytes.clone()), Entry::State(bytes)),
-            Self::Queued(queue) => queue.append_state(bytes),
+            Self::Queued(queue, appended) => {
+                if let Some(appended) = appended {
+                    appended.borrow_mut().push(bytes.clone());
+                }
+                queue.append_state(bytes)
+            }
         }
     }
 

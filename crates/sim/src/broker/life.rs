@@ -8,7 +8,7 @@ use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::node::Options as NodeOptions;
 use anabranch_engine::slices::ScanCache;
 use anabranch_engine::{Engine, Recovery};
-use anabranch_store::{Options, Store};
+use anabranch_store::{Disk, Options, Store};
 
 use super::journal::Watched;
 use super::planning::Planning;
@@ -42,6 +42,20 @@ pub fn node_options(settings: &Settings, started: anabranch_core::ids::Now) -> N
         configs: configs.map(|(key, value)| (key.to_owned(), value)).collect(),
         started,
     }
+}
+
+/// Opens the store on a disk, and replays its journal.
+///
+/// # Errors
+/// The options are invalid, or the disk fails.
+pub(super) fn recover(
+    disk: Arc<dyn Disk>,
+    node: NodeOptions,
+    store: Options,
+) -> anyhow::Result<(Store, Recovery)> {
+    let mut recovery = Recovery::new(node)?;
+    let store = Store::open_manual(Path::new(FOLDER), disk, store, &mut recovery)?;
+    Ok((store, recovery))
 }
 
 impl Settings {
@@ -115,16 +129,7 @@ impl Broker {
         }
         let now = ctx.world.now();
         let options = node_options(&self.settings, now);
-        let mut recovery = match Recovery::new(options) {
-            Ok(recovery) => recovery,
-            Err(refused) => return ctx.oracle.judge(Err(Violation::new(STARTS, refused.to_string()))),
-        };
-        let opened = Store::open_manual(
-            Path::new(FOLDER),
-            Arc::new(disk.clone()),
-            self.settings.store(now.wall_ms),
-            &mut recovery,
-        );
+        let opened = recover(Arc::new(disk.clone()), options, self.settings.store(now.wall_ms));
         if let Some((kind, path)) = disk.ended() {
             ctx.world.trace(format_args!(
                 "** ended during recovery: {kind:?} of {}",
@@ -135,7 +140,7 @@ impl Broker {
             return self.after_end(ctx);
         }
         match opened {
-            Ok(store) => self.recovered(ctx, store, recovery, disk),
+            Ok((store, recovery)) => self.recovered(ctx, store, recovery, disk),
             Err(error) => {
                 ctx.world.trace(format_args!("** start failed: {error}"));
                 let is_full = self.is_full();
@@ -335,13 +340,11 @@ impl Broker {
     }
 
     fn free_bytes_if_unbounded(&self) -> u64 {
-        use anabranch_store::Disk;
         self.sim.set_capacity(u64::MAX);
         self.sim.free_bytes(Path::new(FOLDER)).unwrap_or(u64::MAX)
     }
 
     fn is_full(&self) -> bool {
-        use anabranch_store::Disk;
         self.sim
             .free_bytes(Path::new(FOLDER))
             .is_ok_and(|bytes| bytes < self.settings.segment_bytes * 2)
@@ -350,7 +353,7 @@ impl Broker {
     /// Checks at a quiet moment that the state in memory is what the journal says, and that all records are there.
     pub fn audit(&self, ctx: &mut Ctx<'_>) {
         if let Some(cluster) = &self.cluster {
-            cluster.with_node(|node| ctx.oracle.judge(ctx.oracle.replay.compare_state(node)));
+            cluster.audit(ctx);
         }
         let Some(process) = &self.process else { return };
         if process.store().last() == process.store().committed() && process.store().poisoned().is_none() {

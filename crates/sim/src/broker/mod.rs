@@ -21,6 +21,7 @@ mod life;
 mod operating;
 mod planning;
 mod queueing;
+mod stepped;
 mod transacting;
 mod upstream;
 
@@ -29,8 +30,9 @@ use std::sync::{Arc, Mutex};
 
 pub use intruder::Intrusion;
 pub use life::node_options;
-pub(crate) use upstream::ShareNodes;
+pub(crate) use stepped::SteppedBroker;
 pub use upstream::{Cluster, Happening, Mutant, Trouble, Upstream};
+pub(crate) use upstream::{Deployment, Handle, Link, Outage, ShareNodes, lock, spread};
 
 use fetch::Fetching;
 use journal::Watched;
@@ -51,6 +53,7 @@ use crate::disk::FaultDisk;
 use crate::focus::Focus;
 use crate::message::Answer;
 use crate::net::{CallId, Lane};
+use crate::oracle::Oracles;
 use crate::oracle::callbacks::HANDOVER;
 use crate::run::Ctx;
 use crate::world::{Chore, Event};
@@ -186,7 +189,6 @@ impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Broker")
             .field("life", &self.life)
-            .field("up", &self.is_up())
             .finish_non_exhaustive()
     }
 }
@@ -205,8 +207,8 @@ impl Broker {
     }
 
     /// Whether a process is running.
-    pub fn is_up(&self) -> bool {
-        self.with_node(|_| ()).is_some()
+    pub fn is_up(&self, oracle: &Oracles) -> bool {
+        self.with_node(oracle, |_| ()).is_some()
     }
 
     /// Whether groups divide partitions.
@@ -242,16 +244,19 @@ impl Broker {
     }
 
     /// Returns whether all entries are committed, and the state shows all records.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_at_rest(&self, oracle: &Oracles) -> bool {
         let is_committed = |process: &Process| process.store().last() == process.store().committed();
         self.process.as_ref().is_none_or(is_committed)
-            && self.cluster.as_deref().is_none_or(Cluster::is_at_rest)
+            && self
+                .cluster
+                .as_deref()
+                .is_none_or(|cluster| cluster.is_at_rest(oracle))
     }
 
     /// Looks at the state. Returns `None` while no process is running.
-    pub fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
+    pub fn with_node<T>(&self, oracle: &Oracles, look: impl FnOnce(&Node) -> T) -> Option<T> {
         match &self.cluster {
-            Some(cluster) => cluster.with_node(look),
+            Some(cluster) => cluster.with_node(oracle, look),
             None => self.process.as_ref().map(Process::node).map(look),
         }
     }
@@ -269,7 +274,7 @@ impl Process {
     /// Returns the last durable entry.
     fn committed(&self) -> Lsn {
         let owner = self.owner.as_ref();
-        owner.map_or_else(|| self.store().committed(), |owner| owner.committed)
+        owner.map_or_else(|| self.store().committed(), |owner| owner.committed())
     }
 
     /// Applies and journals what was decided.

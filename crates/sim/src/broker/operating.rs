@@ -4,11 +4,13 @@
 use anabranch_core::elastic::{Decision, How};
 use anabranch_core::group::elastic::Order;
 use anabranch_engine::counting::{Counting, Thought};
+use anabranch_upstream::directory::Item;
 
 use super::Process;
 use crate::focus::Focus;
 use crate::message::Tp;
 use crate::oracle::commits::Key;
+use crate::oracle::moves;
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -34,6 +36,9 @@ impl Process {
         let groups = self.node().groups().groups().iter();
         let is_on_cursor = self.focus.is_some_and(Focus::is_on_cursor);
         let all: Vec<Key> = groups
+            .filter(|(name, _)| {
+                *name != moves::GROUP && self.owner.iter().all(|owner| owner.serves(Item::Group(name)))
+            })
             .filter(|(_, group)| !is_on_cursor || !group.is_empty())
             .flat_map(|(name, group)| group.cursors.keys().map(|tp| (name.clone(), *tp)))
             .collect();

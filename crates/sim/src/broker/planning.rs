@@ -29,6 +29,8 @@ const READING_MS_MAX: u64 = 60;
 pub(super) struct Planning {
     /// Something has happened that the planner is to think about.
     pub(super) is_wanted: bool,
+    /// Groups have come from another shard, and nothing of theirs has been read again.
+    pub(super) has_arrivals: bool,
     stage: Stage,
     pub(super) counting: Counting,
     /// When it is to think next, monotonic milliseconds, if that is scheduled.
@@ -57,12 +59,14 @@ impl Process {
     /// The planning task goes one step on.
     pub(super) fn plan(&mut self, ctx: &mut Ctx<'_>, life: u64) {
         let is_due = |at_ms: &mut u64| *at_ms <= ctx.world.now().mono_ms;
-        if matches!(self.planning.stage, Stage::Waiting) && self.planning.recall_ms.take_if(is_due).is_some()
+        if matches!(self.planning.stage, Stage::Waiting)
+            && (self.planning.recall_ms.take_if(is_due).is_some() || self.planning.has_arrivals)
         {
             self.planning.stage = Stage::Begun;
         }
         match std::mem::take(&mut self.planning.stage) {
             Stage::Begun => {
+                self.planning.has_arrivals = false;
                 let left: VecDeque<RecallTask> = self.engine.recalls().into();
                 if !left.is_empty() {
                     ctx.saw(Sight::RecalledAfterRestart);
@@ -219,7 +223,8 @@ impl Process {
     pub(super) fn think_later(&mut self, ctx: &mut Ctx<'_>, life: u64) {
         let now_ms = ctx.world.now().mono_ms;
         let is_near = self.planning.next_ms.is_some_and(|at_ms| at_ms <= now_ms + 1);
-        if self.planning.is_wanted && matches!(self.planning.stage, Stage::Waiting) && !is_near {
+        let is_wanted = self.planning.is_wanted || self.planning.has_arrivals;
+        if is_wanted && matches!(self.planning.stage, Stage::Waiting) && !is_near {
             self.soon(ctx, life, 1);
         }
     }

@@ -6,7 +6,6 @@ use anabranch_core::group::{OffsetFetch, TopicRef};
 use super::{Client, Seat};
 use crate::message::{Answer, Edge, Request, Tp, Want};
 use crate::net::{CallId, Line};
-use crate::oracle::commits::NONE;
 use crate::oracle::transactions::OUTPUT;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -95,11 +94,7 @@ impl Outsider {
             let TopicRef::Id(id) = topic else { continue };
             for found in partitions.iter().filter(|found| found.error.is_ok()) {
                 let tp = (id, found.partition);
-                // A topic that is being deleted takes its offsets with it.
-                let is_gone = found.offset == NONE && ctx.oracle.replay.node().topic_by_id(id).is_none();
-                if !is_gone {
-                    ctx.oracle.found(&(group.clone(), tp), None, found.offset, step);
-                }
+                ctx.oracle.found(&(group.clone(), tp), None, found.offset, step);
             }
         }
     }

@@ -24,7 +24,7 @@ macro_rules! exemptions {
             pub fn ceiling(self, backend: Backend) -> Ceiling {
                 Ceiling(match (self, backend) {
                     $((Self::$name, Backend::Embedded) => $embedded,)*
-                    $((Self::$name, Backend::Upstream) => $upstream,)*
+                    $((Self::$name, Backend::Upstream(_)) => $upstream,)*
                 })
             }
         }
@@ -137,7 +137,10 @@ mod tests {
     #[test]
     fn each_exemption_fails_a_set_in_which_one_seed_too_many_uses_it() {
         for (exemption, _) in Exemption::ALL {
-            for (backend, seeds) in [(Backend::Embedded, 2_000), (Backend::Upstream, 500)] {
+            for (backend, seeds) in [
+                (Backend::Embedded, 2_000),
+                (Backend::Upstream(crate::plan::Layout::Spread), 500),
+            ] {
                 let failures = |users| {
                     let mut totals = ExemptionTotals::default();
                     for seed in 0..seeds {

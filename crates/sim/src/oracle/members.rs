@@ -212,6 +212,10 @@ impl Oracles {
 
     /// Somebody asked at step `began` for a group's committed offset: this member of it, or an outsider.
     pub fn found(&mut self, key: &Key, member: Option<&str>, offset: i64, began: u64) {
+        // A topic that is being deleted takes its offsets with it.
+        if offset == super::commits::NONE && self.replay.node().topic_by_id(key.1.0).is_none() {
+            return;
+        }
         let at = SliceOffset::from_wire(offset);
         self.story.add(self.step, Some(key), || {
             format!("{} is told to begin at {at:?}", member.unwrap_or("an outsider"))

@@ -132,28 +132,7 @@ impl Replay {
 
     /// The same without the logs, whose bounds are not durable in upstream mode.
     pub fn compare_state(&self, node: &Node) -> Verdict {
-        let (found, expected) = (node.groups().groups(), self.node.groups().groups());
-        let what = if node.state() != self.node.state() {
-            format!(
-                "the state is {:?} instead of {:?}",
-                node.state(),
-                self.node.state()
-            )
-        } else if found != expected {
-            let differs = found.iter().find(|(id, group)| expected.get(*id) != Some(*group));
-            format!(
-                "the groups are {:?} instead of {:?}; first {differs:?} instead of {:?}",
-                found.keys(),
-                expected.keys(),
-                differs.and_then(|(id, _)| expected.get(id))
-            )
-        } else {
-            return Ok(());
-        };
-        Err(Violation::new(
-            SENTENCE,
-            format!("at entry {}: {what}", self.upto),
-        ))
+        compare_states(node, &self.node, &format!("at entry {}", self.upto))
     }
 
     /// The durable groups.
@@ -266,4 +245,27 @@ impl Replay {
             _ => Ok(()),
         }
     }
+}
+
+/// Checks that a broker has the topics, settings and groups that a replay leads to. `place` names the replay.
+pub(crate) fn compare_states(node: &Node, replayed: &Node, place: &str) -> Verdict {
+    let (found, expected) = (node.groups().groups(), replayed.groups().groups());
+    let what = if node.state() != replayed.state() {
+        format!(
+            "the state is {:?} instead of {:?}",
+            node.state(),
+            replayed.state()
+        )
+    } else if found != expected {
+        let differs = found.iter().find(|(id, group)| expected.get(*id) != Some(*group));
+        format!(
+            "the groups are {:?} instead of {:?}; first {differs:?} instead of {:?}",
+            found.keys(),
+            expected.keys(),
+            differs.and_then(|(id, _)| expected.get(id))
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Violation::new(SENTENCE, format!("{place}: {what}")))
 }

@@ -35,8 +35,8 @@ struct Mailbox {
 
 /// One node's way to the world.
 #[derive(Clone)]
-pub(super) struct Link {
-    pub(super) node: usize,
+pub(crate) struct Link {
+    pub(crate) node: usize,
     /// Stands for the start of the run. Only differences to it are used.
     origin: Instant,
     mutant: Option<Mutant>,

@@ -2,8 +2,9 @@
 
 use tokio::sync::{oneshot, watch};
 
+use super::instance::Instance;
 use super::kafka::{NODES_GROUP, Request, TIMED_OUT, Ticket, latency_us};
-use super::{Cluster, NODES, Step, lock};
+use super::{Cluster, Layout, Step, lock};
 use crate::oracle::moves::GROUP;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -24,14 +25,24 @@ pub enum Trouble {
     Leaderless,
 }
 
+/// How a node is impaired. The nodes' group does not hear it meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Outage {
+    Frozen,
+    CutOff,
+    /// It can write its journal, and cannot read the directory.
+    Uninformed,
+}
+
 /// One node. Times are milliseconds since the start of the run.
 #[derive(Default)]
 pub(super) struct Machine {
     /// Stops its process. `None` while it has none.
     pub(super) stop: Option<watch::Sender<bool>>,
     pub(super) frozen_until_ms: u64,
-    /// Until when it is cut off from the nodes' group, from the state topic, and from everything else.
+    /// Until when it is cut off from the nodes' group, from reading the directory, from all state, and from everything else.
     without_group_until_ms: u64,
+    without_directory_until_ms: u64,
     without_state_until_ms: u64,
     without_rest_until_ms: u64,
 }
@@ -42,48 +53,89 @@ impl Machine {
         now_ms >= self.frozen_until_ms && self.stop.as_ref().is_some_and(|stop| !*stop.borrow())
     }
 
-    /// Freezes it, or cuts it off from the state topic or from all of Kafka.
-    fn stall(&mut self, ctx: &mut Ctx<'_>, for_ms: u64) {
+    /// Has its process hand its work over, and end.
+    pub(super) fn hand_over(&self) {
+        self.stop
+            .iter()
+            .for_each(|stop| stop.send_modify(|stop| *stop = true));
+    }
+
+    pub(super) fn impair(&mut self, ctx: &mut Ctx<'_>, outage: Outage, for_ms: u64) {
         let until_ms = ctx.world.elapsed_ms() + for_ms;
+        match outage {
+            Outage::Frozen => {
+                ctx.saw(Sight::NodeFrozen);
+                self.frozen_until_ms = self.frozen_until_ms.max(until_ms);
+                return Step::Wake.after_us(ctx.world, for_ms * 1_000);
+            }
+            Outage::CutOff => {
+                (self.without_state_until_ms, self.without_rest_until_ms) = (until_ms, until_ms)
+            }
+            Outage::Uninformed => self.without_directory_until_ms = until_ms,
+        }
+        self.without_group_until_ms = until_ms;
+    }
+
+    /// Freezes it, or cuts it off from the directory, from all state or from all of Kafka.
+    fn stall(&mut self, ctx: &mut Ctx<'_>, layout: Layout, for_ms: u64) {
         if ctx.world.rng.percent(35) {
-            ctx.saw(Sight::NodeFrozen);
-            self.frozen_until_ms = self.frozen_until_ms.max(until_ms);
-            return Step::Wake.after_us(ctx.world, for_ms * 1_000);
+            return self.impair(ctx, Outage::Frozen, for_ms);
         }
         ctx.saw(Sight::NodeCutOff);
-        self.without_state_until_ms = until_ms;
+        let until_ms = ctx.world.elapsed_ms() + for_ms;
         if ctx.world.rng.percent(30) {
-            (self.without_group_until_ms, self.without_rest_until_ms) = (until_ms, until_ms);
+            self.impair(ctx, Outage::CutOff, for_ms);
+        } else if layout == Layout::Spread && ctx.world.rng.percent(30) {
+            self.without_directory_until_ms = until_ms;
+        } else {
+            self.without_state_until_ms = until_ms;
         }
     }
 }
 
 impl Cluster {
-    /// Returns the node that owns a shard: mostly shard 0.
+    /// Returns the coordinator of a group with members: seldom that of the moving group.
+    pub(super) fn busy_owner(&self, ctx: &mut Ctx<'_>) -> Option<&Instance> {
+        if !self.is_calm && ctx.world.rng.percent(20) {
+            return self.coordinator(GROUP);
+        }
+        if self.upstream.layout == Layout::Fixed {
+            return self.owner(0);
+        }
+        let groups = Vec::from_iter(ctx.oracle.replay.node().group_ids());
+        self.coordinator(ctx.world.rng.pick(&groups)?)
+    }
+
+    /// Returns the node that the next fault hits. In the default layout that may be any, since each is a standby too.
     fn victim(&self, ctx: &mut Ctx<'_>) -> Option<usize> {
-        let shard = usize::from(!self.is_calm && ctx.world.rng.percent(20));
-        Some(self.owner(shard)?.shard.host.link.node)
+        if self.upstream.layout == Layout::Spread && !self.is_calm && ctx.world.rng.percent(20) {
+            return Some(ctx.world.rng.index(self.machines.len()));
+        }
+        Some(self.busy_owner(ctx)?.shard.host.link.node)
     }
 
     /// Lets something go wrong.
     pub fn trouble(&mut self, ctx: &mut Ctx<'_>, trouble: Trouble) {
-        let Some(node) = self.victim(ctx) else { return };
+        if let Some(node) = self.victim(ctx) {
+            self.afflict(ctx, node, trouble);
+            self.run(ctx);
+        }
+    }
+
+    pub(super) fn afflict(&mut self, ctx: &mut Ctx<'_>, node: usize, trouble: Trouble) {
         ctx.world.trace(format_args!("!! {trouble:?} of node {node}"));
-        let machine = &mut self.machines[node];
+        let (machine, layout) = (&mut self.machines[node], self.upstream.layout);
         match trouble {
             Trouble::Leaderless => lock(&self.kafka).logs.lose_leaders(ctx, false),
-            Trouble::Handover => machine
-                .stop
-                .iter()
-                .for_each(|stop| stop.send_modify(|stop| *stop = true)),
+            Trouble::Handover => machine.hand_over(),
             Trouble::Stall => {
                 let for_ms = ctx.world.rng.between(100, 7_000);
-                machine.stall(ctx, for_ms);
+                machine.stall(ctx, layout, for_ms);
             }
             Trouble::Takeover => {
                 let for_ms = ctx.world.rng.between(100, 25_000);
                 if ctx.world.rng.percent(80) {
-                    machine.stall(ctx, for_ms);
+                    machine.stall(ctx, layout, for_ms);
                 }
                 machine.without_group_until_ms = ctx.world.elapsed_ms() + for_ms;
                 lock(&self.kafka)
@@ -91,21 +143,25 @@ impl Cluster {
                     .remove(ctx, NODES_GROUP, &node.to_string());
             }
         }
-        self.run(ctx);
     }
 
     /// Kills an owner, or any node while the shard has none. Its requests may still reach Kafka.
     pub(in crate::broker) fn kill(&mut self, ctx: &mut Ctx<'_>) {
-        let node = self.victim(ctx).unwrap_or_else(|| ctx.world.rng.index(NODES));
+        let node = self
+            .victim(ctx)
+            .unwrap_or_else(|| ctx.world.rng.index(self.machines.len()));
         self.restart(ctx, node);
         self.run(ctx);
     }
 
     /// Ends a node's process. The next starts within its session in the nodes' group, or after it.
     pub(super) fn restart(&mut self, ctx: &mut Ctx<'_>, node: usize) {
-        if std::mem::take(&mut self.machines[node]).stop.is_some() {
-            ctx.world.trace(format_args!("** node {node} ends"));
-            self.executor.kill(node);
+        if std::mem::take(&mut self.machines[node]).stop.is_none() {
+            return;
+        }
+        ctx.world.trace(format_args!("** node {node} ends"));
+        self.executor.kill(node);
+        if self.upstream.restarts_nodes {
             let pause_ms_max = if ctx.world.rng.percent(70) { 1_500 } else { 12_000 };
             let pause_ms = ctx.world.rng.between(1, pause_ms_max);
             Step::Start(node).after_us(ctx.world, pause_ms * 1_000);
@@ -121,6 +177,9 @@ impl Cluster {
         }
         let until_ms = match request.group() {
             Some(NODES_GROUP) => machine.without_group_until_ms,
+            None if request.reads_directory() => machine
+                .without_state_until_ms
+                .max(machine.without_directory_until_ms),
             None if request.is_of_state() => machine.without_state_until_ms,
             _ => machine.without_rest_until_ms,
         };

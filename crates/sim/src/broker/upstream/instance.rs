@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use anabranch_core::group::{Caller, FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef};
 use anabranch_core::ids::Lsn;
+use anabranch_core::meta::Resource;
+use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_upstream::directory::Item;
 use anabranch_upstream::placeholder::Partitions;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
 use anabranch_upstream::shard::passage::{self, Forwarder};
@@ -15,10 +18,12 @@ use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use tokio::sync::oneshot;
 
+use super::kafka::topic;
 use super::node::Handle;
-use super::{forwarding, lock};
+use super::spread::{self, Stay};
+use super::{Layout, forwarding, lock};
 use crate::broker::handle::ready;
-use crate::broker::{Process, Settings};
+use crate::broker::{Process, Settings, Slot};
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Lane};
 use crate::oracle::moves::GROUP;
@@ -32,15 +37,21 @@ enum Prepared {
     /// The offsets that an OffsetFetch of a held group inherits.
     Inherit(Entered, InheritedOffsets),
     Respond(Answer, Lsn),
-    /// A forwarded commit may have been stored. The model's clients take only a lost response for that.
+    /// A forwarded commit or a setting may have been stored. The model's clients take only a lost response for that.
     InDoubt,
+}
+
+impl Prepared {
+    fn refused(error: ErrorCode) -> Self {
+        Self::Respond(Answer::Refused(error), Lsn(0))
+    }
 }
 
 /// The requests of one connection that the engine has not seen. The first may wait for Kafka.
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) requests: VecDeque<(CallId, Request)>,
-    first: Option<oneshot::Receiver<Prepared>>,
+    first: Option<oneshot::Receiver<(Prepared, Stay)>>,
 }
 
 pub(super) struct Instance {
@@ -52,6 +63,8 @@ pub(super) struct Instance {
     /// The members that it took over, and that have sent it no heartbeat.
     pub(super) silent: BTreeSet<String>,
     pub(super) inboxes: BTreeMap<Lane, Inbox>,
+    /// The requests that wait for the coordinator, each with the stay of its group.
+    pub(super) parked: Vec<(Lane, CallId, Stay)>,
 }
 
 impl Drop for Instance {
@@ -64,31 +77,65 @@ impl Drop for Instance {
 }
 
 impl Instance {
+    /// Returns whether its journal has all its entries.
+    pub(super) fn is_durable(&self) -> bool {
+        let process = lock(&self.shard.host.process);
+        process.node().state_lsn() <= process.committed()
+    }
+
     /// Handles the requests that need not wait any longer.
     pub(super) fn take_requests(&mut self, ctx: &mut Ctx<'_>, settings: &Settings) {
+        let shard = &self.shard;
         for (lane, inbox) in &mut self.inboxes {
             while let Some((call, request)) = inbox.requests.front() {
-                if inbox.first.is_none() && needs_kafka(&self.shard, request) {
-                    let caller = lock(&self.shard.host.process).caller(ctx, *lane, *call);
-                    let (shard, request) = (self.shard.clone(), request.clone());
-                    inbox.first = Some(self.shard.host.prepare(async move {
-                        let refused = |error| Prepared::Respond(Answer::Refused(error), Lsn(0));
-                        prepare(&shard, Caller::clone(&caller), request)
-                            .await
-                            .unwrap_or_else(refused)
-                    }));
-                }
-                let first = inbox.first.as_mut().map(oneshot::Receiver::try_recv);
-                let Ok(prepared) = first.unwrap_or(Ok(Prepared::Pass(None))) else {
-                    break;
+                let at_once = inbox.first.is_none().then(|| try_enter(shard, request)).flatten();
+                let (mut prepared, stay) = match at_once {
+                    Some(stay) => (Prepared::Pass(None), stay),
+                    None => {
+                        let first = inbox.first.get_or_insert_with(|| {
+                            let caller = lock(&shard.host.process).caller(ctx, *lane, *call);
+                            let unknown = unknown_topics(ctx, shard, request);
+                            let work = enter(shard.clone(), Caller::clone(&caller), request.clone(), unknown);
+                            shard.host.prepare(work)
+                        });
+                        let Ok(prepared) = first.try_recv() else { break };
+                        prepared
+                    }
                 };
                 inbox.first = None;
+                if has_ended(&stay) && matches!(prepared, Prepared::Pass(_) | Prepared::Inherit(..)) {
+                    prepared = Prepared::refused(ErrorCode::NotCoordinator);
+                }
                 if let Some((call, request)) = inbox.requests.pop_front() {
-                    complete(&self.shard, ctx, settings, (*lane, call), request, prepared);
+                    if spread::is_placed(shard) && matches!(request, Request::Join(_) | Request::Sync(_)) {
+                        self.parked.push((*lane, call, stay));
+                    }
+                    complete(shard, ctx, settings, (*lane, call), request, prepared);
                 }
             }
         }
         self.inboxes.retain(|_, inbox| !inbox.requests.is_empty());
+        self.end_parked(ctx);
+    }
+
+    /// Rejects the requests that wait for the coordinator of a group that has left.
+    fn end_parked(&mut self, ctx: &mut Ctx<'_>) {
+        let mut process = lock(&self.shard.host.process);
+        self.parked.retain(|(lane, call, stay)| {
+            let mut slots = process.lanes.get(lane).into_iter().flatten();
+            let Some(&(_, Slot::Parked(token))) = slots.find(|(other, _)| other == call) else {
+                return false;
+            };
+            if !has_ended(stay) {
+                return true;
+            }
+            ctx.saw(Sight::JoinEndedByMove);
+            process.deliver(token, Answer::Refused(ErrorCode::NotCoordinator), Lsn(0));
+            let now = process.group_now(ctx);
+            let outcome = process.engine.disconnected(now, token);
+            process.pass_on(outcome);
+            false
+        });
     }
 
     /// Handles a request whose connection has broken, unless it would have to wait.
@@ -99,19 +146,82 @@ impl Instance {
         from: (Lane, CallId),
         request: Request,
     ) {
-        if !needs_kafka(&self.shard, &request) {
+        if try_enter(&self.shard, &request).is_some() {
             complete(&self.shard, ctx, settings, from, request, Prepared::Pass(None));
         }
     }
 }
 
-fn needs_kafka(shard: &Shard<Handle>, request: &Request) -> bool {
-    match request {
-        _ if shard.host.passes_groups() && forwarding::version(request).is_some() => true,
+pub(super) fn has_ended(stay: &Stay) -> bool {
+    stay.step(|| ()).is_none()
+}
+
+/// Returns the stay of a request that waits neither for Kafka nor for a move.
+fn try_enter(shard: &Shard<Handle>, request: &Request) -> Option<Stay> {
+    let needs_kafka = match request {
+        _ if forwarded_version(shard, request).is_some() => true,
         Request::OffsetFetch(_) | Request::ListOffsets { .. } => true,
         Request::OffsetCommit(commit) => commit.generation_or_epoch < 0,
+        Request::AlterConfig { .. } => shard.host.layout == Layout::Spread,
         other => admission(other).is_some(),
-    }
+    };
+    spread::try_enter(shard, request.group()).filter(|_| !needs_kafka)
+}
+
+/// Returns the version in which a request is forwarded while Kafka coordinates its group.
+fn forwarded_version(shard: &Shard<Handle>, request: &Request) -> Option<i16> {
+    forwarding::version(request).filter(|_| request.group().is_some_and(|id| shard.host.passes_group(id)))
+}
+
+/// Returns the topics that a request names and the engine lacks, in the default layout. A real client would have asked
+/// a node for their metadata.
+fn unknown_topics(ctx: &Ctx<'_>, shard: &Shard<Handle>, request: &Request) -> Vec<String> {
+    let named = match request {
+        _ if shard.host.layout == Layout::Fixed => Vec::new(),
+        Request::OffsetFetch(fetch) => fetch.topics.iter().flatten().map(|one| one.0.clone()).collect(),
+        Request::OffsetCommit(commit) => commit.topics.iter().map(|one| one.0.clone()).collect(),
+        Request::ListOffsets { tp, .. } => vec![TopicRef::Id(tp.0)],
+        Request::AlterConfig { topic, .. } => vec![TopicRef::Name(topic.clone())],
+        _ => Vec::new(),
+    };
+    let (in_kafka, process) = (ctx.oracle.replay.node(), lock(&shard.host.process));
+    let topics = named.iter().filter_map(|topic| match topic {
+        TopicRef::Name(name) => in_kafka.topic_by_name(name),
+        TopicRef::Id(id) => in_kafka.topic_by_id(*id),
+    });
+    let unknown = topics.filter(|topic| {
+        let known = process.node().topic_by_id(topic.id);
+        known.is_none_or(|known| known.partitions() < topic.partitions())
+    });
+    unknown.map(|topic| topic.name.clone()).collect()
+}
+
+/// Prepares a request within the stay of its group.
+async fn enter(
+    shard: Shard<Handle>,
+    caller: Caller,
+    request: Request,
+    unknown: Vec<String>,
+) -> (Prepared, Stay) {
+    let Some(stay) = spread::enter(&shard, request.group()).await else {
+        return (Prepared::refused(ErrorCode::NotCoordinator), Stay::default());
+    };
+    let if_moved = match &request {
+        Request::OffsetCommit(commit) if commit.generation_or_epoch < 0 => Prepared::InDoubt,
+        _ => Prepared::refused(ErrorCode::NotCoordinator),
+    };
+    let work = async {
+        if !unknown.is_empty() {
+            let described = spread::describe_topics(&shard, &unknown).await;
+            described.or(Err(ErrorCode::LeaderNotAvailable))?;
+        }
+        prepare(&shard, caller, request).await
+    };
+    let prepared = stay.run(Box::pin(work)).await;
+    (
+        prepared.map_or(if_moved, |done| done.unwrap_or_else(Prepared::refused)),
+        stay,
+    )
 }
 
 /// Returns what a join needs.
@@ -135,7 +245,7 @@ fn admission(request: &Request) -> Option<Admission> {
 }
 
 async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Result<Prepared, ErrorCode> {
-    if let Some(version) = forwarding::version(&request).filter(|_| shard.host.passes_groups()) {
+    if let Some(version) = forwarded_version(shard, &request) {
         if let Request::Join(join) = &request
             && join.member_id.is_empty()
         {
@@ -166,9 +276,25 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
         Request::ListOffsets { tp, .. } => {
             let log = lock(&shard.host.process).log_of(tp)?;
             let bounds = shard.logs.refresh(&[log]).await.remove(&log).and_then(Result::ok);
+            let name = name_of(shard, &TopicRef::Id(tp.0)).unwrap_or_default();
             bounds
+                .filter(|_| shard.locate(Item::Topic(&name)).is_served())
                 .map(|_| Prepared::Pass(None))
                 .ok_or(ErrorCode::NotLeaderOrFollower)
+        }
+        Request::AlterConfig { topic, key, value } => {
+            let change = AlterConfig {
+                name: key.to_owned(),
+                op: value.as_ref().map_or(AlterOp::Delete, |_| AlterOp::Set),
+                value,
+            };
+            let resource = Resource::Topic(topic);
+            match spread::configure(shard, |node| node.incremental_alter_configs(&resource, &[change])).await
+            {
+                Some(Ok(())) => Ok(Prepared::Respond(Answer::Done { low_watermark: None }, Lsn(0))),
+                Some(Err(refused)) => Err(refused.code()),
+                None => Ok(Prepared::InDoubt),
+            }
         }
         _ => Ok(Prepared::Pass(None)),
     }
@@ -250,6 +376,12 @@ fn complete(
     let (answer, after) = match (prepared, request) {
         (Prepared::InDoubt, _) => return ctx.cut(lane),
         (Prepared::Respond(answer, after), _) => (answer, after),
+        // The real request has the topic's name, so it never concerns a deleted one.
+        (_, Request::ListOffsets { tp, .. })
+            if shard.host.layout == Layout::Spread && topic(ctx, "", tp.0).is_none() =>
+        {
+            (Answer::Refused(ErrorCode::UnknownTopicOrPartition), Lsn(0))
+        }
         (Prepared::Inherit(_entered, stored), Request::OffsetFetch(request)) => {
             let (caller, now) = (process.caller(ctx, lane, call), process.group_now(ctx));
             let (found, outcome) = process.engine.group(now, |groups, topics, now| {
@@ -289,8 +421,8 @@ fn complete(
     process.stirred.insert(lane);
 }
 
-/// Handles a request, and shows the shard what it has done to a topic. The administrator's topics change in the
-/// engine, where the oracles know them, and the model Kafka follows the journal.
+/// Handles a request, and shows the shard what it has done to a topic. On fixed shards the administrator's
+/// topics change in the engine, where the oracles know them, and the model Kafka follows the journal.
 fn changing_topics(
     shard: &Shard<Handle>,
     process: &mut Process,

@@ -1,13 +1,15 @@
-//! The second back end: three nodes with two shards, in front of a model Kafka. The nodes run `crates/upstream`.
+//! The second back end: nodes in front of a model Kafka. The nodes run `crates/upstream`.
 //!
 //! ```text
 //! producers, the direct consumer ------------------------------------------------> kafka --> oracles
-//! clients --> instance --> node: engine, and the shard's tasks on the executor --> faults --^
+//! clients --> routing --> instance --> node: engine, and tasks on the executor --> faults --^
 //! ```
 //!
-//! Shard 0 has the clients and oracles of the embedded log. Shard 1 has the group of `moving`. A former owner runs on
-//! beside its successor, with the connections that it had, until it learns of the claim.
+//! The clients are those of the embedded log, and the group of `moving`. In the default layout the directory places
+//! them, and moves them between the nodes (`spread`, `transfers`). Of two fixed shards, shard 1 has the moving group.
+//! A former owner runs on beside its successor, with the connections that it had, until it learns of the claim.
 
+mod deployment;
 mod executor;
 mod faults;
 mod forwarding;
@@ -15,8 +17,11 @@ mod instance;
 mod kafka;
 mod moving;
 mod node;
+mod owners;
 mod routing;
 mod share_nodes;
+pub(crate) mod spread;
+mod transfers;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,26 +31,33 @@ use anabranch_core::ids::Now;
 use anabranch_core::node::Node;
 pub use anabranch_upstream::kafka::Mutant;
 
+pub(crate) use deployment::Deployment;
 use executor::Executor;
+pub(crate) use executor::Link;
 use faults::Machine;
+pub(crate) use faults::Outage;
 pub use faults::Trouble;
 use instance::Instance;
 use kafka::{Kafka, Reply, Response, Ticket};
 use moving::Moving;
-pub(super) use node::{Owner, Preparation};
+pub(crate) use node::Handle;
+pub(super) use node::{Owner, Preparation, Response as FetchResponse};
 use node::{Report, Term};
+use routing::Target;
 pub(crate) use share_nodes::ShareNodes;
 
 use super::life::see_restart;
 use super::{Settings, node_options};
 use crate::oracle::commits::Key;
-use crate::oracle::moves::Protocol;
+use crate::oracle::moves::{self, Protocol};
 use crate::oracle::{Oracles, Violation};
+use crate::plan::Layout;
+use crate::rng::Rng;
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event, World};
 
-const NODES: usize = 3;
+/// The number of fixed shards.
 const SHARDS: u16 = 2;
 
 /// The sentence about the state partition.
@@ -57,9 +69,19 @@ const EXCLUSIVE: &str =
 /// What chance has chosen for a run in upstream mode.
 #[derive(Clone, Debug)]
 pub struct Upstream {
+    /// How the nodes divide the work.
+    pub layout: Layout,
+    /// When each node starts, in milliseconds since the start of the run; `None` if the workload starts it.
+    pub start_ms: Vec<Option<u64>>,
+    /// Whether a node that has ended starts again by itself.
+    pub restarts_nodes: bool,
+    /// Whether other clients make the load uneven, in the default layout.
+    pub has_surges: bool,
+    /// A snapshot is due after so many bytes: far fewer than in the server.
+    pub snapshot_after_bytes: usize,
     /// The numbers of the clients that produce. They are connected to Kafka.
     pub producers: Range<usize>,
-    /// The numbers of the clients of shard 1.
+    /// The numbers of the clients of the moving group. None if the workload has no consumer groups.
     pub visitors: Range<usize>,
     /// The protocol of those clients.
     pub protocol: Protocol,
@@ -67,6 +89,33 @@ pub struct Upstream {
     pub failing_percent: u64,
     /// A rule that is broken on purpose.
     pub mutant: Option<Mutant>,
+}
+
+impl Upstream {
+    pub(crate) fn draw(rng: &mut Rng, layout: Layout, producers: Range<usize>) -> Self {
+        let mut start_ms = vec![Some(0); 3];
+        if layout == Layout::Spread {
+            // Chance of its own, so that a seed has the same clients in both layouts.
+            let mut own = Rng::new(!rng.clone().bits());
+            start_ms.truncate(2 + own.index(2));
+            // The first node then works alone, and has splits when the directory is created.
+            if own.percent(20) {
+                start_ms[1..].fill(Some(own.between(3_000, 10_000)));
+            }
+        }
+        Self {
+            layout,
+            start_ms,
+            restarts_nodes: true,
+            has_surges: layout == Layout::Spread,
+            snapshot_after_bytes: 40_000,
+            producers,
+            visitors: 0..0,
+            protocol: Protocol::draw(rng),
+            failing_percent: rng.below(4),
+            mutant: None,
+        }
+    }
 }
 
 /// An event of upstream mode.
@@ -94,7 +143,7 @@ impl Step {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -104,13 +153,17 @@ pub struct Cluster {
     upstream: Upstream,
     kafka: Arc<Mutex<Kafka>>,
     executor: Executor,
-    machines: [Machine; NODES],
+    machines: Vec<Machine>,
     instances: BTreeMap<Term, Instance>,
-    /// The latest term of each shard whose node has waited for the former leases.
-    latest: [Term; SHARDS as usize],
+    /// The latest term of each journal whose node has waited for the former leases.
+    latest: BTreeMap<u16, Term>,
+    /// The owner that each client knows for a topic or a group, in the default layout.
+    routes: BTreeMap<(usize, Target), Term>,
+    /// When the next surge of traffic is due, in milliseconds since the start of the run.
+    surge_ms: u64,
     pub(super) lives: u64,
     moving: Moving,
-    /// Stands in for the oracles of shard 0 where they do not apply: in shard 1, and in the state of a superseded
+    /// Stands in for the oracles where they do not apply: in the fixed shard 1, and in the state of a superseded
     /// owner. What those send is judged through the clients.
     unheard: Oracles,
     pub(super) is_calm: bool,
@@ -119,15 +172,22 @@ pub struct Cluster {
 impl Cluster {
     pub(super) fn new(settings: &Settings) -> Option<Box<Self>> {
         let upstream = settings.upstream.clone()?;
-        let node = Node::new(node_options(settings, Now::default()));
+        let options = node_options(settings, Now::default());
+        let node = Node::new(options.clone());
+        let kafka = match upstream.layout {
+            Layout::Fixed => Kafka::default(),
+            Layout::Spread => Kafka::with_directory(options),
+        };
         Some(Box::new(Self {
             settings: settings.clone(),
-            upstream,
-            kafka: Arc::default(),
+            kafka: Arc::new(Mutex::new(kafka)),
             executor: Executor::default(),
-            machines: Default::default(),
+            machines: upstream.start_ms.iter().map(|_| Machine::default()).collect(),
+            upstream,
             instances: BTreeMap::new(),
-            latest: [0, 1].map(|shard| Term { shard, claim: -1 }),
+            latest: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            surge_ms: 0,
             lives: 0,
             moving: Moving::default(),
             unheard: Oracles::new(node.expect("the configuration of the simulation is valid")),
@@ -138,22 +198,26 @@ impl Cluster {
     pub(super) fn start(&mut self, ctx: &mut Ctx<'_>) {
         ctx.oracle.moves.protocol = self.upstream.protocol;
         self.moving.loses_records = self.upstream.protocol == Protocol::Held || ctx.world.rng.percent(30);
-        for node in 0..NODES {
-            Step::Start(node).after_us(ctx.world, 0);
+        for (node, start_ms) in self.upstream.start_ms.iter().enumerate() {
+            if let Some(start_ms) = start_ms {
+                Step::Start(node).after_us(ctx.world, start_ms * 1_000);
+            }
         }
         Step::Tick.after_us(ctx.world, 0);
     }
 
-    /// Returns the owner of a shard, if it serves and is not superseded.
-    fn owner(&self, shard: usize) -> Option<&Instance> {
-        self.instances
-            .get(&self.latest[shard])
-            .filter(|owner| owner.life.is_some())
+    /// Starts a node's process, unless it has one.
+    fn start_node(&mut self, node: usize) {
+        if self.machines[node].stop.is_none() {
+            let link = self.executor.link(node, self.upstream.mutant);
+            self.machines[node].stop = Some(node::start(&link, &self.settings, &self.kafka));
+        }
     }
 
-    /// Looks at the state of shard 0. Returns `None` while it has no owner.
-    pub(super) fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
-        Some(look(lock(&self.owner(0)?.shard.host.process).node()))
+    /// Notes that no earlier owner of a journal has a lease.
+    fn supersede(&mut self, term: Term) {
+        let latest = self.latest.entry(term.journal).or_insert(term);
+        *latest = term.max(*latest);
     }
 
     /// Returns the offset that a group has in Kafka.
@@ -164,42 +228,9 @@ impl Cluster {
             .map(|commit| commit.offset)
     }
 
-    /// Returns whether a member of a group is silent within the longer first session that a takeover has given it.
-    pub fn awaits_member(&self, oracle: &Oracles, group: &str, now_ms: u64) -> bool {
-        let owner = self.owner(0).filter(|owner| now_ms < owner.grace_until_ms);
-        owner.is_some_and(|owner| owner.silent.iter().any(|id| oracle.replay.is_member(group, id)))
-    }
-
     /// Returns whether the moving group is back in Kafka for good, and has processed everything.
     pub fn has_moved_back(&self) -> bool {
         self.moving.is_over()
-    }
-
-    /// Returns whether each shard has one owner, and no fault of a node lasts.
-    fn is_steady(&self, now_ms: u64) -> bool {
-        self.instances.len() == self.latest.len()
-            && (0..self.latest.len()).all(|shard| self.owner(shard).is_some())
-            && self.machines.iter().all(|machine| machine.is_well(now_ms))
-    }
-
-    /// Returns whether shard 0 has one owner, whose entries are durable and whose bounds are Kafka's.
-    pub(super) fn is_at_rest(&self) -> bool {
-        let is_current = |node: &Node| {
-            node.logs().all(|log| {
-                lock(&self.kafka).logs.offsets((log.topic(), log.partition()))
-                    == (log.start()..log.high_watermark())
-            })
-        };
-        self.is_durable()
-            && self.instances.keys().next() == Some(&self.latest[0])
-            && self.with_node(is_current) == Some(true)
-    }
-
-    fn is_durable(&self) -> bool {
-        self.owner(0).is_some_and(|owner| {
-            let process = lock(&owner.shard.host.process);
-            process.node().state_lsn() <= process.committed()
-        })
     }
 
     fn is_frozen(&self, ctx: &Ctx<'_>, instance: &Instance) -> bool {
@@ -215,10 +246,10 @@ impl Cluster {
     ) {
         self.executor.advance(ctx.world);
         let is_frozen = self.is_frozen(ctx, &self.instances[&term]);
+        let (is_heard, is_superseded) = (self.is_heard(term), self.is_superseded(term));
         let Some(instance) = self.instances.get_mut(&term) else {
             return;
         };
-        let is_heard = term == self.latest[0];
         if !is_heard {
             std::mem::swap(ctx.oracle, &mut self.unheard);
         }
@@ -231,18 +262,19 @@ impl Cluster {
             process.follow_up(ctx, life, &self.settings);
             if let Some(owner) = &mut process.owner {
                 has_responded = std::mem::take(&mut owner.has_responded);
-                owner.is_superseded = !self.latest.contains(&term);
+                owner.is_superseded = is_superseded;
             }
         } else if is_frozen {
             instance.shard.host.stir();
         }
+        lock(&instance.shard.host.process).report_appended();
         if !is_heard {
             std::mem::swap(ctx.oracle, &mut self.unheard);
         }
         if has_responded && lock(&self.kafka).journals.is_fenced(term) {
             ctx.saw(Sight::FormerOwnerResponded);
         }
-        if has_responded && !self.latest.contains(&term) {
+        if has_responded && is_superseded {
             ctx.oracle.judge(Err(Violation::new(
                 EXCLUSIVE,
                 format!("the owner of {term:?} has responded"),
@@ -255,9 +287,12 @@ impl Cluster {
         self.executor.advance(ctx.world);
         let now_ms = ctx.world.elapsed_ms();
         loop {
-            let has_polled = self
-                .executor
-                .poll_one(ctx.world, |node| now_ms >= self.machines[node].frozen_until_ms);
+            let runs = |node: usize| {
+                self.machines
+                    .get(node)
+                    .is_none_or(|one| now_ms >= one.frozen_until_ms)
+            };
+            let has_polled = self.executor.poll_one(ctx.world, runs);
             let reports = self.executor.take_reports();
             let is_idle = !has_polled && reports.is_empty();
             reports.into_iter().for_each(|report| self.note(ctx, report));
@@ -272,29 +307,29 @@ impl Cluster {
             self.send(ctx, node, request, ticket);
         }
         self.executor.arm(ctx.world);
-        ctx.oracle.replay.is_in_doubt = !self.is_durable();
+        if self.upstream.layout == Layout::Fixed {
+            ctx.oracle.replay.is_in_doubt = !self.owner(0).is_some_and(Instance::is_durable);
+        }
     }
 
     fn note(&mut self, ctx: &mut Ctx<'_>, report: Report) {
         match report {
             Report::Claimed { term, has_snapshot } => {
                 ctx.world.trace(format_args!("** {term:?} recovers"));
-                let latest = &mut self.latest[usize::from(term.shard)];
-                *latest = term.max(*latest);
+                self.supersede(term);
                 if has_snapshot {
                     ctx.saw(Sight::SnapshotUsed);
                 }
-                if term.shard == 1 {
+                if self.journal_of(moves::GROUP) == Some(term.journal) {
                     ctx.oracle.moves.excuse_losses();
-                } else if !self.is_calm && ctx.world.rng.percent(40) {
+                }
+                if self.has_judged_groups(ctx, term.journal) && !self.is_calm && ctx.world.rng.percent(40) {
                     lock(&self.kafka).logs.lose_leaders(ctx, true);
                 }
             }
             Report::Opened(shard, replayed) => {
-                if shard.host.term == self.latest[0] {
-                    let verdict = ctx.oracle.replay.compare_state(&replayed);
-                    ctx.oracle.judge(verdict);
-                }
+                let verdict = self.check_state(ctx, shard.host.term, &replayed);
+                ctx.oracle.judge(verdict);
                 if replayed.logs().any(|log| shard.logs.bounds(log.id()).is_none()) {
                     ctx.saw(Sight::TakeoverWithUnknownBounds);
                 }
@@ -311,11 +346,22 @@ impl Cluster {
                         shard,
                         life: None,
                         inboxes: BTreeMap::new(),
+                        parked: Vec::new(),
                     },
                 );
             }
             Report::Serving(term) => self.serve(ctx, term),
             Report::Committed(term) => ctx.oracle.judge(lock(&self.kafka).journals.acknowledge(term)),
+            Report::Appended(term, entries) => {
+                if entries.iter().any(|one| one.is_after_copy) {
+                    ctx.saw(Sight::ChangedAfterCopy);
+                }
+                if let Some(shards) = &mut lock(&self.kafka).shards {
+                    shards.appended(term, entries);
+                }
+            }
+            Report::Departing(node) => self.strike(ctx, node),
+            Report::Configured => ctx.oracle.replay.is_in_doubt = true,
             Report::Closed(term) => {
                 let Some(instance) = self.instances.remove(&term) else {
                     return;
@@ -326,6 +372,8 @@ impl Cluster {
                 }
                 let lanes = Vec::from_iter(lock(&instance.shard.host.process).connections.keys().copied());
                 ctx.net.close(ctx.world, &lanes);
+                // Other owners may have these connections too.
+                ctx.cut.extend(lanes);
             }
             Report::Stopped(node) => self.restart(ctx, node),
             Report::Failed(why) => ctx.oracle.judge(Err(Violation::new(USABLE, why))),
@@ -333,11 +381,8 @@ impl Cluster {
     }
 
     fn serve(&mut self, ctx: &mut Ctx<'_>, term: Term) {
-        if self
-            .instances
-            .keys()
-            .any(|other| other.shard == term.shard && *other != term)
-        {
+        let mut others = self.instances.keys();
+        if others.any(|other| other.journal == term.journal && *other != term) {
             ctx.saw(Sight::TwoOwners);
         }
         let Some(instance) = self.instances.get_mut(&term) else {
@@ -349,18 +394,13 @@ impl Cluster {
         let node = instance.shard.host.link.node;
         ctx.world.trace(format_args!("** node {node} serves {term:?}"));
         ctx.world.after_ms(0, Event::Broker(self.lives, Chore::Plan));
-        if term != self.latest[0] {
+        if !self.is_heard(term) {
             return;
         }
-        ctx.oracle
-            .story
-            .add(ctx.world.step(), None, || format!("node {node} has taken over"));
         ctx.net.broker_started();
-        ctx.oracle.steering.disconnected(None);
-        ctx.oracle.jobs.forget(None);
-        ctx.oracle.replays.restarted();
-        ctx.oracle.commits.rewinds.restarted();
-        see_restart(ctx);
+        if self.has_judged_groups(ctx, term.journal) {
+            taken_over(ctx, &format!("node {node} has taken over"));
+        }
         if let Some(ms) = self.settings.operator_ms_max {
             ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));
         }
@@ -385,26 +425,51 @@ impl Cluster {
         match step {
             Step::Arrive(request, ticket) => {
                 // The direct consumer tries its luck between the steps of a takeover or a release.
-                let kafka = &mut lock(&self.kafka);
+                let mut kafka = lock(&self.kafka);
                 if !self.is_calm && request.changes_movers() && ctx.world.rng.percent(10) {
-                    self.moving.consume(ctx, kafka, true);
+                    self.moving.consume(ctx, &mut kafka, true);
                 }
-                return kafka.serve(ctx, request, ticket);
+                kafka.serve(ctx, request, ticket);
+                drop(kafka);
+                if !self.follow_directory(ctx) {
+                    return;
+                }
             }
             Step::Expire => return lock(&self.kafka).logs.serve_parked(ctx, None),
             Step::Respond(reply, response) => drop(reply.send(response)),
             Step::Wake => {}
-            Step::Start(node) => {
-                let link = self.executor.link(node, self.upstream.mutant);
-                self.machines[node].stop = Some(node::start(&link, &self.settings, &self.kafka));
-            }
+            Step::Start(node) => self.start_node(node),
             Step::Tick => {
-                lock(&self.kafka).groups.expire(ctx);
-                self.move_group(ctx);
-                self.abandon_former_owners(ctx);
+                self.tick(ctx);
                 Step::Tick.after_us(ctx.world, 200_000);
             }
         }
         self.run(ctx);
     }
+
+    fn tick(&mut self, ctx: &mut Ctx<'_>) {
+        lock(&self.kafka).groups.expire(ctx);
+        if self.upstream.has_surges {
+            self.surge(ctx);
+        }
+        if self.upstream.visitors.is_empty() {
+            return;
+        }
+        self.move_group(ctx);
+        self.abandon_former_owners(ctx);
+        if self.upstream.layout == Layout::Spread {
+            ctx.oracle.judge(self.check_one_shard());
+            ctx.oracle.replay.is_in_doubt = ctx.oracle.replay.is_in_doubt && !self.settings_agree(ctx.oracle);
+        }
+    }
+}
+
+/// Tells the oracles that groups have lost their volatile state, and how.
+fn taken_over(ctx: &mut Ctx<'_>, how: &str) {
+    ctx.oracle.story.add(ctx.world.step(), None, || how.to_owned());
+    ctx.oracle.steering.disconnected(None);
+    ctx.oracle.jobs.forget(None);
+    ctx.oracle.replays.restarted();
+    ctx.oracle.commits.rewinds.restarted();
+    see_restart(ctx);
 }

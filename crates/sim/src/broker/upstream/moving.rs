@@ -1,14 +1,16 @@
-//! The group that moves between Kafka and shard 1, again and again: its producer, its direct consumer, and the faults
+//! The group that moves between Kafka and a node, again and again: its producer, its direct consumer, and the faults
 //! that only it meets. Its members at the node are in `client/visitor.rs`.
 
 use anabranch_core::meta::{Command, Resource};
+use anabranch_upstream::directory::Item;
 use anabranch_upstream::kafka::Kafka as _;
 use anabranch_upstream::shard::{Host, group_lock, release};
 
 use super::kafka::{Commit, Kafka};
+use super::spread::{self, Location};
 use super::{Cluster, lock};
 use crate::oracle::Violation;
-use crate::oracle::moves::{GIVEN_BACK, GROUP, PARTITION, Protocol, Side};
+use crate::oracle::moves::{GIVEN_BACK, GROUP, PARTITION, Protocol, Side, TOPIC};
 use crate::record;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -134,7 +136,7 @@ impl Cluster {
     pub(super) fn move_group(&mut self, ctx: &mut Ctx<'_>) {
         let now_ms = ctx.world.elapsed_ms();
         if self.moving.kill_ms.take_if(|at_ms| now_ms >= *at_ms).is_some()
-            && let Some(node) = self.owner(1).map(|owner| owner.shard.host.link.node)
+            && let Some(node) = self.coordinator(GROUP).map(|owner| owner.shard.host.link.node)
         {
             self.restart(ctx, node);
         }
@@ -142,15 +144,16 @@ impl Cluster {
         if !is_always_held && !self.is_calm {
             self.operate_movers(ctx);
         }
-        let owner = self.owner(1).map(|owner| &owner.shard);
-        let is_followed = owner.is_some_and(|shard| {
-            shard
-                .logs
-                .list(false)
-                .iter()
-                .any(|log| shard.logs.bounds(*log).is_some())
+        let owner = self.coordinator(GROUP).map(|owner| &owner.shard).filter(|shard| {
+            let items = [Item::Group(GROUP), Item::Topic(TOPIC)];
+            items.iter().all(|item| shard.locate(*item) == Location::Here)
         });
-        let is_steady = self.is_steady(now_ms) && owner.is_some_and(|shard| shard.locks.counts().0 > 0);
+        let is_followed = owner.is_some_and(|shard| {
+            let log = lock(&shard.host.process).log_of(PARTITION);
+            log.is_ok_and(|log| shard.logs.bounds(log).is_some())
+        });
+        let is_steady = self.is_steady(now_ms)
+            && owner.is_some_and(|shard| shard.locks.try_enter(GROUP).is_some_and(|lock| lock.is_held()));
         let (moving, kafka) = (&mut self.moving, &mut *lock(&self.kafka));
         moving.phase = match moving.phase {
             Phase::Faults if !self.is_calm => {
@@ -204,10 +207,16 @@ impl Cluster {
 
     /// Lets an operator enable or release the group, or ask for a split.
     fn operate_movers(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(owner) = self.owner(1).filter(|owner| !self.is_frozen(ctx, owner)) else {
+        let Some(owner) = self
+            .coordinator(GROUP)
+            .filter(|owner| !self.is_frozen(ctx, owner))
+        else {
             return;
         };
         let shard = owner.shard.clone();
+        let Some(stay) = spread::try_enter(&shard, Some(GROUP)) else {
+            return;
+        };
         self.executor.advance(ctx.world);
         let (state, moving) = (release::status(&shard, GROUP).state, &mut self.moving);
         if matches!(state, "passed" | "held") {
@@ -242,11 +251,12 @@ impl Cluster {
                 core.outcomes
                     .push(core.engine.update(core.now, |update| update.run(vec![command])).1);
             });
+            spread::publish_later(&shard);
         }
         if state == "passed" && ctx.world.rng.percent(5) {
             let link = shard.host.link.clone();
             link.spawn(Box::pin(async move {
-                drop(group_lock::take_over(&shard, GROUP).await);
+                drop(stay.run(Box::pin(group_lock::take_over(&shard, GROUP))).await);
             }));
         }
     }

@@ -1,70 +1,136 @@
-//! The nodes and the model Kafka as the back end of `--share --upstream`. The share group is at shard 0.
+//! The nodes and the model Kafka as the back end of `--share --upstream`. On fixed shards the group is at shard 0.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use anabranch_core::group::Caller;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
+use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::Node;
 use anabranch_core::share::{Progress, Shares};
 use anabranch_engine::share::{self, Done, ShareFetch};
 use anabranch_engine::slices::{ScanCache, Source};
+use anabranch_upstream::directory::Item;
 use anabranch_upstream::kafka::Kafka as _;
 use anabranch_upstream::shard::{Host, Shard, shares};
-use anabranch_wire::msg::{ProduceRequest, ProduceResponse, produce};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 
-use super::instance::Instance;
-use super::kafka::{Request, Ticket, WaitingReader};
-use super::node::Handle;
-use super::{Cluster, Happening, Step, Trouble, lock};
-use crate::broker::node_options;
+use super::instance::{Instance, has_ended};
+use super::kafka::{WaitingReader, show_commands};
+use super::node::{Handle, Term};
+use super::spread::{self, Stay};
+use super::{Deployment, Layout, Trouble, lock};
 use crate::message::{self, Answer};
-use crate::net::Net;
-use crate::oracle::Oracles;
+use crate::plan::Backend as Mode;
 use crate::rng::Rng;
-use crate::run::Ctx;
-use crate::share::Plan;
-use crate::share::backend::{
+use crate::workloads::share::Plan;
+use crate::workloads::share::backend::{
     Backend, GROUP, LETTERS, LETTERS_NAME, Later, Life, Status, TOPIC, TOPIC_NAME, conditions, set_up,
 };
-use crate::sights::Sights;
-use crate::world::{Event, Keep, World};
 
 /// Without faults, nodes come to rest within this time.
 const SETTLE_MS: u64 = 120_000;
 
 pub(crate) struct ShareNodes {
-    cluster: Box<Cluster>,
-    world: World,
-    /// They check the journal and the lease, and replay the writes that count.
-    oracles: Oracles,
-    sights: Sights,
+    deployment: Deployment,
     partitions: i32,
-    /// The stored batches of dead letters, by partition and first offset.
-    letters: BTreeMap<(i32, Offset), Bytes>,
+    /// The owner and the group's stay there, by [`Life`].
+    lives: Vec<(Term, Stay)>,
     woken: Vec<LogId>,
     /// The last durable entry that the share group's oracles have seen.
     checked: u64,
 }
 
 impl ShareNodes {
-    fn with<T>(&mut self, work: impl FnOnce(&mut Cluster, &mut Ctx<'_>) -> T) -> T {
-        let (mut net, mut cut) = (Net::default(), Vec::new());
-        let mut ctx = Ctx {
-            world: &mut self.world,
-            net: &mut net,
-            oracle: &mut self.oracles,
-            sights: &mut self.sights,
-            cut: &mut cut,
-        };
-        work(&mut self.cluster, &mut ctx)
+    /// Returns the owner of a life, unless that has ended or the group has left it.
+    fn instance(&self, life: Life) -> Option<&Instance> {
+        let (term, stay) = &self.lives[life as usize];
+        self.deployment
+            .cluster
+            .instances
+            .get(term)
+            .filter(|_| !has_ended(stay))
     }
 
-    fn instance(&self, life: Life) -> Option<&Instance> {
-        self.cluster.instances.values().find(|one| one.life == Some(life))
+    /// Begins a life if another owner serves the group. Before the group has state, the members ask any node.
+    fn follow_group(&mut self) {
+        let is_placed = self.deployment.cluster.journal_of(GROUP).is_some();
+        if !is_placed && self.owner().is_some() {
+            return;
+        }
+        let found = self.deployment.with(|cluster, ctx| {
+            let owner = match cluster.journal_of(GROUP) {
+                Some(journal) => cluster.owner(journal)?,
+                None => cluster.ask_any_node(ctx, Item::Group(GROUP))?,
+            };
+            Some((
+                owner.shard.host.term,
+                spread::try_enter(&owner.shard, Some(GROUP))?,
+            ))
+        });
+        let current = self.lives.last().filter(|(_, stay)| !has_ended(stay));
+        let current = current.map(|(term, _)| *term);
+        self.lives
+            .extend(found.filter(|(term, _)| Some(*term) != current));
+    }
+
+    /// Starts the part of a request that waits for Kafka. It has no result if the group leaves first.
+    fn later<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        life: Life,
+        work: impl FnOnce(Shard<Handle>) -> F,
+    ) -> Later<T> {
+        let (shard, stay) = (self.shard(life), self.lives[life as usize].1.clone());
+        let work = Box::pin(work(shard.clone()));
+        shard.host.prepare(async move {
+            match stay.run(work).await {
+                Some(result) => result,
+                None => std::future::pending().await,
+            }
+        })
+    }
+
+    /// Creates the topics in the journal of shard 0, where the model Kafka finds them.
+    fn set_up_fixed(&mut self, commands: Vec<Command>) -> Result<()> {
+        let shard = self.shard(self.owner().context("start: no owner")?);
+        shard.host.with(|core| {
+            core.outcomes
+                .push(core.engine.update(core.now, |update| update.run(commands)).1);
+            for topic in core.engine.node().topics() {
+                for (index, log) in (0..).zip(&topic.logs) {
+                    shard
+                        .logs
+                        .add(*log, (&topic.name.as_str().into(), topic.id.0), index, None);
+                }
+            }
+        });
+        self.settle("start: the topics are not stored", |nodes| {
+            nodes.durable().topic_by_id(LETTERS).is_some()
+        })
+    }
+
+    /// Creates the topics in Kafka, and has one node publish all settings.
+    fn set_up_spread(&mut self, mut commands: Vec<Command>) -> Result<()> {
+        self.deployment.with(|_, ctx| show_commands(ctx, &commands));
+        for command in &mut commands {
+            if let Command::CreateTopic { name, configs, .. } = command {
+                *command = Command::SetConfigs {
+                    resource: Resource::Topic(name.clone()),
+                    configs: configs.clone(),
+                };
+            }
+        }
+        let mut done = self.later(self.owner().context("start: no owner")?, |shard| async move {
+            let names = [TOPIC_NAME, LETTERS_NAME].map(str::to_owned);
+            spread::describe_topics(&shard, &names).await.ok()?;
+            spread::configure(&shard, |_| Ok(commands)).await?.ok()
+        });
+        self.pass(3_000)?;
+        done.try_recv()
+            .ok()
+            .flatten()
+            .context("start: the settings are not stored")
     }
 
     fn shard(&self, life: Life) -> &Shard<Handle> {
@@ -81,45 +147,6 @@ impl ShareNodes {
         bail!("{violation}")
     }
 
-    fn happen(&mut self, Happening(step): Happening) {
-        match step {
-            // Without the consumer group that moves between Kafka and shard 1.
-            Step::Tick => self.with(|cluster, ctx| {
-                lock(&cluster.kafka).groups.expire(ctx);
-                Step::Tick.after_us(ctx.world, 200_000);
-            }),
-            Step::Arrive(Request::Produce(request), ticket) if request.topic_data[0].name == LETTERS_NAME => {
-                self.store_letters(request, ticket);
-            }
-            other => self.with(|cluster, ctx| cluster.happen(ctx, Happening(other))),
-        }
-    }
-
-    fn store_letters(&mut self, mut request: ProduceRequest, ticket: Ticket) {
-        let data = request.topic_data[0].partition_data.remove(0);
-        let (first, batch) = (
-            self.offsets(LETTERS, data.index).end,
-            data.records.unwrap_or_default().into_bytes(),
-        );
-        let topic = produce::TopicProduceResponse {
-            partition_responses: vec![Default::default()],
-            ..Default::default()
-        };
-        let stored = self.with(|cluster, ctx| {
-            ticket.respond(
-                &ProduceResponse {
-                    responses: vec![topic],
-                    ..Default::default()
-                },
-                ctx,
-            );
-            lock(&cluster.kafka)
-                .logs
-                .append(ctx, (LETTERS, data.index), &batch)
-        });
-        self.letters.insert((data.index, first), stored);
-    }
-
     /// Iterates over each partition's offset in Kafka and its durable start offset.
     fn mirrors(&self) -> impl Iterator<Item = (Option<Offset>, Option<Offset>)> {
         let group = self.durable().shares().groups().get(GROUP);
@@ -127,90 +154,76 @@ impl ShareNodes {
             let start = group
                 .and_then(|group| group.position((TOPIC, index)))
                 .map(Progress::start);
-            (self.cluster.committed(&(GROUP.to_owned(), (TOPIC, index))), start)
+            (
+                self.deployment
+                    .cluster
+                    .committed(&(GROUP.to_owned(), (TOPIC, index))),
+                start,
+            )
         })
     }
 }
 
 impl Backend for ShareNodes {
-    const FLAGS: &str = "--share --upstream";
-
     fn start(seed: u64, plan: &Plan) -> Result<Self> {
-        let mut world = World::new(seed, Keep::Nothing);
-        let mut settings = crate::plan::Plan::draw(&mut world.rng, crate::plan::Backend::Upstream).broker;
-        (settings.operator_ms_max, settings.intrusion) = (None, None);
+        let Mode::Upstream(layout) = plan.mode else {
+            bail!("the plan is for the embedded log")
+        };
         let mut nodes = Self {
-            cluster: Cluster::new(&settings).context("the settings are for upstream mode")?,
-            oracles: Oracles::new(Node::new(node_options(&settings, world.now()))?),
-            world,
-            sights: Sights::default(),
+            deployment: Deployment::new(seed, layout, |upstream| upstream.start_ms.fill(Some(0)))?,
+            lives: Vec::new(),
             partitions: plan.partitions,
-            letters: BTreeMap::new(),
             woken: Vec::new(),
             checked: 0,
         };
         // The oracle of mirrored consumer groups sees no delivery here. `pass` checks the share group's offsets.
-        (0..plan.partitions).for_each(|index| nodes.oracles.log_start.allow((TOPIC, index), Offset::MAX));
-        nodes.cluster.is_calm = true;
-        nodes.with(Cluster::start);
+        (0..plan.partitions).for_each(|index| {
+            nodes
+                .deployment
+                .oracles
+                .log_start
+                .allow((TOPIC, index), Offset::MAX)
+        });
+        nodes.deployment.cluster.is_calm = true;
+        nodes.deployment.start();
         nodes.pass(3_000)?;
         nodes.settle("start: the shards get no owners", |nodes| {
-            nodes.cluster.is_steady(nodes.world.elapsed_ms())
+            nodes
+                .deployment
+                .cluster
+                .is_steady(nodes.deployment.world.elapsed_ms())
         })?;
-        // The model Kafka has the topics that are created in the journal.
-        let shard = nodes.shard(nodes.owner().context("start: no owner")?);
-        shard.host.with(|core| {
-            let (result, outcome) = core.engine.update(core.now, |update| set_up(update, plan));
-            core.outcomes.push(outcome);
-            for topic in core.engine.node().topics() {
-                for (index, log) in (0..).zip(&topic.logs) {
-                    shard
-                        .logs
-                        .add(*log, (&topic.name.as_str().into(), topic.id.0), index, None);
-                }
-            }
-            result
-        })?;
-        nodes.settle("start: the topics are not stored", |nodes| {
-            nodes.durable().topic_by_id(LETTERS).is_some()
-        })?;
-        nodes.cluster.is_calm = false;
+        let commands = set_up(nodes.deployment.world.now(), plan)?;
+        match layout {
+            Layout::Fixed => nodes.set_up_fixed(commands)?,
+            Layout::Spread => nodes.set_up_spread(commands)?,
+        }
+        nodes.deployment.cluster.is_calm = false;
         Ok(nodes)
     }
 
     fn pass(&mut self, ms: u64) -> Result<(Now, Vec<LogId>)> {
-        self.with(Cluster::run);
-        self.world.after_ms(ms, Event::Fault);
-        while let Some(event) = self.world.advance() {
-            match event {
-                Event::Upstream(happening) => self.happen(*happening),
-                Event::Broker(life, chore) => self.with(|cluster, ctx| cluster.chore(ctx, life, chore)),
-                _ => break,
-            }
-        }
-        self.with(Cluster::run);
-        if let Some(violation) = self.oracles.violation() {
-            bail!("{}: {}", violation.invariant, violation.detail);
-        }
+        self.deployment.pass(ms)?;
+        self.follow_group();
         for (mirrored, start) in self.mirrors() {
             ensure!(
                 mirrored <= start,
                 "mirror: Kafka has {mirrored:?} for the durable start offset {start:?}"
             );
         }
-        Ok((self.world.now(), std::mem::take(&mut self.woken)))
+        Ok((self.deployment.world.now(), std::mem::take(&mut self.woken)))
     }
 
     fn has_news(&self) -> bool {
-        self.checked < self.oracles.replay.upto()
+        self.checked < self.deployment.oracles.replay.upto()
     }
 
     fn commit(&mut self) {
-        self.checked = self.oracles.replay.upto();
+        self.checked = self.deployment.oracles.replay.upto();
     }
 
     fn durable(&self) -> &Node {
-        self.oracles.replay.node()
+        self.deployment.oracles.replay.node()
     }
 
     fn fail(&mut self, rng: &mut Rng, _: bool) -> Result<()> {
@@ -220,20 +233,21 @@ impl Backend for ShareNodes {
             Trouble::Stall,
             Trouble::Leaderless,
         ];
-        self.with(|cluster, ctx| match troubles.get(rng.index(troubles.len() + 1)) {
-            Some(trouble) => cluster.trouble(ctx, *trouble),
-            None => cluster.kill(ctx),
-        });
+        self.deployment
+            .with(|cluster, ctx| match troubles.get(rng.index(troubles.len() + 1)) {
+                Some(trouble) => cluster.trouble(ctx, *trouble),
+                None => cluster.kill(ctx),
+            });
         Ok(())
     }
 
     fn heal(&mut self) {
-        self.cluster.is_calm = true;
+        self.deployment.cluster.is_calm = true;
     }
 
     fn check_delivery(&self) -> Result<()> {
         ensure!(
-            !lock(&self.cluster.kafka).groups.is_free(GROUP),
+            !lock(&self.deployment.cluster.kafka).groups.is_free(GROUP),
             "placeholder: records are delivered while Kafka's group is empty"
         );
         Ok(())
@@ -246,15 +260,17 @@ impl Backend for ShareNodes {
     }
 
     fn owner(&self) -> Option<Life> {
-        self.cluster.owner(0)?.life
+        let life = self.lives.len().checked_sub(1)? as Life;
+        let term = self.instance(life)?.shard.host.term;
+        (!self.deployment.cluster.is_superseded(term)).then_some(life)
     }
 
     fn status(&self, life: Life) -> Status {
         match self
             .instance(life)
-            .map(|one| &self.cluster.machines[one.shard.host.link.node])
+            .map(|one| &self.deployment.cluster.machines[one.shard.host.link.node])
         {
-            Some(machine) if self.world.elapsed_ms() < machine.frozen_until_ms => Status::Frozen,
+            Some(machine) if self.deployment.world.elapsed_ms() < machine.frozen_until_ms => Status::Frozen,
             Some(_) => Status::Running,
             None => Status::Ended,
         }
@@ -274,8 +290,7 @@ impl Backend for ShareNodes {
     }
 
     fn admit(&mut self, life: Life) -> Later<bool> {
-        let shard = self.shard(life).clone();
-        self.shard(life).host.prepare(async move {
+        self.later(life, |shard| async move {
             shares::admit(&shard, GROUP, &[TOPIC_NAME.to_owned()])
                 .await
                 .is_ok()
@@ -283,8 +298,7 @@ impl Backend for ShareNodes {
     }
 
     fn prepare(&mut self, life: Life, mut fetch: ShareFetch) -> Later<ShareFetch> {
-        let shard = self.shard(life).clone();
-        self.shard(life).host.prepare(async move {
+        self.later(life, |shard| async move {
             shares::prepare(&shard, &mut fetch).await;
             fetch
         })
@@ -318,7 +332,7 @@ impl Backend for ShareNodes {
         if may_wait {
             work(
                 &WaitingReader {
-                    kafka: &self.cluster.kafka,
+                    kafka: &self.deployment.cluster.kafka,
                     logs: &shard.logs,
                     node: process.node(),
                 },
@@ -330,8 +344,7 @@ impl Backend for ShareNodes {
     }
 
     fn write_letters(&mut self, life: Life, index: i32, batch: Bytes) -> Later<Option<Lsn>> {
-        let shard = self.shard(life).clone();
-        self.shard(life).host.prepare(async move {
+        self.later(life, |shard| async move {
             shares::write_letters(&shard, LETTERS_NAME, index, batch)
                 .await
                 .is_ok()
@@ -340,7 +353,7 @@ impl Backend for ShareNodes {
     }
 
     fn offsets(&self, topic: TopicId, index: i32) -> Range<Offset> {
-        lock(&self.cluster.kafka).logs.offsets((topic, index))
+        lock(&self.deployment.cluster.kafka).logs.offsets((topic, index))
     }
 
     fn next_offset(&self, index: i32) -> Offset {
@@ -348,7 +361,8 @@ impl Backend for ShareNodes {
     }
 
     fn produce(&mut self, index: i32, batch: Bytes) -> Result<()> {
-        self.with(|cluster, ctx| lock(&cluster.kafka).logs.append(ctx, (TOPIC, index), &batch));
+        self.deployment
+            .with(|cluster, ctx| lock(&cluster.kafka).logs.append(ctx, (TOPIC, index), &batch));
         Ok(())
     }
 
@@ -357,11 +371,17 @@ impl Backend for ShareNodes {
             tp: (TOPIC, index),
             offset,
         };
-        let response = self.with(|cluster, ctx| lock(&cluster.kafka).serve_client(ctx, &request, false));
+        let response = self
+            .deployment
+            .with(|cluster, ctx| lock(&cluster.kafka).serve_client(ctx, &request, false));
         Ok(matches!(response, Some(Answer::Done { .. })))
     }
 
     fn letters(&self, index: i32, from: Offset) -> Result<Vec<Bytes>> {
-        Ok(Vec::from_iter(self.letters.get(&(index, from)).cloned()))
+        Ok(Vec::from_iter(
+            lock(&self.deployment.cluster.kafka)
+                .logs
+                .batch_at((LETTERS, index), from),
+        ))
     }
 }

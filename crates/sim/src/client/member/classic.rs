@@ -164,6 +164,7 @@ impl Member {
         };
         match answer.error {
             ErrorCode::None => {
+                self.metadata.check_ids(ctx, &ids);
                 let Some(assigned) = assignment(&answer.assignment, &ids.into_iter().collect()) else {
                     return self.retry(ctx);
                 };

@@ -1,5 +1,7 @@
 //! Routes the events of a run to a member: timers, responses and faults.
 
+use anabranch_wire::ErrorCode::{CoordinatorNotAvailable, NotCoordinator};
+
 use super::{
     BEAT, COME_BACK, COMMIT, Call, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE, TAKE, TRANSACT,
     Then, WHIM, WORK,
@@ -55,7 +57,14 @@ impl Client for Member {
             Call::Beat { step, owned } if self.is_modern() => self.beaten_modern(ctx, step, owned, answer),
             Call::Beat { step, .. } => self.beaten_classic(ctx, step, answer.as_ref()),
             // Perhaps it never was away, and what it had done since counts.
-            Call::Leave if answer.is_none() => self.remembered.clear(),
+            Call::Leave
+                if matches!(
+                    answer,
+                    None | Some(Answer::Refused(NotCoordinator | CoordinatorNotAvailable))
+                ) =>
+            {
+                self.remembered.clear()
+            }
             Call::Leave | Call::Again => {}
             Call::Commit { offsets, step, then } => self.committed(ctx, &offsets, step, then, answer),
             Call::Offsets { step, parts } => self.resolved(ctx, step, &parts, answer),

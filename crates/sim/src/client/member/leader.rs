@@ -16,7 +16,7 @@ pub(super) struct Metadata {
     topics: BTreeMap<String, Option<(TopicId, i32)>>,
     is_leader: bool,
     /// It is a static leader that came back without a rebalance. As on Kafka, it does not know which topics the
-    /// assignment was made from, so its application enforces one.
+    /// assignment was made from, so its application enforces one. So does one that was assigned a deleted topic.
     is_blind: bool,
 }
 
@@ -45,6 +45,14 @@ impl Metadata {
             is_blind: joined.skip_assignment
                 || (!is_leader && habits.instance.as_ref().is_some_and(was_leader)),
         }
+    }
+
+    /// Notes the ids under which the broker has meant an assignment. A node may not know yet that a topic was made again.
+    pub(super) fn check_ids(&mut self, ctx: &Ctx<'_>, ids: &[(String, TopicId)]) {
+        let is_stale = |(name, id): &(String, TopicId)| {
+            self.topics.contains_key(name) && look_up(ctx, name).is_some_and(|(now, _)| now != *id)
+        };
+        self.is_blind |= ids.iter().any(is_stale);
     }
 
     /// Whether the member has to rejoin: a leader after any change, a follower if a topic was made again.

@@ -18,7 +18,7 @@ use anabranch_wire::msg::*;
 use anabranch_wire::prim::Records;
 use bytes::Bytes;
 
-use super::{Commit, Kafka, STATE_ID, Ticket, code, named, partition, topic};
+use super::{Commit, DIRECTORY, Kafka, Ticket, code, is_internal, named, partition, topic};
 use crate::broker::upstream::{Step, lock};
 use crate::message::Tp;
 use crate::run::Ctx;
@@ -98,10 +98,10 @@ impl Logs {
         }
     }
 
-    /// Starts a clean election in some partitions, outside the state topic.
+    /// Starts a clean election in some partitions, outside the deployment's own topics.
     pub(crate) fn lose_leaders(&mut self, ctx: &mut Ctx<'_>, is_takeover: bool) {
         for (tp, log) in &mut self.all {
-            if tp.0 != STATE_ID && ctx.world.rng.percent(50) {
+            if !is_internal(tp.0) && ctx.world.rng.percent(50) {
                 log.leaderless_until_ms =
                     ctx.world.elapsed_ms() + ctx.world.rng.between(1, LEADERLESS_MS_MAX);
                 log.epoch += 1;
@@ -130,6 +130,20 @@ impl Logs {
         start
     }
 
+    /// Gives an empty log an end, without records.
+    pub(crate) fn skip_to(&mut self, tp: Tp, end: Offset) {
+        self.all.entry(tp).or_default().batches.push(Batch {
+            offsets: 0..end,
+            epoch: 0,
+            bytes: Bytes::new(),
+        });
+    }
+
+    /// Returns the batch that has an offset.
+    pub(crate) fn batch_at(&self, tp: Tp, offset: Offset) -> Option<Bytes> {
+        Some(self.batches(tp, offset).first()?.bytes.clone())
+    }
+
     /// Stores a batch, and returns it with its offset.
     pub(crate) fn append(&mut self, ctx: &mut Ctx<'_>, tp: Tp, batch: &[u8]) -> Bytes {
         let (first, mut bytes) = (self.offsets(tp).end, batch.to_vec());
@@ -142,7 +156,7 @@ impl Logs {
             bytes: bytes.clone(),
         });
         // Standbys lag by their whole wait, which saves most of a run's events.
-        if tp.0 != STATE_ID {
+        if !is_internal(tp.0) || tp == DIRECTORY {
             self.serve_parked(ctx, Some(tp.0));
         }
         bytes

@@ -2,25 +2,35 @@
 
 mod classic;
 mod consumers;
+mod directory;
 mod groups;
 mod journals;
 mod logs;
+mod shards;
+mod topics;
 
 use anabranch_core::ids::TopicId;
 use anabranch_core::log::BatchFacts;
+use anabranch_core::node::Options;
 use anabranch_upstream::Failure;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
-use anabranch_wire::batch::BatchHeader;
+use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::{Message, Reader, Writer};
 use bytes::{Buf, Bytes};
 use tokio::sync::oneshot;
 
+pub(super) use directory::{FIRST_JOURNAL, Table, Transfer};
 pub(super) use groups::Commit;
+use journals::show;
+pub(super) use journals::show_commands;
 pub(super) use logs::WaitingReader;
+pub(super) use shards::{Appended, Change, Subject};
+use topics::{DIRECTORY, SHARDS_TOPIC, is_internal, named, partition};
+pub(super) use topics::{STATE_TOPIC, administer, topic};
 
-use super::{SHARDS, Step};
+use super::Step;
 use crate::message::{self, Answer, Place, Tp};
 use crate::oracle::moves;
 use crate::oracle::replay::Entry;
@@ -29,8 +39,6 @@ use crate::sights::Sight;
 use crate::world::World;
 
 pub(super) const NODES_GROUP: &str = "_anabranch.simulated.nodes";
-pub(super) const STATE_TOPIC: &str = "_anabranch.simulated.state";
-const STATE_ID: TopicId = TopicId([1; 16]);
 
 pub(super) const TIMED_OUT: Failure = Failure::Rejected(ErrorCode::RequestTimedOut);
 
@@ -86,6 +94,7 @@ macro_rules! requests {
 requests! {
     Metadata(MetadataRequest),
     DescribeConfigs(DescribeConfigsRequest),
+    CreateTopics(CreateTopicsRequest),
     Produce(ProduceRequest),
     Fetch(FetchRequest),
     ListOffsets(ListOffsetsRequest),
@@ -130,45 +139,19 @@ impl Request {
 
     pub(super) fn is_of_state(&self) -> bool {
         match self {
-            Self::Fetch(request) => request.topics.iter().any(|topic| topic.topic_id == STATE_ID.0),
+            Self::Fetch(request) => request
+                .topics
+                .iter()
+                .any(|one| is_internal(TopicId(one.topic_id))),
             other => matches!(other, Self::Produce(_) | Self::DeleteRecords(_)),
         }
     }
-}
 
-/// A topic of the cluster.
-struct Topic<'a> {
-    name: &'a str,
-    id: TopicId,
-    partitions: i32,
-}
-
-/// Finds a topic by its name or its id. One of the administrator exists once its creation counts in the journal.
-fn topic<'a>(ctx: &'a Ctx<'_>, name: &str, id: TopicId) -> Option<Topic<'a>> {
-    let fixed = [
-        (STATE_TOPIC, STATE_ID, SHARDS.into()),
-        (moves::TOPIC, moves::PARTITION.0, 1),
-    ];
-    let created = ctx
-        .oracle
-        .replay
-        .node()
-        .topics()
-        .map(|topic| (topic.name.as_str(), topic.id, topic.partitions()));
-    let (name, id, partitions) = fixed
-        .into_iter()
-        .chain(created)
-        .find(|one| one.0 == name || one.1 == id)?;
-    Some(Topic { name, id, partitions })
-}
-
-fn partition(topic: Option<Topic<'_>>, index: i32) -> Result<Tp, ErrorCode> {
-    let topic = topic.filter(|topic| index < topic.partitions);
-    Ok((topic.ok_or(ErrorCode::UnknownTopicOrPartition)?.id, index))
-}
-
-fn named(ctx: &Ctx<'_>, name: &str, index: i32) -> Result<Tp, ErrorCode> {
-    partition(topic(ctx, name, TopicId::default()), index)
+    pub(super) fn reads_directory(&self) -> bool {
+        let Self::Fetch(request) = self else { return false };
+        let mut topics = request.topics.iter();
+        topics.any(|one| (TopicId(one.topic_id), one.partitions[0].partition) == DIRECTORY)
+    }
 }
 
 fn code<T>(result: &Result<T, ErrorCode>) -> i16 {
@@ -180,13 +163,30 @@ pub(crate) struct Kafka {
     pub(super) logs: logs::Logs,
     pub(super) groups: groups::Groups,
     pub(super) journals: journals::Journals,
+    /// Only in the default layout.
+    pub(super) shards: Option<shards::Shards>,
+    /// The deployment's topics that no node has created yet.
+    absent: Vec<&'static str>,
 }
 
 impl Kafka {
+    /// Creates the Kafka of a new deployment in the default layout, whose engines have these options.
+    pub(super) fn with_directory(options: Options) -> Self {
+        Self {
+            shards: Some(shards::Shards::new(options)),
+            absent: vec![STATE_TOPIC, SHARDS_TOPIC],
+            ..Self::default()
+        }
+    }
+
     /// Handles a request of a node.
     pub(super) fn serve(&mut self, ctx: &mut Ctx<'_>, request: Request, ticket: Ticket) {
         match request {
-            Request::Metadata(request) => ticket.respond(&describe(ctx, request), ctx),
+            Request::Metadata(request) => ticket.respond(&topics::describe(ctx, request, &self.absent), ctx),
+            Request::CreateTopics(request) => {
+                self.absent.retain(|name| *name != request.topics[0].name);
+                ticket.respond(&CreateTopicsResponse::default(), ctx);
+            }
             Request::DescribeConfigs(request) => {
                 let results =
                     request
@@ -204,19 +204,23 @@ impl Kafka {
                     ctx,
                 );
             }
-            Request::Produce(request) => ticket.respond(&self.append_state(ctx, request), ctx),
+            Request::Produce(request) => self.append(ctx, request, ticket),
             Request::Fetch(request) => self.logs.fetch(ctx, request, ticket),
             Request::ListOffsets(request) => ticket.respond(&self.logs.list_offsets(ctx, request), ctx),
             Request::OffsetForLeaderEpoch(request) => {
                 ticket.respond(&self.logs.epoch_ends(ctx, request), ctx);
             }
             Request::DeleteRecords(request) => {
-                ctx.saw(Sight::StateTrimmed);
-                let one = &request.topics[0].partitions[0];
-                self.logs
-                    .delete_below((STATE_ID, one.partition_index), one.offset);
+                let (name, one) = (&request.topics[0].name, &request.topics[0].partitions[0]);
+                let tp = named(ctx, name, one.partition_index).expect("a node trims its own topics");
+                ctx.saw(if tp == DIRECTORY {
+                    Sight::DirectoryTrimmed
+                } else {
+                    Sight::StateTrimmed
+                });
+                self.logs.delete_below(tp, one.offset);
                 let topic = delete_records::DeleteRecordsTopicResult {
-                    name: STATE_TOPIC.to_owned(),
+                    name: name.clone(),
                     partitions: vec![Default::default()],
                 };
                 ticket.respond(
@@ -245,30 +249,64 @@ impl Kafka {
         }
     }
 
-    /// Stores a record in the state topic, whoever sends it.
-    fn append_state(&mut self, ctx: &mut Ctx<'_>, mut request: ProduceRequest) -> ProduceResponse {
-        let data = request.topic_data[0].partition_data.remove(0);
-        let (tp, batch) = (
-            (STATE_ID, data.index),
+    /// Stores a batch of a node, whether or not that node is an owner.
+    fn append(&mut self, ctx: &mut Ctx<'_>, mut request: ProduceRequest, ticket: Ticket) {
+        let mut sent = request.topic_data.remove(0);
+        let data = sent.partition_data.remove(0);
+        let tp = partition(topic(ctx, &sent.name, TopicId(sent.topic_id)), data.index);
+        let tp = tp.expect("a node writes only to topics that are never deleted");
+        let (base_offset, batch) = (
+            self.logs.offsets(tp).end,
             data.records.unwrap_or_default().into_bytes(),
         );
-        let base_offset = self.logs.offsets(tp).end;
-        self.logs.append(ctx, tp, &batch);
-        self.journals.stored(ctx, data.index as u16, base_offset, &batch);
         let partition_responses = vec![produce::PartitionProduceResponse {
             base_offset,
             ..Default::default()
         }];
-        ProduceResponse {
+        let response = ProduceResponse {
             responses: vec![produce::TopicProduceResponse {
                 partition_responses,
                 ..Default::default()
             }],
             ..Default::default()
+        };
+        ticket.respond(&response, ctx);
+        self.logs.append(ctx, tp, &batch);
+        if is_internal(tp.0) {
+            let set =
+                records(&batch, &DecompressLimits::of_size(1 << 20)).expect("a node writes valid batches");
+            for record in (&set).into_iter().flatten() {
+                self.state_stored(ctx, tp, base_offset, record.value.unwrap_or_default());
+            }
+        }
+    }
+
+    /// Shows the oracles what a record in one of the deployment's topics has made durable.
+    fn state_stored(&mut self, ctx: &mut Ctx<'_>, tp: Tp, offset: i64, record: &[u8]) {
+        if let Some(shards) = self.shards.as_mut().filter(|_| tp == DIRECTORY) {
+            return shards.directory_stored(ctx, record);
+        }
+        let Some((term, entries)) = self.journals.stored(ctx, tp.1 as u16, offset, record) else {
+            return;
+        };
+        match &mut self.shards {
+            Some(shards) => entries
+                .into_iter()
+                .for_each(|entry| shards.stored(ctx, term, entry)),
+            None => show(
+                ctx,
+                entries
+                    .into_iter()
+                    .filter(|_| term.journal == 0)
+                    .map(Entry::State),
+            ),
         }
     }
 
     /// Handles a request that a client sends to Kafka. Returns `None` for one that goes to a node.
+    ///
+    /// On fixed shards topics change in the engine of shard 0, and Kafka follows its journal. In the default layout
+    /// they change here, and the nodes find out.
     pub(super) fn serve_client(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -276,8 +314,11 @@ impl Kafka {
         is_producer: bool,
     ) -> Option<Answer> {
         use message::Request::{DeleteRecords, Metadata, OffsetDelete, Produce};
+        let has_topics = self.shards.is_some();
         let answer = match request {
-            Metadata if is_producer => Ok(crate::broker::handle::metadata(ctx.oracle.replay.node())),
+            Metadata if is_producer || has_topics => {
+                Ok(crate::broker::handle::metadata(ctx.oracle.replay.node()))
+            }
             Produce {
                 place,
                 partition,
@@ -289,6 +330,14 @@ impl Kafka {
                     .delete_below(tp, if *offset < 0 { i64::MAX } else { *offset });
                 ctx.oracle.log_start.allow(tp, start);
                 ctx.saw(Sight::RecordsDeleted);
+                let node = ctx.oracle.replay.node();
+                let log = node.topic_by_id(tp.0).and_then(|topic| topic.log(tp.1));
+                if let Some(Ok((commands, _))) = log
+                    .filter(|_| has_topics)
+                    .map(|log| node.delete_records(log, start))
+                {
+                    show_commands(ctx, &commands);
+                }
                 Answer::Done {
                     low_watermark: Some(start),
                 }
@@ -301,6 +350,9 @@ impl Kafka {
                 self.groups.delete(&(group.clone(), tp));
                 Answer::Done { low_watermark: None }
             }),
+            other if has_topics => administer(ctx, other)?
+                .map(|()| Answer::Done { low_watermark: None })
+                .map_err(|refused| refused.code()),
             _ => return None,
         };
         Some(answer.unwrap_or_else(Answer::Refused))
@@ -318,43 +370,14 @@ impl Kafka {
         let tp = self.logs.check_leader(ctx, (topic.id, index), -1)?;
         let (before, batch) = (self.logs.offsets(tp), self.logs.append(ctx, tp, batch));
         let header = BatchHeader::parse(&batch).expect("the model's producers send whole batches");
-        self.journals.show(
+        show(
             ctx,
-            vec![Entry::Batch(log, before.end, BatchFacts::from(&header), batch)],
+            [Entry::Batch(log, before.end, BatchFacts::from(&header), batch)],
         );
         Ok(Answer::Produced {
             topic: tp.0,
             base_offset: before.end,
             log_start: before.start,
         })
-    }
-}
-
-fn describe(ctx: &Ctx<'_>, request: MetadataRequest) -> MetadataResponse {
-    let topics = request.topics.into_iter().flatten().map(|asked| {
-        let found = topic(
-            ctx,
-            asked.name.as_deref().unwrap_or_default(),
-            TopicId(asked.topic_id),
-        );
-        let mut described = metadata::MetadataResponseTopic::default();
-        if let Some(topic) = found {
-            (described.name, described.topic_id) = (Some(topic.name.to_owned()), topic.id.0);
-            described
-                .partitions
-                .extend(
-                    (0..topic.partitions).map(|partition_index| metadata::MetadataResponsePartition {
-                        partition_index,
-                        ..Default::default()
-                    }),
-                );
-        } else {
-            (described.name, described.error_code) = (asked.name, ErrorCode::UnknownTopicOrPartition.code());
-        }
-        described
-    });
-    MetadataResponse {
-        topics: topics.collect(),
-        ..Default::default()
     }
 }

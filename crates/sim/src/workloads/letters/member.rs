@@ -13,7 +13,8 @@ use anabranch_wire::ErrorCode;
 use anyhow::Result;
 
 use super::Plan;
-use super::broker::{Broker, Fetched, GROUP, TOPIC};
+use super::topics::{self, Fetched, GROUP, TOPIC};
+use crate::broker::SteppedBroker;
 
 pub(super) const POLL_INTERVAL_MS: i32 = 20_000;
 
@@ -77,7 +78,7 @@ impl Member {
         }
     }
 
-    pub(super) fn commit(&mut self, broker: &mut Broker) {
+    pub(super) fn commit(&mut self, broker: &mut SteppedBroker) {
         let one = |(partition, offset)| CommitPartition {
             partition,
             offset,
@@ -106,7 +107,7 @@ impl Member {
         broker.group(|groups, topics, now| groups.commit(now, topics, &caller(self.connection), &request));
     }
 
-    fn assign(&mut self, broker: &mut Broker, owned: BTreeSet<i32>) {
+    fn assign(&mut self, broker: &mut SteppedBroker, owned: BTreeSet<i32>) {
         if !self.owned.is_subset(&owned) {
             self.commit(broker);
         }
@@ -117,7 +118,7 @@ impl Member {
     }
 
     /// Sends the group request that is due.
-    pub(super) fn attend(&mut self, broker: &mut Broker, plan: &Plan, fresh: [u8; 16]) {
+    pub(super) fn attend(&mut self, broker: &mut SteppedBroker, plan: &Plan, fresh: [u8; 16]) {
         let error = if plan.is_classic {
             self.attend_classic(broker, plan, fresh)
         } else {
@@ -132,7 +133,7 @@ impl Member {
         }
     }
 
-    fn heartbeat(&mut self, broker: &mut Broker, member_epoch: i32) -> ErrorCode {
+    fn heartbeat(&mut self, broker: &mut SteppedBroker, member_epoch: i32) -> ErrorCode {
         self.id = format!("m{}", self.connection);
         let owned = (!self.owned.is_empty()).then(|| (TOPIC, self.owned.iter().copied().collect()));
         let request = ConsumerHeartbeat {
@@ -159,7 +160,7 @@ impl Member {
         }
     }
 
-    fn attend_classic(&mut self, broker: &mut Broker, plan: &Plan, fresh: [u8; 16]) -> ErrorCode {
+    fn attend_classic(&mut self, broker: &mut SteppedBroker, plan: &Plan, fresh: [u8; 16]) -> ErrorCode {
         if let Some(token) = self.awaited.take() {
             match broker.replies.remove(&token) {
                 None => self.awaited = Some(token),
@@ -203,7 +204,7 @@ impl Member {
         ErrorCode::None
     }
 
-    fn sync(&mut self, broker: &mut Broker, plan: &Plan, joined: JoinAnswer) -> ErrorCode {
+    fn sync(&mut self, broker: &mut SteppedBroker, plan: &Plan, joined: JoinAnswer) -> ErrorCode {
         (self.id, self.epoch) = (joined.member_id, joined.generation_id);
         if !joined.error.is_ok() {
             return joined.error;
@@ -234,7 +235,7 @@ impl Member {
     }
 
     /// Looks up the positions that it lacks, and fetches.
-    pub(super) fn fetch(&mut self, broker: &mut Broker, is_lost: bool) -> Result<()> {
+    pub(super) fn fetch(&mut self, broker: &mut SteppedBroker, is_lost: bool) -> Result<()> {
         let lacking = Vec::from_iter(
             self.owned
                 .iter()
@@ -261,7 +262,7 @@ impl Member {
         let mut wanted = self.positions.clone();
         wanted.retain(|partition, _| *partition != 0 || !self.is_paused);
         if !wanted.is_empty() {
-            let fetched = broker.fetch(&caller(self.connection + 1), TOPIC, &wanted)?;
+            let fetched = topics::fetch(broker, &caller(self.connection + 1), TOPIC, &wanted)?;
             for run in fetched.chunk_by(|one, next| one.id.0 == next.id.0) {
                 let (first, last, verb) = (
                     run[0].id,
@@ -283,7 +284,7 @@ impl Member {
     }
 
     /// Leaves the group, unless it is a static member.
-    pub(super) fn leave(&mut self, broker: &mut Broker, plan: &Plan) {
+    pub(super) fn leave(&mut self, broker: &mut SteppedBroker, plan: &Plan) {
         if !plan.is_classic {
             self.heartbeat(broker, -1);
         } else if self.instance.is_none() {
@@ -298,7 +299,7 @@ impl Member {
         }
     }
 
-    pub(super) fn disconnect(&self, broker: &mut Broker) {
+    pub(super) fn disconnect(&self, broker: &mut SteppedBroker) {
         broker.note(&format!("m{} ends", self.connection));
         for connection in [self.connection, self.connection + 1] {
             broker.engine.connection_closed(Connection(connection));

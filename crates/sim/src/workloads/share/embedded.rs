@@ -1,20 +1,14 @@
-//! The embedded back end: the engine and the store on a simulated disk.
+//! The embedded broker as the back end of `--share`.
 
 use std::ops::Range;
-use std::path::Path;
-use std::sync::Arc;
 
 use anabranch_core::group::Caller;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
-use anabranch_core::log::Log;
-use anabranch_core::node::{Node, Options};
+use anabranch_core::node::Node;
 use anabranch_core::share::Shares;
+use anabranch_engine::GroupClock;
 use anabranch_engine::share::{Done, ShareFetch, Step};
 use anabranch_engine::slices::{FromDisk, InMemory, ScanCache, Source};
-use anabranch_engine::{Engine, GroupClock, Recovery, tell_store};
-use anabranch_store::Store;
-use anabranch_store::sim_disk::SimDisk;
-use anabranch_wire::batch::BatchHeader;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 
@@ -23,73 +17,15 @@ use super::backend::{
     Backend, GROUP, LETTERS, LETTERS_NAME, Later, Life, Status, TOPIC, TOPIC_NAME, at_once, conditions,
     set_up,
 };
+use crate::broker::SteppedBroker;
 use crate::rng::Rng;
 
-pub(super) struct Broker {
-    engine: Engine<Arc<Store>>,
-    disk: Arc<SimDisk>,
-    cache: ScanCache,
-    cache_bytes: usize,
-    now: Now,
-    life: Life,
-    woken: Vec<LogId>,
-}
-
-impl Broker {
-    fn open(disk: SimDisk, now: Now, cache_bytes: usize, life: Life) -> Result<Self> {
-        let mut recovery = Recovery::new(Options {
-            started: now,
-            ..Options::default()
-        })?;
-        let disk = Arc::new(disk);
-        let options = anabranch_store::Options {
-            segment_bytes: 1 << 20,
-            ..Default::default()
-        };
-        let store = Store::open_manual(
-            Path::new("/data"),
-            Arc::clone(&disk) as Arc<_>,
-            options,
-            &mut recovery,
-        )?;
-        Ok(Self {
-            engine: recovery.finish(now, Arc::new(store)),
-            disk,
-            cache: ScanCache::new(cache_bytes),
-            cache_bytes,
-            now,
-            life,
-            woken: Vec::new(),
-        })
-    }
-
-    fn log(&self, topic: TopicId, index: i32) -> &Log {
-        let node = self.engine.node();
-        node.topic_by_id(topic)
-            .and_then(|topic| node.log(topic.log(index)?))
-            .expect("the topics are durable before a run begins")
-    }
-
-    fn append(&mut self, topic: TopicId, index: i32, batch: Bytes) -> Result<Lsn> {
-        let log = self.log(topic, index).id();
-        Ok(self
-            .engine
-            .append(self.now, log, &BatchHeader::parse(&batch)?, batch)?
-            .after)
-    }
-}
-
-impl Backend for Broker {
-    const FLAGS: &str = "--share";
+impl Backend for SteppedBroker {
     const CAN_GROW: bool = true;
 
     fn start(seed: u64, plan: &Plan) -> Result<Self> {
-        let now = Now {
-            mono_ms: 0,
-            wall_ms: 1_700_000_000_000,
-        };
-        let mut broker = Self::open(SimDisk::new(seed), now, plan.cache_bytes, 0)?;
-        broker.engine.update(now, |update| set_up(update, plan)).0?;
+        let mut broker = Self::new(seed, &[], plan.cache_bytes)?;
+        broker.run(set_up(broker.now, plan)?);
         if plan.grows {
             broker.share(0, |shares| {
                 shares.ensure_group(GROUP)?;
@@ -113,20 +49,11 @@ impl Backend for Broker {
     }
 
     fn has_news(&self) -> bool {
-        self.engine.store().committed() < self.engine.store().last()
+        self.has_uncommitted()
     }
 
     fn commit(&mut self) {
-        while self.engine.store().commit_once() == anabranch_store::Step::Committed {}
-        let grown = self
-            .engine
-            .node()
-            .logs()
-            .filter(|log| log.next_offset() > log.high_watermark());
-        let tails = Vec::from_iter(grown.map(|log| (log.id(), log.next_offset())));
-        let effects = self.engine.committed(self.engine.store().committed(), &tails);
-        tell_store(self.engine.store(), &effects);
-        self.woken.extend(tails.iter().map(|(log, _)| *log));
+        Self::commit(self);
     }
 
     fn durable(&self) -> &Node {
@@ -139,12 +66,7 @@ impl Backend for Broker {
         if let Some((lsn, snapshot)) = before.as_ref().filter(|_| rng.percent(50)) {
             self.engine.store().write_snapshot(*lsn, snapshot)?;
         }
-        *self = Self::open(
-            self.disk.power_cycle(rng.bits()),
-            self.now,
-            self.cache_bytes,
-            self.life + 1,
-        )?;
+        self.cut_power(rng.bits())?;
         ensure!(
             before.is_none_or(|(_, snapshot)| self.engine.node().snapshot() == snapshot),
             "replay: the state differs after a restart"
@@ -208,8 +130,7 @@ impl Backend for Broker {
 
     fn grow(&mut self, partitions: i32) -> Result<()> {
         for name in [TOPIC_NAME, LETTERS_NAME] {
-            let commands = self.engine.node().create_partitions(name, partitions, None)?;
-            let _ = self.engine.update(self.now, |update| update.run(commands));
+            self.run(self.engine.node().create_partitions(name, partitions, None)?);
         }
         Ok(())
     }
@@ -219,7 +140,7 @@ impl Backend for Broker {
             .engine
             .node()
             .delete_records(self.log(TOPIC, index).id(), offset)?;
-        let _ = self.engine.update(self.now, |update| update.run(commands));
+        self.run(commands);
         Ok(true)
     }
 

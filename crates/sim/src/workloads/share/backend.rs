@@ -5,13 +5,12 @@ use std::ops::Range;
 use anabranch_core::group::Caller;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::{Command, Resource};
-use anabranch_core::node::{CreateTopic, Node};
+use anabranch_core::node::{CreateTopic, Node, Options};
 use anabranch_core::share::Shares;
+use anabranch_engine::GroupClock;
 use anabranch_engine::fetch::progress::Conditions;
-use anabranch_engine::journal::Appender;
 use anabranch_engine::share::{Done, ShareFetch, Step};
 use anabranch_engine::slices::{ScanCache, Source};
-use anabranch_engine::{GroupClock, Update};
 use anyhow::Result;
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -25,7 +24,7 @@ pub(crate) const TOPIC_NAME: &str = "t";
 pub(crate) const LETTERS: TopicId = TopicId([0x52; 16]);
 pub(crate) const LETTERS_NAME: &str = "dlq.t";
 
-/// Names a broker process, or one ownership of the shard.
+/// Names a broker process, or one time that a node has the group.
 pub(crate) type Life = u64;
 
 /// A result that may have to wait for Kafka.
@@ -40,8 +39,6 @@ pub(crate) enum Status {
 
 /// A broker with its records. A method that takes a [`Life`] is only called while that is running.
 pub(crate) trait Backend: Sized {
-    /// The simulator's flags for it.
-    const FLAGS: &str;
     /// Whether it has [`Self::grow`].
     const CAN_GROW: bool = false;
 
@@ -116,8 +113,10 @@ pub(crate) fn conditions<'a>(now: Now, group_clock: &'a GroupClock, caller: &'a 
     }
 }
 
-/// Creates the topics and configures the group. Its times are far below the bounds that a client could set.
-pub(crate) fn set_up(update: &mut Update<'_, impl Appender>, plan: &Plan) -> Result<()> {
+/// Returns the commands that create the topics and configure the group, in an empty broker. The group's times are far
+/// below the bounds that a client could set.
+pub(crate) fn set_up(now: Now, plan: &Plan) -> Result<Vec<Command>> {
+    let (mut node, mut commands) = (Node::new(Options::default())?, Vec::new());
     for (name, id) in [(TOPIC_NAME, TOPIC), (LETTERS_NAME, LETTERS)] {
         let topic = CreateTopic {
             name: name.to_owned(),
@@ -129,7 +128,10 @@ pub(crate) fn set_up(update: &mut Update<'_, impl Appender>, plan: &Plan) -> Res
                 Some("true".to_owned()),
             )],
         };
-        update.run(update.node().create_topic(update.now, &topic, id.0)?);
+        for command in node.create_topic(now, &topic, id.0)? {
+            node.apply(&command);
+            commands.push(command);
+        }
     }
     let configs: [(&str, &dyn ToString); 9] = [
         ("share.record.lock.duration.ms", &plan.lock_ms),
@@ -151,12 +153,12 @@ pub(crate) fn set_up(update: &mut Update<'_, impl Appender>, plan: &Plan) -> Res
         ),
         ("errors.deadletterqueue.copy.record.enable", &true),
     ];
-    update.run(vec![Command::SetConfigs {
+    commands.push(Command::SetConfigs {
         resource: Resource::Group(GROUP.to_owned()),
         configs: configs
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value.to_string()))
             .collect(),
-    }]);
-    Ok(())
+    });
+    Ok(commands)
 }

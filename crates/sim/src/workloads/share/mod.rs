@@ -4,7 +4,7 @@
 //! rest; and, with dead letters, an outage in which every delivery fails. A violation begins with the name of its oracle.
 
 pub(crate) mod backend;
-mod broker;
+mod embedded;
 mod member;
 mod oracle;
 mod seeds;
@@ -18,6 +18,7 @@ use anabranch_wire::batch::{BatchBuilder, Compression};
 use anabranch_wire::slot::{SLOTS, slot_of_key};
 use anyhow::{Result, bail, ensure};
 
+use crate::plan::Backend as Mode;
 use crate::rng::Rng;
 use backend::{Backend, GROUP, Later, Life, Status, TOPIC};
 use member::{Member, Outgoing};
@@ -40,6 +41,7 @@ const DRAIN_MS: u64 = 600_000;
 /// The settings that a seed draws.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
+    pub(crate) mode: Mode,
     is_ordered: bool,
     has_letters: bool,
     /// At the start.
@@ -101,11 +103,12 @@ struct Run<B> {
 }
 
 impl<B: Backend> Run<B> {
-    fn new(seed: u64, fault: Option<ShareFault>) -> Result<Self> {
+    fn new(seed: u64, mode: Mode, fault: Option<ShareFault>) -> Result<Self> {
         let mut rng = Rng::new(seed);
         // Such a run has more records than there are slots.
         let is_large = rng.percent(5);
         let plan = Plan {
+            mode,
             is_ordered: rng.percent(65),
             has_letters: rng.percent(50),
             partitions: if is_large { 1 } else { rng.between(1, 3) as i32 },

@@ -8,10 +8,9 @@ use anyhow::{Result, bail};
 
 use super::Run;
 use super::backend::Backend;
-use super::broker::Broker;
-use crate::broker::ShareNodes;
+use crate::broker::{ShareNodes, SteppedBroker};
 use crate::oracle::ceiling::Ceiling;
-use crate::plan::Backend as Mode;
+use crate::plan::{Backend as Mode, Layout};
 
 /// Each mutant, with the oracle that must notice it.
 const MUTANTS: [(ShareFault, &str); 10] = [
@@ -38,15 +37,15 @@ const LATE_RENEWALS: Ceiling = Ceiling(0.2);
 /// Runs seeds, prints each violation, and returns whether there was none.
 pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {
     match mode {
-        Mode::Embedded => run_on::<Broker>(out, seeds),
-        Mode::Upstream => run_on::<ShareNodes>(out, seeds),
+        Mode::Embedded => run_on::<SteppedBroker>(out, mode, seeds),
+        Mode::Upstream(_) => run_on::<ShareNodes>(out, mode, seeds),
     }
 }
 
-fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
+fn run_on<B: Backend>(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {
     let (mut deliveries, mut restarts, mut exemptions, mut violations) = (0, 0, 0, 0);
     for seed in seeds.clone() {
-        let run = Run::<B>::new(seed, None)?;
+        let run = Run::<B>::new(seed, mode, None)?;
         let plan = run.plan;
         match run.finish() {
             Ok(run) => {
@@ -58,8 +57,8 @@ fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
                 violations += 1;
                 writeln!(
                     out,
-                    "--- seed {seed}: VIOLATED: {violation}\n    {plan:?}\n    replay: cargo xtask sim {} --first {seed} --seeds 1",
-                    B::FLAGS
+                    "--- seed {seed}: VIOLATED: {violation}\n    {plan:?}\n    replay: cargo xtask sim --share{} --first {seed} --seeds 1",
+                    mode.flags()
                 )?;
             }
         }
@@ -78,20 +77,24 @@ fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
     Ok(is_good)
 }
 
-/// Plants each mutant, and returns whether its oracle notices it in one of these seeds.
+/// Plants each mutant, and returns whether its oracle notices it in one of these seeds. Upstream mode has fixed shards.
 pub fn mutants(out: &mut impl Write, mode: Mode, seeds: &Range<u64>) -> Result<bool> {
     if !cfg!(feature = "planted-faults") {
         bail!("the program was built without the feature planted-faults");
     }
     let mut are_caught = true;
-    let own = UPSTREAM_MUTANTS.into_iter().filter(|_| mode == Mode::Upstream);
+    let own = UPSTREAM_MUTANTS.into_iter().filter(|_| mode != Mode::Embedded);
     for (fault, oracle) in MUTANTS.into_iter().chain(own) {
         let notices = |seed: &u64| {
             let violation = match mode {
-                Mode::Embedded => Run::<Broker>::new(*seed, Some(fault)).and_then(Run::finish).err(),
-                Mode::Upstream => Run::<ShareNodes>::new(*seed, Some(fault))
+                Mode::Embedded => Run::<SteppedBroker>::new(*seed, mode, Some(fault))
                     .and_then(Run::finish)
                     .err(),
+                Mode::Upstream(_) => {
+                    Run::<ShareNodes>::new(*seed, Mode::Upstream(Layout::Fixed), Some(fault))
+                        .and_then(Run::finish)
+                        .err()
+                }
             };
             violation.is_some_and(|violation| violation.to_string().starts_with(oracle))
         };

@@ -2,8 +2,8 @@
 //!
 //! A violation begins with the name of its oracle; the README lists them.
 
-mod broker;
 mod member;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -11,16 +11,16 @@ use std::ops::Range;
 
 use anabranch_core::group::elastic::FailingState;
 use anabranch_core::group::{Caller, Effects};
-use anabranch_core::ids::{Now, Offset};
+use anabranch_core::ids::Offset;
 use anabranch_engine::share::letter_batch;
 use anabranch_engine::slices::FromDisk;
-use anabranch_store::sim_disk::SimDisk;
 use anabranch_wire::batch::BatchBuilder;
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::broker::SteppedBroker;
 use crate::rng::Rng;
-use broker::{Broker, GROUP, LETTERS, TOPIC};
 use member::{Member, POLL_INTERVAL_MS, caller};
+use topics::{GROUP, LETTERS, TOPIC};
 
 const STEP_MS: u64 = 250;
 const RUN_MS_MAX: u64 = 7_200_000;
@@ -85,7 +85,7 @@ struct Plan {
 struct Run {
     plan: Plan,
     rng: Rng,
-    broker: Broker,
+    broker: SteppedBroker,
     members: Vec<Member>,
     connections: u64,
     /// How often a member has failed at each poison record since the broker started.
@@ -141,14 +141,8 @@ impl Run {
                 )
             })
             .collect();
-        let mut broker = Broker::open(
-            SimDisk::new(seed),
-            Now {
-                mono_ms: 0,
-                wall_ms: 1_700_000_000_000,
-            },
-        )?;
-        broker.set_up(&plan)?;
+        let mut broker = SteppedBroker::new(seed, &[("group.consumer.session.timeout.ms", "8000")], 1 << 22)?;
+        topics::set_up(&mut broker, &plan)?;
         let mut open = BTreeSet::new();
         for partition in 0..plan.partitions {
             for first in (0..plan.records).step_by(40) {
@@ -222,7 +216,7 @@ impl Run {
             self.broker.now.wall_ms += STEP_MS as i64;
             self.broker.tick()?;
             (0..self.members.len()).try_for_each(|index| self.step_member(index))?;
-            for one in self.broker.fetch(&caller(0), TOPIC, &self.outsider)? {
+            for one in topics::fetch(&mut self.broker, &caller(0), TOPIC, &self.outsider)? {
                 self.outsider.insert(one.id.0, one.offset + 1);
             }
             self.write_letter()?;
@@ -344,10 +338,7 @@ impl Run {
         {
             return Ok(false);
         }
-        self.broker.note("power cut");
-        let trace = std::mem::take(&mut self.broker.trace);
-        self.broker = Broker::open(self.broker.disk.power_cycle(self.rng.bits()), self.broker.now)?;
-        self.broker.trace = trace;
+        self.broker.cut_power(self.rng.bits())?;
         self.power_cuts += 1;
         self.members.iter_mut().for_each(Member::broker_restarted);
         self.poison.values_mut().for_each(|failures| *failures = 0);
@@ -403,7 +394,8 @@ impl Run {
         let starts = (0..self.plan.partitions)
             .map(|partition| (partition, 0))
             .collect();
-        let all = self.broker.fetch(
+        let all = topics::fetch(
+            &mut self.broker,
             &Caller {
                 connection: caller(1).connection,
                 ..Caller::default()

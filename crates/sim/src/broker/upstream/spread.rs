@@ -1,0 +1,142 @@
+//! What the server does in the default layout, around its handlers. No other file calls `shard::spread`, or asks a
+//! node's directory. On fixed shards every function here lets its request pass.
+
+use anabranch_core::Refused;
+use anabranch_core::meta::Command;
+use anabranch_core::node::Node;
+use anabranch_engine::fetch::{Fetch, Reads};
+use anabranch_engine::rights::Denied;
+use anabranch_upstream::Failure;
+use anabranch_upstream::directory::Item;
+use anabranch_upstream::kafka::{Kafka as _, Task};
+use anabranch_upstream::nodes::Membership;
+use anabranch_upstream::shard::spread::{self, Peers};
+pub(crate) use anabranch_upstream::shard::spread::{Location, Stay};
+use anabranch_upstream::shard::{Driver, Host, Settings, Shard, topics};
+use tokio::sync::watch;
+
+use super::kafka::FIRST_JOURNAL;
+use super::node::Handle;
+
+/// What a node knows of the deployment's layout.
+#[derive(Clone, Default)]
+pub(super) struct KnownLayout(watch::Sender<spread::Layout>);
+
+impl KnownLayout {
+    /// Returns the task of a node in the default layout.
+    pub(super) fn run(
+        &self,
+        driver: impl Driver<Host = Handle> + Send + 'static,
+        settings: Settings,
+        membership: &mut Membership,
+        stop: watch::Receiver<bool>,
+    ) -> Task<Result<(), String>> {
+        let peers = Peers {
+            view: membership.view(),
+            spreading: membership.offer_spreading(),
+            return_time: std::time::Duration::ZERO,
+        };
+        Box::pin(spread::run(driver, settings, peers, stop, self.0.clone()))
+    }
+
+    /// Returns the journal of a node's shard; `None` without a directory. A node that has just lost its shard gets one
+    /// that does not exist.
+    pub(super) fn journal_at(&self, node: usize) -> Option<u16> {
+        let spread::Layout::Spread(directory) = &*self.0.borrow() else {
+            return None;
+        };
+        let shard = directory.routes().shard_at(node as i32);
+        Some(shard.map_or(u16::MAX, |shard| FIRST_JOURNAL + shard))
+    }
+}
+
+/// Returns the node that this one names as a topic's leader or a group's coordinator.
+pub(super) fn node_of(shard: &Shard<Handle>, item: Item<'_>) -> Option<usize> {
+    match shard.tenure() {
+        Some(tenure) => Some(tenure.directory().routes().node(item)? as usize),
+        None => Some(shard.host.link.node),
+    }
+}
+
+/// Returns the stay within which a request about a group runs; `None` unless the group is served here now.
+pub(super) fn try_enter(shard: &Shard<Handle>, group: Option<&str>) -> Option<Stay> {
+    match shard.tenure().zip(group) {
+        Some((tenure, group)) => tenure.try_enter(&[group.to_owned()]).ok(),
+        None => Some(Stay::default()),
+    }
+}
+
+/// Enters as [`try_enter`] does, after a short wait for a group that is moving.
+pub(crate) async fn enter(shard: &Shard<Handle>, group: Option<&str>) -> Option<Stay> {
+    match shard.tenure().zip(group) {
+        Some((tenure, group)) => tenure.enter(&[group.to_owned()]).await.ok(),
+        None => Some(Stay::default()),
+    }
+}
+
+/// Adopts and places topics, as for a client's Metadata request.
+pub(super) async fn describe_topics(shard: &Shard<Handle>, names: &[String]) -> Result<(), Failure> {
+    topics::adopt(shard, names).await?;
+    spread::place_topics(shard, names).await;
+    Ok(())
+}
+
+/// Places a group that is about to get state. If it `is_tied`, all its topics must be in its shard.
+pub(crate) async fn admit(shard: &Shard<Handle>, group: &str, names: &[String], is_tied: bool) -> Option<()> {
+    let missing = topics::missing(shard, names.iter().map(String::as_str));
+    topics::adopt(shard, &missing).await.ok()?;
+    spread::admit(shard, group, names, is_tied).await.ok()
+}
+
+/// Changes settings, and waits until the directory and the journal have them. Returns `None` if the shard is lost first.
+pub(crate) async fn configure(
+    shard: &Shard<Handle>,
+    decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused>,
+) -> Option<Result<(), Refused>> {
+    let (result, after) = shard.host.with(|core| {
+        let (result, outcome) = core.engine.update(core.now, |update| {
+            decide(update.node()).map(|commands| update.run(commands))
+        });
+        let after = outcome.after;
+        core.outcomes.push(outcome);
+        (result, after)
+    });
+    shard.host.configured();
+    spread::publish_settings(shard).await.then_some(())?;
+    shard.host.durable(&shard.lease, after).await?;
+    Some(result)
+}
+
+/// Returns a number that rises whenever topics and groups leave the shard.
+pub(super) fn departures(shard: &Shard<Handle>) -> u64 {
+    shard.tenure().map_or(0, |tenure| tenure.departures())
+}
+
+/// Counts a response's traffic. Returns its partitions that have left the shard, of which nothing may be sent.
+pub(super) fn moved_during(shard: &Shard<Handle>, fetch: &Fetch, reads: &Reads) -> Option<Denied> {
+    spread::moved_during(shard, fetch, reads)
+}
+
+/// Counts the bytes of a Produce request, without sending any.
+pub(super) async fn produce(shard: &Shard<Handle>, topic: String, bytes: usize) {
+    if topics::adopt(shard, std::slice::from_ref(&topic)).await.is_ok()
+        && let Some(tenure) = shard.tenure()
+    {
+        tenure.note_traffic(&topic, bytes);
+    }
+}
+
+/// Has the directory take the settings that were changed in a shard's engine.
+pub(super) fn publish_later(shard: &Shard<Handle>) {
+    if is_placed(shard) {
+        let own = shard.clone();
+        shard.host.link.spawn(Box::pin(async move {
+            spread::publish_settings(&own).await;
+        }));
+    }
+}
+
+/// Returns whether a shard is one of a directory.
+pub(super) fn is_placed(shard: &Shard<Handle>) -> bool {
+    shard.tenure().is_some()
+}
