@@ -28,6 +28,11 @@ const MEMORY: Duration = Duration::from_secs(900);
 
 const DEPARTURES_MIN: u32 = 2;
 
+/// The search goes by all that a member has fetched, and takes more failures if it sees only a part. So after a further
+/// departure a group with at most so many topics is tied to all of them, for so long.
+const WHOLE_TOPICS_MAX: usize = 16;
+const WHOLE_TIME: Duration = Duration::from_secs(120);
+
 type Partition = (String, i32);
 
 /// A partition whose committed offset stands before unread records.
@@ -50,6 +55,17 @@ struct Watch {
 pub(super) struct Suspects(BTreeMap<String, Watch>);
 
 impl Suspects {
+    /// Returns whether a group with so many topics needs them all.
+    pub(super) fn needs_all(&self, now: Instant, group: &str, topics: usize) -> bool {
+        let mut stands = self
+            .0
+            .get(group)
+            .into_iter()
+            .flat_map(|watch| watch.stands.values());
+        topics <= WHOLE_TOPICS_MAX
+            && stands.any(|stand| stand.departures > DEPARTURES_MIN && now < stand.left_at + WHOLE_TIME)
+    }
+
     pub(super) fn topics_of(&self, group: &str) -> Names {
         let stands = self.0.get(group).into_iter().flat_map(|watch| &watch.stands);
         let suspect = stands.filter(|(_, stand)| stand.departures >= DEPARTURES_MIN);

@@ -219,6 +219,12 @@ impl<H: Host> Upkeep<H> {
                 // A member that fails at a record may take minutes to return.
                 None => (None, lock(&self.tenure.local).suspects.topics_of(id)),
             };
+            if lock(&self.tenure.local)
+                .suspects
+                .needs_all(now, id, entry.topics.len())
+            {
+                tied.extend(entry.topics.iter().cloned());
+            }
             for name in table.ties.get(id).map(|all| all - &tied).unwrap_or_default() {
                 let key = (id.clone(), name.clone());
                 let since = ties_before.get(&key).copied().unwrap_or(now);
