@@ -69,7 +69,7 @@ impl Machine {
                 return Step::Wake.after_us(ctx.world, for_ms * 1_000);
             }
             Outage::CutOff => {
-                (self.without_state_until_ms, self.without_rest_until_ms) = (until_ms, until_ms)
+                (self.without_state_until_ms, self.without_rest_until_ms) = (until_ms, until_ms);
             }
             Outage::Uninformed => self.without_directory_until_ms = until_ms,
         }

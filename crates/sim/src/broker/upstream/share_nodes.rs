@@ -182,7 +182,7 @@ impl Backend for ShareNodes {
                 .deployment
                 .oracles
                 .log_start
-                .allow((TOPIC, index), Offset::MAX)
+                .allow((TOPIC, index), Offset::MAX);
         });
         nodes.deployment.cluster.is_calm = true;
         nodes.deployment.start();

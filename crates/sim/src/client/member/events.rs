@@ -63,7 +63,7 @@ impl Client for Member {
                     None | Some(Answer::Refused(NotCoordinator | CoordinatorNotAvailable))
                 ) =>
             {
-                self.remembered.clear()
+                self.remembered.clear();
             }
             Call::Leave | Call::Again => {}
             Call::Commit { offsets, step, then } => self.committed(ctx, &offsets, step, then, answer),

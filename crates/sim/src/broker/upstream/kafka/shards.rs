@@ -319,7 +319,7 @@ fn compare<'a>(
                 let groups = [found, history].map(|node| node.groups().groups().get(id));
                 let starts = [found, history].map(|node| {
                     let positions = node.shares().groups().get(id).into_iter();
-                    let positions = positions.flat_map(|group| group.positions());
+                    let positions = positions.flat_map(anabranch_core::share::ShareGroup::positions);
                     Vec::from_iter(positions.map(|(key, position)| (key, position.start())))
                 });
                 difference(&groups).or_else(|| difference(&starts))
