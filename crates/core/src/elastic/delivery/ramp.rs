@@ -78,6 +78,8 @@ pub(super) struct Poll {
 struct Costs {
     poll_us: u64,
     record_us: u64,
+    /// The larger response was the faster one, so a record may cost nothing.
+    is_warm_up: bool,
 }
 
 impl Costs {
@@ -92,6 +94,7 @@ impl Costs {
         Self {
             poll_us: least_us.saturating_sub(small.records.saturating_mul(record_us)),
             record_us,
+            is_warm_up,
         }
     }
 
@@ -285,7 +288,9 @@ impl Ramp {
 
     /// Compares a poll with the costs. They are measured again after `left` more short responses.
     fn check(&mut self, poll: Poll, left: u64) -> Stage {
-        let Costs { poll_us, record_us } = self.costs;
+        let Costs {
+            poll_us, record_us, ..
+        } = self.costs;
         let expected_ms = poll.records.saturating_mul(record_us).saturating_add(poll_us) / 1_000;
         let is_larger = poll.records / 2 > self.most_records;
         // Directly after a measurement, it is more likely that the cost of a record was wrong.
@@ -321,6 +326,7 @@ impl Ramp {
         let least = self.costs.least_records();
         let untimed = if self.costs.may_be_chance() { 0 } else { least / 2 };
         let is_opening = fetch.at.slice().is_none()
+            && !self.costs.is_warm_up
             && self.short_responses < OPENING_RESPONSES
             && fetch.available / 4 >= least;
         let least = match is_opening {
