@@ -155,9 +155,11 @@ def release_kip848(context: Context) -> None:
     _release(context, protocol="consumer")
 
 
-@scenario("upstream-calm", needs=("shares",), settings={"elastic.order": "key", "elastic.merge.delay.ms": "5000"})
+@scenario(
+    "upstream-calm", needs=("shares",), settings={"elastic.order": "key", "elastic.merge.delay.ms": "5000"}
+)
 def calm(context: Context) -> None:
-    """A declared group goes back to Kafka by itself when its backlog is gone, and is split again for the next."""
+    """A declared group goes back to Kafka when its backlog is gone, and is split again for the next."""
     crew = direct.workers(context, record_us=2_000, **_family(context))
     cluster = context.broker.cluster
     crew.write(CALM_RECORDS)
