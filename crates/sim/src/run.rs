@@ -351,7 +351,10 @@ impl Run {
                         .look_for_idle_members(&group.name, &group.topics, now_ms);
                 }
                 match self.check_drained() {
-                    Ok(()) if !self.broker.cluster.as_deref().is_none_or(Cluster::has_moved_back) => {}
+                    // The groups have drained in time, but a lapse of the moving group may yet kill a node.
+                    Ok(()) if !self.broker.cluster.as_deref().is_none_or(Cluster::has_moved_back) => {
+                        self.stage = Stage::Calm(Patience::from(now_ms));
+                    }
                     Ok(()) => {
                         self.world.trace(format_args!("== drained"));
                         self.with(|ctx, broker, _| {
