@@ -167,7 +167,7 @@ impl Verdict {
 fn line(phase: &Measured) -> String {
     let change = match (phase.change, phase.settled_ms) {
         ("join", Some(ms)) => format!("the newest had records after {ms:.0} ms"),
-        ("join", None) => "the newest got no records".to_owned(),
+        ("join", None) => "the newest had no records in time".to_owned(),
         (_, Some(ms)) => format!("one had left after {ms:.0} ms"),
         (_, None) => "one did not leave in time".to_owned(),
     };
