@@ -85,12 +85,14 @@ async fn a_node_that_stops_sends_its_clients_to_the_others_on_their_open_connect
         let beat = request::heartbeat(&member.joined);
         until(async || member.client.call(3, &beat).await.error_code == ErrorCode::NotCoordinator.code())
             .await;
-        let told = member.client.call(12, &request::metadata(&["t"])).await;
-        let leader = told
-            .brokers
-            .iter()
-            .find(|one| one.node_id == told.topics[0].partitions[0].leader_id);
-        assert_eq!(leader.map(|one| one.port), Some(port(&second)));
+        // The node stops serving the group before the directory says where it goes.
+        until(async || {
+            let told = member.client.call(12, &request::metadata(&["t"])).await;
+            let leader = told.topics[0].partitions[0].leader_id;
+            let mut brokers = told.brokers.iter();
+            brokers.any(|one| one.node_id == leader && one.port == port(&second))
+        })
+        .await;
         member.client = LIBRDKAFKA.connect(&second).await;
         assert_eq!(member.client.call(3, &beat).await.error_code, 0);
     };
