@@ -16,7 +16,7 @@ use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest, OffsetForL
 
 use crate::Failure;
 use crate::apis;
-use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 
 /// Kafka's number of the resource type "topic" in requests about configurations.
 pub const TOPIC_RESOURCE: i8 = 2;
@@ -242,4 +242,36 @@ pub async fn configs(
         )
     });
     Ok(results.collect())
+}
+
+/// Returns those of these topics that every broker calls unknown; none if a broker does not respond. One broker's Metadata
+/// may be outdated.
+pub(crate) async fn unknown_to_all(cluster: &Cluster, mut names: Vec<String>) -> Vec<String> {
+    if names.is_empty() {
+        return names;
+    }
+    names.sort();
+    names.dedup();
+    let request = metadata_request(&names);
+    let brokers = cluster
+        .metadata(&request)
+        .await
+        .map_or(Vec::new(), |all| all.brokers);
+    // A broker that has just started may know neither brokers nor topics.
+    if brokers.is_empty() {
+        return Vec::new();
+    }
+    for broker in brokers {
+        let target = Target::Broker(broker.node_id);
+        let Ok(described) = cluster.call(target, apis::METADATA, &request, TIMEOUT).await else {
+            return Vec::new();
+        };
+        names.retain(|name| {
+            described.topics.iter().any(|topic| {
+                topic.name.as_ref() == Some(name)
+                    && topic.error_code == ErrorCode::UnknownTopicOrPartition.code()
+            })
+        });
+    }
+    names
 }

@@ -25,6 +25,7 @@ mod role;
 mod share_locks;
 mod share_mirror;
 pub mod shares;
+mod split_bounds;
 mod split_mark;
 pub mod spread;
 mod topic_usage;

@@ -6,12 +6,11 @@
 //!    '------------------- also after any error --------------+--------------------------'
 //! ```
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::cursor::Cursor;
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::ids::Lsn;
 use anabranch_core::log::ObservedBounds;
 use anabranch_core::node::{Node, Options};
 use anabranch_engine::Recovery;
@@ -20,10 +19,10 @@ use anabranch_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::split_bounds::Unreported;
 use super::spread::{self, Seat};
 use super::{
     FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, share_locks, topics,
-    truncation,
 };
 use crate::Failure;
 use crate::directory::Profile;
@@ -275,7 +274,10 @@ impl<D: Driver> Supervisor<'_, D> {
             ..ShardState::new(&self.settings, &sizes)
         });
         let logs = Arc::clone(&state.logs);
-        let unknown = learn_bounds(runtime, &logs, register_logs(replayed.node(), &logs)).await;
+        let mut unreported = register_logs(replayed.node(), &logs);
+        unreported
+            .ask(&self.settings.cluster, &logs, &logs.list(false))
+            .await;
         // The members' sessions run from here, however long Kafka took.
         let shard = state.on(self.driver.open(replayed, &state).map_err(Error::Unusable)?);
         self.has_followed = true;
@@ -297,9 +299,7 @@ impl<D: Driver> Supervisor<'_, D> {
             core.outcomes.push(core.engine.update(core.now, journaled).1);
             core.outcomes.push(core.engine.note_retention_clock(core.now));
             core.outcomes.push(core.engine.resume_slices(core.now));
-            unknown
-                .into_iter()
-                .for_each(|log| truncation::end_splits(core, log));
+            unreported.end(&shard, core);
         });
         let observed = Arc::new(shard.clone());
         logs.observe_with(Box::new(topics::Observer(Arc::downgrade(&observed))));
@@ -389,24 +389,10 @@ pub fn replay(settings: &Settings, mut options: Options, journal: &Contents) -> 
 }
 
 /// Adds all partitions of the state to `logs`, and returns the split ones.
-fn register_logs(node: &Node, logs: &Logs) -> BTreeSet<LogId> {
+fn register_logs(node: &Node, logs: &Logs) -> Unreported {
     node.topics()
         .for_each(|topic| topics::register(logs, topic, 0, |_| None));
     let cursors = node.groups().groups().values().flat_map(|group| &group.cursors);
     let split = cursors.filter(|(_, cursor)| matches!(cursor, Cursor::Divided(_)));
-    BTreeSet::from_iter(split.filter_map(|((topic, index), _)| node.topic_by_id(*topic)?.log(*index)))
-}
-
-/// Learns the bounds of all logs. Returns the split ones whose bounds stay unknown: their cursors cannot be recovered.
-async fn learn_bounds(runtime: &Runtime, logs: &Logs, mut split: BTreeSet<LogId>) -> BTreeSet<LogId> {
-    let (deadline, mut results) = (runtime.now() + PATIENCE, logs.refresh(&logs.list(false)).await);
-    let deleted = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
-    loop {
-        split.retain(|log| logs.bounds(*log).is_none() && !runtime.breaks(Mutant::UnknownEndIsZero));
-        if split.iter().all(|log| results.get(log) == Some(&deleted)) || runtime.now() > deadline {
-            return split;
-        }
-        runtime.wait(RETRY).await;
-        results = logs.refresh(&Vec::from_iter(split.clone())).await;
-    }
+    Unreported::of(node, split.map(|(key, _)| *key))
 }

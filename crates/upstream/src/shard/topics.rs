@@ -1,8 +1,8 @@
 //! Keeps the topics in the shard's state, and the bounds of their logs, in step with Kafka.
 //!
 //! A topic is adopted, with Kafka's id, when a client first names it. It counts as deleted when its name has another id,
-//! or has been unknown for a minute; never because one broker's Metadata lacks it. An unused topic is looked at only
-//! every five minutes, until it is dropped.
+//! or has been unknown for a minute, or to every broker when a split of it is recovered; never because one broker's
+//! Metadata lacks it. An unused topic is looked at only every five minutes, until it is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, Weak};

@@ -80,7 +80,7 @@ fn lost_from(offset: Offset) -> String {
 
 /// Ends the splits of a log whose bounds are unknown at a takeover. Their cursors cannot be recovered.
 pub(super) fn end_splits(core: &mut Locked<'_, impl Appender>, log: LogId) {
-    let why = "its topic is deleted, or it has no leader in Kafka";
+    let why = "it has no leader in Kafka";
     if let Some(key) = core.node().log(log).map(|log| (log.topic(), log.partition())) {
         for group in groups_beyond(core.node(), key, Offset::MAX) {
             restart(core, &group, key, Offset::MAX, why);

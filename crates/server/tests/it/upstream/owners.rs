@@ -1,6 +1,6 @@
 //! Several nodes: the standby, the hand-over, and shards.
 
-use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower};
+use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower, RebalanceInProgress};
 
 use super::groups::committed;
 use super::*;
@@ -126,7 +126,7 @@ async fn a_state_topic_that_could_lose_state_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_split_of_a_deleted_topic_does_not_hold_up_a_takeover() {
+async fn a_split_of_a_deleted_topic_neither_holds_up_a_takeover_nor_removes_members() {
     let kafka = kafka().await;
     let first = node(&kafka).await;
     let [(member, _), _] = divided(&first, LIBRDKAFKA).await;
@@ -136,5 +136,8 @@ async fn a_split_of_a_deleted_topic_does_not_hold_up_a_takeover() {
     let second = node(&kafka).await;
     let heartbeat = request::heartbeat(&member.joined);
     let error_code = client(&second).await.call(3, &heartbeat).await.error_code;
-    assert_eq!(error_code, anabranch_wire::ErrorCode::UnknownMemberId.code());
+    assert!(
+        [0, RebalanceInProgress.code()].contains(&error_code),
+        "{error_code}"
+    );
 }

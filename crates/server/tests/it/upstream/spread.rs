@@ -243,6 +243,27 @@ async fn a_split_continues_when_spreading_begins_when_its_topic_moves_and_when_i
 }
 
 #[tokio::test]
+async fn members_stay_when_their_group_moves_just_after_its_split_topic_was_deleted() {
+    let kafka = kafka().await;
+    let first = spreading(&kafka).await;
+    let [(member, _), _] = divided(&first, LIBRDKAFKA).await;
+    let second = spreading(&kafka).await;
+    kafka.client().await.call(5, &request::delete_topic("t")).await;
+    first.shutdown().await;
+    let (heartbeat, mut error_code) = (request::heartbeat(&member.joined), 0);
+    let retried = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress].map(ErrorCode::code);
+    until(async || {
+        error_code = client(&second).await.call(3, &heartbeat).await.error_code;
+        !retried.contains(&error_code)
+    })
+    .await;
+    assert!(
+        [0, ErrorCode::RebalanceInProgress.code()].contains(&error_code),
+        "{error_code}"
+    );
+}
+
+#[tokio::test]
 async fn a_passed_member_stays_in_its_generation_when_its_group_moves() {
     let kafka = with_topics(&["t"]).await;
     let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);

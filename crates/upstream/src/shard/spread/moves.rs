@@ -1,6 +1,5 @@
 //! Moves topics and groups out of a running shard, and into one. For them that is a takeover; the others notice nothing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,13 +9,13 @@ use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, Parcel};
 use anabranch_engine::journal::Appender;
-use anabranch_wire::ErrorCode;
 
 use super::Tenure;
 use crate::directory::table::{Bundle, Change, Names, Table, Transfer, TransferId};
 use crate::kafka::Mutant;
-use crate::shard::role::{PATIENCE, RETRY};
-use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics, truncation};
+use crate::shard::role::RETRY;
+use crate::shard::split_bounds::Unreported;
+use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics};
 use crate::{Failure, lock};
 
 /// How long the members of a share group have to acknowledge their records before it leaves. A record that they have not
@@ -136,29 +135,6 @@ pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, b
     }
 }
 
-/// Asks for the ends of a parcel's logs, since its members may have got any record below them. Returns the split logs
-/// whose leader does not report.
-async fn learn_bounds(shard: &Shard<impl Host>, parcel: &Parcel, logs: &[LogId]) -> BTreeSet<LogId> {
-    let split = parcel.split_partitions();
-    let mut unknown = shard.read(|node| {
-        BTreeSet::from_iter(
-            split
-                .iter()
-                .filter_map(|(id, index)| node.topic_by_id(*id)?.log(*index)),
-        )
-    });
-    let (deadline, mut results) = (shard.now() + PATIENCE, shard.logs.refresh(logs).await);
-    let deleted = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
-    loop {
-        unknown.retain(|log| !results.get(log).is_some_and(Result::is_ok));
-        if unknown.iter().all(|log| results.get(log) == Some(&deleted)) || shard.now() > deadline {
-            return unknown;
-        }
-        shard.runtime.wait(RETRY).await;
-        results = shard.logs.refresh(&Vec::from_iter(unknown.clone())).await;
-    }
-}
-
 /// Takes the state of a transfer in, and serves it. The caller has listed it as arriving.
 pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: TransferId, transfer: Transfer) {
     let Transfer {
@@ -171,7 +147,8 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
         shard.runtime.wait(RETRY).await;
     }
     let logs = shard.read(|node| logs_of(node, parcel.topics().iter().map(|topic| &topic.name)));
-    let unknown = learn_bounds(&shard, &parcel, &logs).await;
+    let mut unreported = shard.read(|node| Unreported::of(node, parcel.split_partitions()));
+    unreported.ask(&shard.settings.cluster, &shard.logs, &logs).await;
     let after = shard.host.with(|core| {
         topics::publish(&shard, core, &logs);
         let ((), applied) = core.engine.update(core.now, |update| {
@@ -181,9 +158,7 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
         core.outcomes.push(applied);
         core.group(|groups, topics, now| groups.recover_arrived(now, topics, &bundle.groups, grace_ms));
         core.share(|shares| shares.recover_arrived(&bundle.groups, grace_ms));
-        unknown
-            .into_iter()
-            .for_each(|log| truncation::end_splits(core, log));
+        unreported.end(&shard, core);
         core.node().state_lsn()
     });
     let after = if shard.runtime.breaks(Mutant::ArrivalNotDurable) {

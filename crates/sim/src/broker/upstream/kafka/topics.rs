@@ -101,6 +101,7 @@ pub(super) fn describe(ctx: &Ctx<'_>, request: MetadataRequest, absent: &[&str])
         described
     });
     MetadataResponse {
+        brokers: vec![metadata::MetadataResponseBroker::default()],
         topics: topics.collect(),
         ..Default::default()
     }

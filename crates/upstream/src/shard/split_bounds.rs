@@ -1,0 +1,78 @@
+//! Learns the bounds of split logs at a takeover or a move. Members may have got any record below a log's end, so a split
+//! cannot be recovered without it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anabranch_core::ids::{LogId, TopicId};
+use anabranch_core::node::Node;
+use anabranch_wire::ErrorCode;
+
+use super::role::{PATIENCE, RETRY};
+use super::{Host, Locked, Shard, topics, truncation};
+use crate::Failure;
+use crate::cluster::Cluster;
+use crate::kafka::Mutant;
+use crate::logs::Logs;
+
+/// How long all brokers have to say whether they know a topic.
+const CONFIRM_TIME: Duration = Duration::from_secs(3);
+
+/// The split logs whose leaders have not reported, with their topics.
+pub(super) struct Unreported {
+    logs: BTreeMap<LogId, (TopicId, String)>,
+    /// The topics among them that no broker knows.
+    deleted: Vec<String>,
+}
+
+impl Unreported {
+    /// Lists the logs of these split partitions.
+    pub(super) fn of(node: &Node, split: impl IntoIterator<Item = (TopicId, i32)>) -> Self {
+        let logs = split.into_iter().filter_map(|(id, index)| {
+            let topic = node.topic_by_id(id)?;
+            Some((topic.log(index)?, (id, topic.name.clone())))
+        });
+        Self {
+            logs: logs.collect(),
+            deleted: Vec::new(),
+        }
+    }
+
+    /// Asks once for the bounds of `all` logs, and for those of the split ones for up to [`PATIENCE`].
+    pub(super) async fn ask(&mut self, cluster: &Cluster, logs: &Logs, all: &[LogId]) {
+        let runtime = &cluster.runtime;
+        let (deadline, mut results) = (runtime.now() + PATIENCE, logs.refresh(all).await);
+        let unknown = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
+        loop {
+            self.logs.retain(|log, _| {
+                !results.get(log).is_some_and(Result::is_ok) && !runtime.breaks(Mutant::UnknownEndIsZero)
+            });
+            let missing = self
+                .logs
+                .iter()
+                .filter(|(log, _)| results.get(log) == Some(&unknown));
+            let names = Vec::from_iter(missing.map(|(_, (_, name))| name.clone()));
+            let asked = crate::topics::unknown_to_all(cluster, names);
+            self.deleted = runtime.within(CONFIRM_TIME, asked).await.unwrap_or_default();
+            if self.logs.values().all(|(_, name)| self.deleted.contains(name)) || runtime.now() > deadline {
+                return;
+            }
+            runtime.wait(RETRY).await;
+            results = logs.refresh(&Vec::from_iter(self.logs.keys().copied())).await;
+        }
+    }
+
+    /// Ends the splits. Those of a deleted topic go with it, and their members stay in the group, as on Kafka.
+    pub(super) fn end<H: Host>(self, shard: &Shard<H>, core: &mut Locked<'_, H::Journal>) {
+        for (log, (id, name)) in self.logs {
+            if self.deleted.contains(&name) {
+                let ((), deleted) = core
+                    .engine
+                    .update(core.now, |update| topics::delete(shard, update, id));
+                core.outcomes.push(deleted);
+            } else {
+                truncation::end_splits(core, log);
+            }
+        }
+    }
+}
