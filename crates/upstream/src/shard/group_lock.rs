@@ -11,8 +11,11 @@ use std::time::Duration;
 
 use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
+use anabranch_core::group::protocol::decode_assignment;
 use anabranch_core::group::{Caller, Effects};
+use anabranch_core::meta::Topic;
 use anabranch_wire::ErrorCode;
+use bytes::Bytes;
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -329,6 +332,22 @@ impl Admission {
             });
         }
     }
+}
+
+/// Returns the topics of which a leader's assignments name a partition that the state lacks: the leader's Metadata may be
+/// from another node. They must be adopted before its SyncGroup is handled, or such a partition would count as free.
+pub fn unknown_in<'a>(shard: &Shard<impl Host>, assignments: impl Iterator<Item = &'a Bytes>) -> Vec<String> {
+    let mut highest = BTreeMap::<String, i32>::new();
+    for (name, partitions) in assignments.filter_map(decode_assignment).flatten() {
+        let found = highest.entry(name).or_insert(-1);
+        *found = partitions.into_iter().fold(*found, i32::max);
+    }
+    if !highest.is_empty() {
+        shard.read(|node| {
+            highest.retain(|name, index| *index >= node.topic_by_name(name).map_or(0, Topic::partitions));
+        });
+    }
+    highest.into_keys().collect()
 }
 
 pub(super) fn retriable(why: String) -> Refused {

@@ -1,6 +1,7 @@
 //! Taking a group over from Kafka, and giving it back.
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_core::group::protocol::encode_assignment;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
@@ -78,6 +79,42 @@ async fn a_group_moves_in_and_out_and_never_works_on_both_sides() {
     assert_eq!(direct.position().await, Some(40));
     direct.commit(50).await;
     assert_eq!(committed(&node).await.0, 50);
+}
+
+#[tokio::test]
+async fn a_node_learns_of_a_new_partition_before_a_leader_assigns_it() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    let Member {
+        mut client, joined, ..
+    } = held_member(&node).await;
+    let request = join("g", &joined.member_id, "range", subscription("t"));
+    let joined = client.call(5, &request).await;
+    let grow = CreatePartitionsRequest {
+        topics: vec![create_partitions::CreatePartitionsTopic {
+            name: "t".to_owned(),
+            count: 2,
+            assignments: None,
+        }],
+        ..Default::default()
+    };
+    assert_eq!(kafka.client().await.call(3, &grow).await.results[0].error_code, 0);
+    let request = SyncGroupRequest {
+        group_id: "g".to_owned(),
+        generation_id: joined.generation_id,
+        member_id: joined.member_id.clone(),
+        assignments: vec![sync_group::SyncGroupRequestAssignment {
+            member_id: joined.member_id,
+            assignment: encode_assignment(&[("t".to_owned(), vec![0, 1])]),
+        }],
+        ..Default::default()
+    };
+    assert_eq!(client.call(3, &request).await.error_code, 0);
+    assert_eq!(
+        super::spread::get(&node, "overview").await["topics"][0]["partitions"],
+        2
+    );
 }
 
 #[tokio::test]

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use anabranch_core::group::{Caller, FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef};
+use anabranch_core::group::{
+    Caller, FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, SyncGroup, TopicRef,
+};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{AlterConfig, AlterOp};
@@ -162,6 +164,7 @@ fn try_enter(shard: &Shard<Handle>, request: &Request) -> Option<Stay> {
         _ if forwarded_version(shard, request).is_some() => true,
         Request::OffsetFetch(_) | Request::ListOffsets { .. } => true,
         Request::OffsetCommit(commit) => commit.generation_or_epoch < 0,
+        Request::Sync(sync) => !unknown_in(shard, sync).is_empty(),
         Request::AlterConfig { .. } => shard.host.layout == Layout::Spread,
         other => admission(other).is_some(),
     };
@@ -224,6 +227,10 @@ async fn enter(
     )
 }
 
+fn unknown_in(shard: &Shard<Handle>, sync: &SyncGroup) -> Vec<String> {
+    group_lock::unknown_in(shard, sync.assignments.iter().map(|(_, bytes)| bytes))
+}
+
 /// Returns what a join needs.
 fn admission(request: &Request) -> Option<Admission> {
     let (group, topics, is_new_member) = match request {
@@ -245,6 +252,10 @@ fn admission(request: &Request) -> Option<Admission> {
 }
 
 async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Result<Prepared, ErrorCode> {
+    if let Request::Sync(sync) = &request {
+        let adopted = topics::adopt(shard, &unknown_in(shard, sync)).await;
+        adopted.or(Err(ErrorCode::CoordinatorNotAvailable))?;
+    }
     if let Some(version) = forwarded_version(shard, &request) {
         if let Request::Join(join) = &request
             && join.member_id.is_empty()

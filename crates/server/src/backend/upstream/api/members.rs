@@ -8,6 +8,7 @@ use anabranch_core::Refused;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
 use anabranch_upstream::shard::passage::{Forwarder, take_before_join};
 use anabranch_upstream::shard::release::NO_CONSUMER_PROTOCOL;
+use anabranch_upstream::shard::topics;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::*;
@@ -111,19 +112,37 @@ pub(super) fn join(shard: Arc<Shard>, call: Call<'_>, request: JoinGroupRequest)
 }
 
 pub(super) fn sync(shard: Arc<Shard>, call: Call<'_>, request: SyncGroupRequest) -> Handled {
+    let unknown = group_lock::unknown_in(&shard, request.assignments.iter().map(|one| &one.assignment));
+    if unknown.is_empty() {
+        return route_sync(shard, call, request);
+    }
+    check_names(unknown.len())?;
+    call.prepare(|mut call| async move {
+        if topics::adopt(&shard, &unknown).await.is_ok() {
+            return route_sync(shard, call.call(), request);
+        }
+        let response = rejected_sync(call.broker.code(ErrorCode::CoordinatorNotAvailable));
+        call.now(&response)
+    })
+}
+
+fn route_sync(shard: Arc<Shard>, call: Call<'_>, request: SyncGroupRequest) -> Handled {
     let serve = |_: &Shard, call: Call<'_>, request| api::groups::sync(call, request);
-    let rejected = |error_code| SyncGroupResponse {
-        error_code,
-        ..Default::default()
-    };
     route(
         shard,
         call,
         (request.group_id.clone(), request),
         serve,
         Forwarder::sync,
-        rejected,
+        rejected_sync,
     )
+}
+
+fn rejected_sync(error_code: i16) -> SyncGroupResponse {
+    SyncGroupResponse {
+        error_code,
+        ..Default::default()
+    }
 }
 
 pub(super) fn heartbeat(shard: Arc<Shard>, call: Call<'_>, request: HeartbeatRequest) -> Handled {
