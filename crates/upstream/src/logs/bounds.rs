@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::log::ObservedBounds;
 use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::MetadataResponse;
 use anabranch_wire::msg::offset_for_leader_epoch::{EpochEndOffset, OffsetForLeaderPartition};
+use anabranch_wire::prim::Uuid;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -21,6 +24,15 @@ use crate::kafka::Mutant;
 use crate::topics::{self, LeaderReport};
 
 const OTHER_LEADER: Failure = Failure::Rejected(ErrorCode::NotLeaderOrFollower);
+
+/// How long a change of leader waits for the topic's id.
+const DESCRIBE_TIME: Duration = Duration::from_secs(1);
+
+/// Returns the ids of the topics that exist, by name.
+fn topic_ids(described: MetadataResponse) -> BTreeMap<String, Uuid> {
+    let exist = described.topics.into_iter().filter(|topic| topic.error_code == 0);
+    BTreeMap::from_iter(exist.filter_map(|topic| Some((topic.name?, topic.topic_id))))
+}
 
 /// Brings a partition to the epoch of a report. `end` is where the epoch that `sent` names ends in that leader's log.
 /// Returns the first offset that the leader has lost, or an error if the report must not be used.
@@ -88,7 +100,7 @@ impl Logs {
                 .contains(&sent.leader_epoch)
                 .then(|| (name.clone(), entry))
         }));
-        let mut ends = topics::epoch_ends(&self.cluster, elected).await;
+        let mut ends = self.ask_epoch_ends(&asked, elected).await;
         let (mut results, mut changed, mut truncated) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut table = self.table();
         for (name, sent) in &asked {
@@ -135,6 +147,35 @@ impl Logs {
         results
     }
 
+    /// Asks where leader epochs end. The request has only names, so the response for a topic that was created again
+    /// would look like a loss of records; it becomes an error.
+    async fn ask_epoch_ends(
+        &self,
+        asked: &[(topics::Partition, Sent)],
+        entries: BTreeMap<topics::Partition, OffsetForLeaderPartition>,
+    ) -> BTreeMap<topics::Partition, Result<EpochEndOffset, Failure>> {
+        let mut ends = topics::epoch_ends(&self.cluster, entries).await;
+        let responded = ends.iter().filter(|(_, end)| end.is_ok());
+        let names = Vec::from_iter(BTreeSet::from_iter(responded.map(|(name, _)| name.0.clone())));
+        if !names.is_empty()
+            && let Some(Ok(described)) = self
+                .cluster
+                .runtime
+                .within(DESCRIBE_TIME, self.cluster.describe(&names))
+                .await
+        {
+            let ids = topic_ids(described);
+            for (name, sent) in asked {
+                if ids.get(&name.0).is_some_and(|id| *id != sent.key.0)
+                    && let Some(end) = ends.get_mut(name)
+                {
+                    *end = Err(Failure::Rejected(ErrorCode::InconsistentTopicId));
+                }
+            }
+        }
+        ends
+    }
+
     /// Drops the cached batches of a log, and its bounds from `offset` on. [`Self::tell_truncated`] must follow.
     pub(super) fn truncate(&self, table: &mut Table, log: LogId, offset: Offset) {
         let Some(partition) = table.partitions.get_mut(&log) else {
@@ -173,10 +214,7 @@ impl Logs {
             .cluster
             .call(Target::Broker(leader), apis::METADATA, &request, TIMEOUT);
         let (described, mut reported) = tokio::join!(describe, self.refresh(logs));
-        let ids = described.map(|response| {
-            let exist = response.topics.into_iter().filter(|topic| topic.error_code == 0);
-            BTreeMap::from_iter(exist.filter_map(|topic| Some((topic.name?, topic.topic_id))))
-        });
+        let ids = described.map(topic_ids);
         for (name, sent) in &asked {
             let id = ids.as_ref().map(|ids| ids.get(&name.0));
             match (id, reported.remove(&sent.lane.log)) {
@@ -257,7 +295,7 @@ impl Logs {
                 .contains(&entry.leader_epoch)
                 .then(|| (name.clone(), entry))
         }));
-        let mut ends = topics::epoch_ends(&self.cluster, earlier).await;
+        let mut ends = self.ask_epoch_ends(&asked, earlier).await;
         let found = asked
             .iter()
             .filter_map(|(name, sent)| Some((sent.lane.log, ends.remove(name)?.ok()?.end_offset)));
