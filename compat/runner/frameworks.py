@@ -160,8 +160,9 @@ ROWS = (
     Row(
         "parallel-consumer",
         "listener",
-        splits=True,
-        repeats_because="a split drops the map of finished records in its commit metadata",
+        splits=False,
+        reason="Parallel Consumer",
+        remark="a split would repeat what it has finished beyond its commit",
     ),
 )
 

@@ -41,7 +41,7 @@ pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
 pub(super) use lag::Work;
-pub(super) use offset_maps::portable_metadata;
+pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
 pub(super) use ramp::{Ramp, RampPart};
 

@@ -18,7 +18,8 @@ pub(in crate::elastic) fn portable_metadata(metadata: &str) -> String {
     }
 }
 
-fn is_offset_map(metadata: &str) -> bool {
+/// Returns whether the metadata of a commit has the format of an offset map.
+pub(in crate::elastic) fn is_offset_map(metadata: &str) -> bool {
     let Some((head, bytes)) = decode_head(metadata) else {
         return false;
     };

@@ -11,6 +11,7 @@
 //! | members join records across topics | the range assignor | `sibling_gate`, `lulls`, `lull` |
 //! | commits cannot cross gaps | commits that stand at a gap | `gap_stalls`, `gap_marks` |
 //! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `pauses` |
+//! | a member has finished records beyond its commit | the commit's metadata | `pauses` |
 //!
 //! `clients::eligibility` takes an [`Inference`] too, to reject libraries that are untested but not known to break.
 

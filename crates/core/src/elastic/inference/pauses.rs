@@ -1,13 +1,14 @@
 //! Whether a member has paused, and whether a partition may be revoked from it now.
 //!
 //! A revocation that Kafka would not have made must not change what the application does. It would cancel a
-//! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
+//! `pause()`, repeat a seek or finished records, and change the offsets that a job compares with an end offset.
 
 use std::collections::BTreeSet;
 
 use super::Inference;
-use crate::cursor::Fault;
+use crate::cursor::{Cursor, Fault};
 use crate::elastic::clients::Clients;
+use crate::elastic::delivery::is_offset_map;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::planner::is_unresponsive;
 use crate::elastic::steering::{Signs, Steering};
@@ -22,6 +23,8 @@ const PAUSED_OTHER: &str = "it has paused another partition, and its assignor re
     which would cancel the pause; the cooperative-sticky assignor does not";
 const STEERS: &str = "it did not start at the committed offset after its last assignment, so it keeps its \
     position elsewhere and would seek again";
+const WORKS_AHEAD: &str = "its commit lists records that it has finished beyond the committed offset, as \
+    Confluent's Parallel Consumer does, and a split would deliver those again";
 const NOTED_END: &str = "a member has looked up the end offset once and may stop there, which the offsets of a \
     slice would make it do early; `anabranch group split` splits all the same";
 
@@ -124,6 +127,7 @@ impl Inference<'_> {
                     // It would be revoked together with a co-partitioned one that has a backlog.
                     () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
                     () if !has_backlog => continue,
+                    () if sources.works_ahead(*tp) => WORKS_AHEAD,
                     () if steers_one || sources.steers(member, *tp, signs) => STEERS,
                     () if !sources.is_consuming(signs) => MAY_HAVE_PAUSED,
                     () if revokes_all && paused_one => PAUSED_OTHER,
@@ -251,6 +255,11 @@ impl<'a> Sources<'a> {
         !self.group.is_split(tp)
             && signs.advanced_ms.is_some()
             && (signs.has_unused_start || self.clients.has_not_asked(self.group.id, &member.member_id, tp))
+    }
+
+    /// Returns whether the last commit of an unsplit partition has an offset map, which a split drops.
+    fn works_ahead(self, tp: TopicPartition) -> bool {
+        matches!(self.group.cursor(tp), Some(Cursor::Plain(plain)) if is_offset_map(&plain.metadata))
     }
 
     /// Goes by the planner's holders: one that is in a rebalance may not have the partition at the moment.
