@@ -21,7 +21,7 @@ const CONFIRM_TIME: Duration = Duration::from_secs(3);
 /// The split logs whose leaders have not reported, with their topics.
 pub(super) struct Unreported {
     logs: BTreeMap<LogId, (TopicId, String)>,
-    /// The topics among them that no broker knows.
+    /// The topics among them that no broker knows, or whose name has another id.
     deleted: Vec<String>,
 }
 
@@ -38,10 +38,14 @@ impl Unreported {
         }
     }
 
-    /// Asks once for the bounds of `all` logs, and for those of the split ones for up to [`PATIENCE`].
-    pub(super) async fn ask(&mut self, cluster: &Cluster, logs: &Logs, all: &[LogId]) {
+    /// Asks once for the bounds of `all` logs, and for those of the split ones for up to [`PATIENCE`]. Returns the logs
+    /// whose leaders have not reported.
+    pub(super) async fn ask(&mut self, cluster: &Cluster, logs: &Logs, all: &[LogId]) -> Vec<LogId> {
         let runtime = &cluster.runtime;
-        let (deadline, mut results) = (runtime.now() + PATIENCE, logs.refresh(all).await);
+        let deadline = runtime.now() + PATIENCE;
+        let (mut results, replaced) = tokio::join!(logs.refresh(all), self.replaced(cluster));
+        // Bounds are asked for by name, so those of a topic that was created again are not the split's.
+        let gone = Vec::from_iter(self.logs.extract_if(.., |_, (_, name)| replaced.contains(name)));
         let unknown = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
         loop {
             self.logs.retain(|log, _| {
@@ -55,11 +59,40 @@ impl Unreported {
             let asked = crate::topics::unknown_to_all(cluster, names);
             self.deleted = runtime.within(CONFIRM_TIME, asked).await.unwrap_or_default();
             if self.logs.values().all(|(_, name)| self.deleted.contains(name)) || runtime.now() > deadline {
-                return;
+                self.logs.extend(gone);
+                self.deleted.extend(replaced);
+                return Vec::from_iter(
+                    results
+                        .into_iter()
+                        .filter_map(|(log, result)| result.is_err().then_some(log)),
+                );
             }
             runtime.wait(RETRY).await;
-            results = logs.refresh(&Vec::from_iter(self.logs.keys().copied())).await;
+            results.extend(logs.refresh(&Vec::from_iter(self.logs.keys().copied())).await);
         }
+    }
+
+    /// Returns the names that Kafka has given to a topic with another id.
+    async fn replaced(&self, cluster: &Cluster) -> Vec<String> {
+        let ids = BTreeMap::from_iter(self.logs.values().map(|(id, name)| (name.clone(), *id)));
+        if ids.is_empty() {
+            return Vec::new();
+        }
+        let names = Vec::from_iter(ids.keys().cloned());
+        let described = cluster
+            .runtime
+            .within(CONFIRM_TIME, cluster.describe(&names))
+            .await;
+        let all = described
+            .and_then(Result::ok)
+            .into_iter()
+            .flat_map(|all| all.topics);
+        let exist =
+            all.filter(|topic| topic.error_code == 0 && TopicId(topic.topic_id) != TopicId::default());
+        Vec::from_iter(exist.filter_map(|topic| {
+            let name = topic.name?;
+            (*ids.get(&name)? != TopicId(topic.topic_id)).then_some(name)
+        }))
     }
 
     /// Ends the splits. Those of a deleted topic go with it, and their members stay in the group, as on Kafka.

@@ -8,6 +8,7 @@ use anabranch_core::group::Effects;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, Parcel};
+use anabranch_engine::Update;
 use anabranch_engine::journal::Appender;
 
 use super::Tenure;
@@ -135,6 +136,23 @@ pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, b
     }
 }
 
+/// Makes a log's bounds unknown, as at a takeover. The former shard may have shown clients higher ones than this has seen.
+fn forget_bounds(shard: &Shard<impl Host>, update: &mut Update<'_, impl Appender>, log: LogId) {
+    let node = update.node();
+    if let Some(found) = node.log(log)
+        && let Some(topic) = node.topic_by_id(found.topic())
+    {
+        shard.logs.remove(log);
+        shard.logs.add(
+            log,
+            (&topic.name.as_str().into(), topic.id.0),
+            found.partition(),
+            None,
+        );
+        update.node_mut().observe(log, topics::UNKNOWN_BOUNDS);
+    }
+}
+
 /// Takes the state of a transfer in, and serves it. The caller has listed it as arriving.
 pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: TransferId, transfer: Transfer) {
     let Transfer {
@@ -148,10 +166,13 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
     }
     let logs = shard.read(|node| logs_of(node, parcel.topics().iter().map(|topic| &topic.name)));
     let mut unreported = shard.read(|node| Unreported::of(node, parcel.split_partitions()));
-    unreported.ask(&shard.settings.cluster, &shard.logs, &logs).await;
+    let silent = unreported.ask(&shard.settings.cluster, &shard.logs, &logs).await;
     let after = shard.host.with(|core| {
         topics::publish(&shard, core, &logs);
         let ((), applied) = core.engine.update(core.now, |update| {
+            for log in silent {
+                forget_bounds(&shard, update, log);
+            }
             tenure.merge_settings(update);
             update.run(vec![Command::Replace(Box::new(Parcel::clone(&parcel)))]);
         });
