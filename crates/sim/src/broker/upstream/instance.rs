@@ -283,7 +283,9 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
     }
     match request {
         Request::OffsetFetch(request) => look_up(shard, &caller, &request).await,
-        Request::OffsetCommit(request) => commit_as_tool(shard, &request).await,
+        Request::OffsetCommit(request) if request.generation_or_epoch < 0 => {
+            commit_as_tool(shard, &request).await
+        }
         Request::ListOffsets { tp, .. } => {
             let log = lock(&shard.host.process).log_of(tp)?;
             let bounds = shard.logs.refresh(&[log]).await.remove(&log).and_then(Result::ok);

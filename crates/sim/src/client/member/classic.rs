@@ -66,8 +66,9 @@ impl Member {
     fn owned_by_name(&self, ctx: &Ctx<'_>) -> BTreeMap<String, Vec<i32>> {
         let mut owned: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         for (id, partition) in self.owned.keys() {
-            if let Some(topic) = ctx.oracle.replay.node().topic_by_id(*id) {
-                owned.entry(topic.name.clone()).or_default().push(*partition);
+            let present = ctx.oracle.replay.node().topic_by_id(*id).map(|topic| &topic.name);
+            if let Some(name) = present.or(self.names.get(id)) {
+                owned.entry(name.clone()).or_default().push(*partition);
             }
         }
         owned
@@ -165,6 +166,8 @@ impl Member {
         match answer.error {
             ErrorCode::None => {
                 self.metadata.check_ids(ctx, &ids);
+                self.names
+                    .extend(ids.iter().map(|(name, id)| (*id, name.clone())));
                 let Some(assigned) = assignment(&answer.assignment, &ids.into_iter().collect()) else {
                     return self.retry(ctx);
                 };

@@ -47,6 +47,8 @@ mod work;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use anabranch_core::ids::TopicId;
+
 pub use application::Application;
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
@@ -226,6 +228,8 @@ pub struct Member {
     epoch: i32,
     metadata: leader::Metadata,
     owned: BTreeMap<Tp, Part>,
+    /// The names under which topics were assigned. A classic member claims by them, also after a topic's deletion.
+    names: BTreeMap<TopicId, String>,
     calls: BTreeMap<CallId, Call>,
     serials: u64,
     /// The assignment that a member of the consumer protocol was told last.
@@ -299,6 +303,7 @@ impl Member {
             remembered: Vec::new(),
             given_up: None,
             kept: BTreeMap::new(),
+            names: BTreeMap::new(),
             sent: VecDeque::new(),
             ends: job::Ends::new(),
             work: VecDeque::new(),
