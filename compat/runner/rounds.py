@@ -60,7 +60,7 @@ class Round:
         self.crew: Workers = direct.workers(context, **self._options)
         self._tail = WorkLog("tail", context.file("work-tail.log"))
         self._tail_group = context.name("tail")
-        self.victim = "the owner"
+        self.victim, self._owner = "the owner", context.broker
         self.topics, self.repeats = [self.crew.topic], 0
 
     def run(self, fault: str, outage_seconds: float, phase: str = "split") -> Pauses:
@@ -224,9 +224,15 @@ class Round:
             outage.end()
         context.broker = site.owner(self.crew.group)
         self.crew.forget_committed()
+        self._owner, self.crew.has_moved = context.broker, self._has_moved
         self._await_reading(RECOVERY_SECONDS)
         split, tail = (longest_pause(_commits(logs), since) for logs in (self.crew.logs, [self._tail]))
         return Pauses(split, tail, is_bridged)
+
+    def _has_moved(self) -> bool:
+        """Returns whether the group has changed its node since the last call. A node that returns gets work."""
+        before, self._owner = self._owner, self._site.owner(self.crew.group)
+        return before is not self._owner
 
     def _check(self) -> None:
         crew, cluster, end = self.crew, self._site.cluster, len(self.crew.written)

@@ -55,6 +55,8 @@ class Workers(Shown):
         self.expelled = []
         # The committed offset that outsiders saw last, by partition.
         self._committed = {}
+        # Says whether the group has gone to another node, which is a restart for it.
+        self.has_moved = lambda: False
         # How many records of each key partition 0 has, and how many in all.
         self._seqs, self._end = {}, 0
 
@@ -183,6 +185,8 @@ class Workers(Shown):
             place = (row["topic"], row["partition"])
             check(0 <= row["lag"] <= row["log_end"] - row["log_start"], f"lag {row['lag']} of {row['log_end']} records")
             check(row["committed"] <= row["log_end"], f"{row['committed']} is committed of {row['log_end']} records")
+            if row["committed"] < self._committed.get(place, -1) and self.has_moved():
+                self.forget_committed()
             before = self._committed.get(place, -1)
             check(row["committed"] >= before, f"the committed offset went back from {before} to {row['committed']}")
             self._committed[place] = row["committed"]
