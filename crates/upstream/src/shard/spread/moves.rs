@@ -8,12 +8,12 @@ use anabranch_core::group::Effects;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, Parcel};
-use anabranch_engine::Update;
 use anabranch_engine::journal::Appender;
 
 use super::Tenure;
 use crate::directory::table::{Bundle, Change, Names, Table, Transfer, TransferId};
 use crate::kafka::Mutant;
+use crate::logs::Logs;
 use crate::shard::role::RETRY;
 use crate::shard::split_bounds::Unreported;
 use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics};
@@ -136,20 +136,18 @@ pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, b
     }
 }
 
-/// Makes a log's bounds unknown, as at a takeover. The former shard may have shown clients higher ones than this has seen.
-fn forget_bounds(shard: &Shard<impl Host>, update: &mut Update<'_, impl Appender>, log: LogId) {
-    let node = update.node();
+/// Lets no Fetch of a log pass until its leader has reported. The former shard may have shown higher bounds than this has seen.
+fn forget_bounds(logs: &Logs, node: &Node, log: LogId) {
     if let Some(found) = node.log(log)
         && let Some(topic) = node.topic_by_id(found.topic())
     {
-        shard.logs.remove(log);
-        shard.logs.add(
+        logs.remove(log);
+        logs.add(
             log,
             (&topic.name.as_str().into(), topic.id.0),
             found.partition(),
             None,
         );
-        update.node_mut().observe(log, topics::UNKNOWN_BOUNDS);
     }
 }
 
@@ -168,11 +166,11 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
     let mut unreported = shard.read(|node| Unreported::of(node, parcel.split_partitions()));
     let silent = unreported.ask(&shard.settings.cluster, &shard.logs, &logs).await;
     let after = shard.host.with(|core| {
+        for log in silent {
+            forget_bounds(&shard.logs, core.node(), log);
+        }
         topics::publish(&shard, core, &logs);
         let ((), applied) = core.engine.update(core.now, |update| {
-            for log in silent {
-                forget_bounds(&shard, update, log);
-            }
             tenure.merge_settings(update);
             update.run(vec![Command::Replace(Box::new(Parcel::clone(&parcel)))]);
         });
