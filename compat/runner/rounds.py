@@ -230,7 +230,7 @@ class Round:
         return Pauses(split, tail, is_bridged)
 
     def _has_moved(self) -> bool:
-        """Returns whether the group has changed its node since the last call. A node that returns gets work."""
+        """Returns whether the group has changed its node since the last call."""
         before, self._owner = self._owner, self._site.owner(self.crew.group)
         return before is not self._owner
 

@@ -110,7 +110,9 @@ async fn a_node_learns_of_a_new_partition_before_a_leader_assigns_it() {
         }],
         ..Default::default()
     };
-    assert_eq!(client.call(3, &request).await.error_code, 0);
+    // Where the broker assigns, the new partition begins a rebalance at once.
+    let synced = client.call(3, &request).await;
+    assert!(matches!(synced.error_code, 0 | 27), "{synced:?}");
     assert_eq!(
         super::spread::get(&node, "overview").await["topics"][0]["partitions"],
         2
