@@ -1,4 +1,6 @@
 import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
@@ -12,8 +14,8 @@ public final class Members {
     public static void main(String[] arguments) {
         var input = new Scanner(System.in);
         while (input.hasNextLine()) {
-            String name = input.nextLine();
-            new Thread(() -> consume(arguments[0], arguments[1], Long.parseLong(arguments[2]), name)).start();
+            String[] words = input.nextLine().split(" ");
+            new Thread(() -> consume(arguments[0], arguments[1], Long.parseLong(words[1]), words[0])).start();
         }
         System.exit(0);
     }
@@ -24,7 +26,7 @@ public final class Members {
             consumer.subscribe(List.of(topic));
             while (true) {
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
-                    long begun = System.currentTimeMillis();
+                    long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
                     Thread.sleep(workMs);
                     System.out.println(record.value() + " " + begun);
                 }

@@ -1,7 +1,7 @@
-"""librdkafka consumers with default settings. Arguments: the broker, the topic and group, and ms per record.
+"""librdkafka consumers with default settings. Arguments: the broker, and the name of the topic and group.
 
-Each line of input starts a member with that client id. A member prints the value of each record that it has
-finished, and when it began it, in milliseconds since 1970.
+Each line of input starts a member, and has its client id and its milliseconds for a record. A member prints
+the value of each record that it has finished, and when it began it, in microseconds since 1970.
 """
 
 import os
@@ -12,7 +12,7 @@ import time
 from confluent_kafka import Consumer
 
 
-def consume(bootstrap: str, topic: str, work_ms: str, name: str) -> None:
+def consume(bootstrap: str, topic: str, name: str, work_ms: str) -> None:
     """Runs one member."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": topic, "client.id": name})
     consumer.subscribe([topic])
@@ -23,11 +23,11 @@ def consume(bootstrap: str, topic: str, work_ms: str, name: str) -> None:
         if record.error():
             print(record.error(), file=sys.stderr)
             continue
-        begun = time.time_ns() // 10**6
+        begun = time.time_ns() // 1000
         time.sleep(int(work_ms) / 1000)
         os.write(sys.stdout.fileno(), b"%s %d\n" % (record.value() or b"", begun))
 
 
 if __name__ == "__main__":
     for line in sys.stdin:
-        threading.Thread(target=consume, args=(*sys.argv[1:], line.strip()), daemon=True).start()
+        threading.Thread(target=consume, args=(*sys.argv[1:], *line.split()), daemon=True).start()

@@ -1,38 +1,53 @@
 import io.confluent.parallelconsumer.ParallelConsumerOptions;
+import io.confluent.parallelconsumer.ParallelConsumerOptions.ProcessingOrder;
 import io.confluent.parallelconsumer.ParallelStreamProcessor;
-import java.io.IOException;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.Semaphore;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * Parallel Consumer in key order, for the incidents. It takes the number of threads and then the arguments of
- * members.py, prints what that prints, and ends with its input.
+ * Instances of Parallel Consumer, for the incidents. Each stands for a process. The arguments are its threads, its
+ * cores, the order ("key" or "none"), and then those of members.py, whose input and output it shares.
  */
 public final class ParallelMember {
     private ParallelMember() {}
 
-    public static void main(String[] arguments) throws IOException {
-        Map<String, Object> settings =
-            Map.of("bootstrap.servers", arguments[1], "group.id", arguments[2], "enable.auto.commit", false);
-        var options = ParallelConsumerOptions.<String, String>builder()
-            .consumer(new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer()))
-            .ordering(ParallelConsumerOptions.ProcessingOrder.KEY)
-            .maxConcurrency(Integer.parseInt(arguments[0]));
-        try (var processor = ParallelStreamProcessor.createEosStreamProcessor(options.build())) {
-            processor.subscribe(List.of(arguments[2]));
-            processor.poll(record -> work(record.value(), Long.parseLong(arguments[3])));
-            System.in.readAllBytes();
+    public static void main(String[] arguments) {
+        var input = new Scanner(System.in);
+        while (input.hasNextLine()) {
+            String[] words = input.nextLine().split(" ");
+            start(arguments, words[0], Long.parseLong(words[1]));
         }
+        System.exit(0);
     }
 
-    private static void work(String value, long workMs) {
-        long begun = System.currentTimeMillis();
+    private static void start(String[] arguments, String name, long workMs) {
+        Map<String, Object> settings = Map.of(
+            "bootstrap.servers", arguments[3], "group.id", arguments[4], "client.id", name, "enable.auto.commit", false);
+        var options = ParallelConsumerOptions.<String, String>builder()
+            .consumer(new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer()))
+            .ordering("none".equals(arguments[2]) ? ProcessingOrder.UNORDERED : ProcessingOrder.KEY)
+            .maxConcurrency(Integer.parseInt(arguments[0]));
+        var cores = new Semaphore(Integer.parseInt(arguments[1]), true);
+        var processor = ParallelStreamProcessor.createEosStreamProcessor(options.build());
+        processor.subscribe(List.of(arguments[4]));
+        processor.poll(record -> work(record.value(), workMs, cores));
+    }
+
+    private static void work(String value, long workMs, Semaphore cores) {
+        cores.acquireUninterruptibly();
+        long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
         try {
             Thread.sleep(workMs);
         } catch (InterruptedException error) {
             throw new IllegalStateException(error);
+        } finally {
+            cores.release();
         }
         System.out.println(value + " " + begun);
     }

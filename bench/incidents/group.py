@@ -1,0 +1,167 @@
+"""One group in one incident: its members, its load, and the check of every record."""
+
+import contextlib
+import random
+import statistics
+import subprocess
+import threading
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from loads import JOIN_SECONDS, JUDGED_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
+
+from runner import batch, messages, setup
+from runner.context import Context
+from runner.scenarios import console
+from runner.scenarios.registry import check
+
+HERE = Path(__file__).resolve().parent
+FORM_SECONDS, LONGEST_SECONDS = 180, 1_500
+
+
+class Outcome(NamedTuple):
+    """The time to drain a backlog, or the wait of a stream."""
+
+    seconds: float
+    repeats: int
+
+    def __str__(self) -> str:
+        shown = f"{self.seconds * 1000:.2f} ms" if self.seconds < 0.05 else f"{self.seconds:.1f} s"
+        return shown + (f", {self.repeats} repeats" if self.repeats else "")
+
+
+def classpath(environment: setup.Environment, library: str) -> str:
+    """Returns the class path of the members of a Java library."""
+    part = "parallel-consumer" if library == PARALLEL else "tools"
+    return f"{environment.logs}:{environment.path(part, 'jars', '*')}"
+
+
+def command(environment: setup.Environment, library: str, incident: Incident) -> list[str]:
+    """Returns the command that runs members of a library."""
+    if library == LIBRDKAFKA:
+        return [environment.path("python", "bin", "python"), str(HERE / "members.py")]
+    java = ["java", "-Xmx512m", "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    threads, cores = incident.members, incident.cores or incident.members
+    parallel = ["ParallelMember", str(threads), str(cores), incident.order]
+    program = parallel if library == PARALLEL else ["Members"]
+    return [*java, "-cp", classpath(environment, library), *program]
+
+
+class Group:
+    """The members of one library on a new topic. It is written at `log`, and they read it at `served`."""
+
+    def __init__(
+        self, incident: Incident, library: str, log: Context, served: Context, stack: contextlib.ExitStack
+    ) -> None:
+        self.incident, self._context = incident, served
+        self._writer, self._wire, self._dice = log.wire(), served.wire(), random.Random(incident.title)
+        partitions = len(incident.stream) or incident.partitions
+        self._topic = log.topic("incident", partitions)
+        # Like a service that has run before.
+        start = [(self._topic, partition, 0, "") for partition in range(partitions)]
+        log.until(60, "the group has offsets", lambda: self._commit(start))
+        if served.ours and not served.our_log:
+            admin = f"http://{served.broker.host}:{served.broker.port + 1}"
+            console.run(served, "group", "enable", self._topic, "--order", incident.order, "--admin", admin)
+        # The partition, key and time of each record, by its number.
+        self._sent: list[tuple[int, int, float]] = []
+        self._begun: list[tuple[float, int]] = []
+        self._members = 0
+        errors = stack.enter_context(Path(served.file(f"{self._topic}-{library}.log")).open("w"))  # noqa: SIM115
+        self._process = subprocess.Popen(
+            [*command(served.environment, library, incident), served.broker.bootstrap, self._topic],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            text=True,
+        )
+        stack.callback(self._process.kill)
+        threading.Thread(target=self._listen, daemon=True).start()
+        self._late = 0 if library == PARALLEL else incident.late
+        self._first_members = incident.processes if library == PARALLEL else incident.members - self._late
+
+    def form(self) -> None:
+        """Starts the first members, and waits until they have joined."""
+        for _ in range(self._first_members):
+            self._start(1)
+            time.sleep(random.uniform(0, self.incident.start_seconds / self.incident.members))
+        self._context.until(FORM_SECONDS, "all members have joined", self._is_formed)
+
+    def _commit(self, offsets: list[tuple[str, int, int, str]]) -> bool:
+        messages.find_coordinator(self._writer, self._topic)
+        return not any(error for _, error in messages.offset_commit(self._writer, self._topic, offsets))
+
+    def _listen(self) -> None:
+        for line in self._process.stdout or ():
+            number, begun_us = line.split()
+            self._begun.append((int(begun_us) / 10**6, int(number)))
+
+    def _start(self, count: int) -> None:
+        for _ in range(count):
+            work_ms = self.incident.work_ms * (1 if self._members else self.incident.slowness)
+            self._members += 1
+            print(f"{self._topic}-{self._members} {work_ms}", file=self._process.stdin, flush=True)
+
+    def _write(self, partition: int, count: int) -> None:
+        keys = [self._dice.randrange(self.incident.keys) for _ in range(count)]
+        numbered = enumerate(keys, len(self._sent))
+        data = batch.build([(b"%d" % key, b"%d" % number) for number, key in numbered])
+        now = time.time()
+        self._sent.extend((partition, key, now) for key in keys)
+        error, _ = messages.produce(self._writer, self._topic, partition, data)
+        check(error == 0, f"a write to {self._topic} failed with error {error}")
+
+    def _is_formed(self) -> bool:
+        time.sleep(0.5)
+        group = messages.describe_group(self._wire, self._topic)
+        return bool(group["state"] == "Stable" and len(group["members"]) == self._members)
+
+    def _write_stream(self, began: float) -> None:
+        rates = self.incident.stream
+        if self.incident.is_healthy:
+            while time.time() < began + STREAM_SECONDS:
+                # Not by the group's own dice, or all groups would write at the same moments.
+                time.sleep(random.uniform(0, 2 / sum(rates)))
+                self._write(self._dice.choices(range(len(rates)), rates)[0], 1)
+            return
+        for half_second in range(2 * STREAM_SECONDS):
+            time.sleep(max(0, began + half_second / 2 - time.time()))
+            for partition, rate in enumerate(rates):
+                self._write(partition, rate // 2)
+
+    def run(self) -> Outcome:
+        """Runs the incident until all records are done, and ends the members."""
+        incident, began = self.incident, time.time()
+        if incident.backlog:
+            for partition in range(incident.partitions):
+                self._write(partition, incident.backlog // incident.partitions)
+            time.sleep(JOIN_SECONDS)
+            self._start(self._late)
+        else:
+            self._write_stream(began)
+        count = len(self._sent)
+        while len(self._begun) < count or len({number for _, number in list(self._begun)}) < count:
+            check(self._process.poll() is None, f"the members of {self._topic} have ended")
+            check(time.time() < began + LONGEST_SECONDS, f"records of {self._topic} are missing")
+            time.sleep(1)
+        self._process.kill()
+        return self._judge(began)
+
+    def _judge(self, began: float) -> Outcome:
+        first = {number: at for at, number in sorted(self._begun, reverse=True)}
+        latest: dict[tuple[int, int], float] = {}
+        waits = []
+        for number, (partition, key, sent) in enumerate(self._sent):
+            is_in_order = first[number] >= latest.get((partition, key), 0)
+            check(is_in_order or self.incident.order == "none", f"key {key} of {self._topic} is out of order")
+            latest[partition, key] = first[number]
+            if sent >= began + STREAM_SECONDS - JUDGED_SECONDS:
+                waits.append(first[number] - sent)
+        if self.incident.backlog:
+            seconds = max(first.values()) + self.incident.work_ms / 1000 - began
+        elif self.incident.is_healthy:
+            seconds = statistics.median(waits)
+        else:
+            seconds = sorted(waits)[len(waits) * 99 // 100]
+        return Outcome(seconds, len(self._begun) - len(first))

@@ -1,0 +1,100 @@
+"""The incidents: what arrives, and who works on it."""
+
+from typing import NamedTuple
+
+JAVA, LIBRDKAFKA, PARALLEL = "Java", "librdkafka", "parallel"
+STREAM_SECONDS, JUDGED_SECONDS, JOIN_SECONDS = 120, 30, 10
+
+
+class Incident(NamedTuple):
+    """A backlog that arrives at once, or a stream with so many records a second for each partition."""
+
+    title: str
+    members: int
+    work_ms: int
+    backlog: int = 0
+    stream: tuple[int, ...] = ()
+    keys: int = 5_000
+    # Of a backlog.
+    partitions: int = 1
+    # So many of the members start only `JOIN_SECONDS` after the backlog.
+    late: int = 0
+    order: str = "key"
+    # The members start spread over so long, or else they commit and heartbeat in step with the planner.
+    start_seconds: int = 0
+    # The first member, or the first process of Parallel Consumer, takes so many times as long for a record.
+    slowness: int = 1
+    # Of Parallel Consumer. Each has a thread for every member.
+    processes: int = 1
+    # Such a process works on at most so many records at a time; 0 is no limit.
+    cores: int = 0
+    # The stream needs no split. Its records are written one by one, and its figure is the median wait.
+    is_healthy: bool = False
+    libraries: tuple[str, ...] = (JAVA, LIBRDKAFKA)
+    # The incidents of one stage run at the same time.
+    stage: int = 2
+
+    def ideal_seconds(self) -> float:
+        """Returns the time for the backlog if no member is ever idle."""
+        return (self.backlog * self.work_ms / 1000 + self.late * JOIN_SECONDS) / self.members
+
+    def figure(self) -> tuple[str, str]:
+        """Returns the name of what is measured, and its ideal."""
+        if self.backlog:
+            return "time to drain", f"{self.ideal_seconds():.0f} s"
+        return ("median wait", "Kafka's") if self.is_healthy else ("p99 wait", "below 0.5 s")
+
+
+INCIDENTS = {
+    "backlog": Incident("a backlog: 3,600 records of 100 ms, 8 members", 8, 100, backlog=3_600),
+    "hot-partition": Incident(
+        "a hot partition: 4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6)
+    ),
+    "scale-out": Incident(
+        "a scale-out: 3,000 records of 100 ms; 7 members join the first", 8, 100, backlog=3_000, late=7
+    ),
+    "slow-machine": Incident(
+        "a slow machine: 4 half-busy members on 8 partitions, one is 5 times slower",
+        4,
+        50,
+        stream=(4, 6) * 4,
+        slowness=5,
+        processes=4,
+    ),
+    "200-members": Incident(
+        "200 members: 24,000 records of 500 ms on 12 partitions",
+        200,
+        500,
+        backlog=24_000,
+        keys=50_000,
+        partitions=12,
+        start_seconds=10,
+        libraries=(JAVA,),
+        stage=1,
+    ),
+    "process-limit": Incident(
+        "one process is the limit: 7,200 records of 100 ms of CPU, 4 machines of 4 cores",
+        16,
+        100,
+        backlog=7_200,
+        processes=4,
+        cores=4,
+        libraries=(JAVA,),
+    ),
+    "healthy": Incident(
+        "a healthy group: 4 members and partitions, 40 records of 1 ms a second",
+        4,
+        1,
+        stream=(10,) * 4,
+        is_healthy=True,
+        stage=0,
+    ),
+    "burst": Incident("a burst: 32 jobs of 2 s, 8 members", 8, 2_000, backlog=32),
+    "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,)),
+    "one-key": Incident("the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none"),
+}
+# The benchmark's rows I1, by their members.
+BACKLOGS = {
+    "8": Incident("4,800 records of 100 ms", 8, 100, backlog=4_800, keys=2_000, start_seconds=10),
+    "64": Incident("5,760 records of 1 s", 64, 1_000, backlog=5_760, keys=50_000, start_seconds=10),
+}
