@@ -31,8 +31,8 @@ class Incident(NamedTuple):
     # The stream needs no split. Its records are written one by one, and its figure is the median wait.
     is_healthy: bool = False
     libraries: tuple[str, ...] = (JAVA, LIBRDKAFKA)
-    # The incidents of one stage run at the same time.
-    stage: int = 2
+    # The incidents of one stage run at the same time. More of them would use up two cores.
+    stage: int = 1
 
     def ideal_seconds(self) -> float:
         """Returns the time for the backlog if no member is ever idle."""
@@ -48,7 +48,7 @@ class Incident(NamedTuple):
 INCIDENTS = {
     "backlog": Incident("a backlog: 3,600 records of 100 ms, 8 members", 8, 100, backlog=3_600),
     "hot-partition": Incident(
-        "a hot partition: 4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6)
+        "a hot partition: 4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6), stage=2
     ),
     "scale-out": Incident(
         "a scale-out: 3,000 records of 100 ms; 7 members join the first", 8, 100, backlog=3_000, late=7
@@ -60,6 +60,7 @@ INCIDENTS = {
         stream=(4, 6) * 4,
         slowness=5,
         processes=4,
+        stage=2,
     ),
     "200-members": Incident(
         "200 members: 24,000 records of 500 ms on 12 partitions",
@@ -70,7 +71,7 @@ INCIDENTS = {
         partitions=12,
         start_seconds=10,
         libraries=(JAVA,),
-        stage=1,
+        stage=4,
     ),
     "process-limit": Incident(
         "one process is the limit: 7,200 records of 100 ms of CPU, 4 machines of 4 cores",
@@ -89,9 +90,11 @@ INCIDENTS = {
         is_healthy=True,
         stage=0,
     ),
-    "burst": Incident("a burst: 32 jobs of 2 s, 8 members", 8, 2_000, backlog=32),
-    "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,)),
-    "one-key": Incident("the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none"),
+    "burst": Incident("a burst: 32 jobs of 2 s, 8 members", 8, 2_000, backlog=32, stage=3),
+    "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,), stage=2),
+    "one-key": Incident(
+        "the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none", stage=3
+    ),
 }
 # The benchmark's rows I1, by their members.
 BACKLOGS = {

@@ -87,7 +87,7 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
             list(pool.map(Group.form, groups.values()))
             time.sleep(SETTLE_SECONDS)
             runs |= {cell: pool.submit(group.run) for cell, group in groups.items()}
-            # Members on Kafka alone can take a quarter of an hour, in which they disturb nobody.
+            # Members on Kafka alone can take a quarter of an hour, in which they use little CPU time.
             for cell in groups:
                 if cell.side != KAFKA or cell.library == PARALLEL:
                     runs[cell].result()
