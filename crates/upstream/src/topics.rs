@@ -12,7 +12,10 @@ use anabranch_wire::msg::list_offsets::{
 use anabranch_wire::msg::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
+use anabranch_wire::msg::{
+    DescribeConfigsRequest, ListOffsetsRequest, MetadataResponse, OffsetForLeaderEpochRequest,
+};
+use anabranch_wire::prim::Uuid;
 
 use crate::Failure;
 use crate::apis;
@@ -242,6 +245,12 @@ pub async fn configs(
         )
     });
     Ok(results.collect())
+}
+
+/// Returns the ids of the topics that exist, by name.
+pub(crate) fn ids(described: MetadataResponse) -> BTreeMap<String, Uuid> {
+    let exist = described.topics.into_iter().filter(|topic| topic.error_code == 0);
+    BTreeMap::from_iter(exist.filter_map(|topic| Some((topic.name?, topic.topic_id))))
 }
 
 /// Returns those of these topics that every broker calls unknown; none if a broker does not respond. One broker's Metadata

@@ -7,9 +7,7 @@ use std::time::Duration;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::log::ObservedBounds;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::MetadataResponse;
 use anabranch_wire::msg::offset_for_leader_epoch::{EpochEndOffset, OffsetForLeaderPartition};
-use anabranch_wire::prim::Uuid;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,12 +25,6 @@ const OTHER_LEADER: Failure = Failure::Rejected(ErrorCode::NotLeaderOrFollower);
 
 /// How long a change of leader waits for the topic's id.
 const DESCRIBE_TIME: Duration = Duration::from_secs(1);
-
-/// Returns the ids of the topics that exist, by name.
-fn topic_ids(described: MetadataResponse) -> BTreeMap<String, Uuid> {
-    let exist = described.topics.into_iter().filter(|topic| topic.error_code == 0);
-    BTreeMap::from_iter(exist.filter_map(|topic| Some((topic.name?, topic.topic_id))))
-}
 
 /// Brings a partition to the epoch of a report. `end` is where the epoch that `sent` names ends in that leader's log.
 /// Returns the first offset that the leader has lost, or an error if the report must not be used.
@@ -164,7 +156,7 @@ impl Logs {
                 .within(DESCRIBE_TIME, self.cluster.describe(&names))
                 .await
         {
-            let ids = topic_ids(described);
+            let ids = topics::ids(described);
             for (name, sent) in asked {
                 if ids.get(&name.0).is_some_and(|id| *id != sent.key.0)
                     && let Some(end) = ends.get_mut(name)
@@ -214,7 +206,7 @@ impl Logs {
             .cluster
             .call(Target::Broker(leader), apis::METADATA, &request, TIMEOUT);
         let (described, mut reported) = tokio::join!(describe, self.refresh(logs));
-        let ids = described.map(topic_ids);
+        let ids = described.map(topics::ids);
         for (name, sent) in &asked {
             let id = ids.as_ref().map(|ids| ids.get(&name.0));
             match (id, reported.remove(&sent.lane.log)) {

@@ -83,16 +83,14 @@ impl Unreported {
             .runtime
             .within(CONFIRM_TIME, cluster.describe(&names))
             .await;
-        let all = described
+        let mut found = described
             .and_then(Result::ok)
-            .into_iter()
-            .flat_map(|all| all.topics);
-        let exist =
-            all.filter(|topic| topic.error_code == 0 && TopicId(topic.topic_id) != TopicId::default());
-        Vec::from_iter(exist.filter_map(|topic| {
-            let name = topic.name?;
-            (*ids.get(&name)? != TopicId(topic.topic_id)).then_some(name)
-        }))
+            .map(crate::topics::ids)
+            .unwrap_or_default();
+        found.retain(|name, id| {
+            TopicId(*id) != TopicId::default() && ids.get(name).is_some_and(|known| *known != TopicId(*id))
+        });
+        found.into_keys().collect()
     }
 
     /// Ends the splits. Those of a deleted topic go with it, and their members stay in the group, as on Kafka.
