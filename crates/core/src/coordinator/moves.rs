@@ -78,7 +78,20 @@ impl Coordinator {
         candidates.any(|one| self.eligibility(topics, group, one.topic).is_ok())
     }
 
-    /// Replaces these groups and the slice ids of these topics, and drops the volatile state of the groups.
+    /// Iterates over the split topics of a group and their siblings, some of them several times.
+    pub(crate) fn topics_of_splits<'a>(&'a self, group: &'a str) -> impl Iterator<Item = TopicId> {
+        let view = self.model().view(group);
+        view.split_topics()
+            .chain(self.elastic().ownership.siblings().of_splits(view))
+    }
+
+    /// Returns whether a member's commits have stood at a gap in its slice for some seconds. The time after which its
+    /// split ends would begin again at a move.
+    pub fn is_stalling(&self, group: &str) -> bool {
+        self.elastic().delivery.is_stalling(group)
+    }
+
+    /// Replaces these groups and the slice ids of these topics, and drops the volatile state of both.
     pub(crate) fn replace(&mut self, topics: &BTreeSet<TopicId>, groups: &BTreeSet<String>, part: Model) {
         for id in groups {
             self.inner.abandon(id);
@@ -87,6 +100,7 @@ impl Coordinator {
             elastic.forget_group(id);
             elastic.forget_dead_letters(id);
         }
+        self.inner.parts_mut().1.steering.forget_topics(topics);
         self.model_mut().replace(topics, groups, part);
     }
 }

@@ -71,11 +71,12 @@ impl Coordinator {
     /// None: a caller that is no member for certain gets log offsets.
     pub fn numbering(&self, caller: &Caller, key: TopicPartition) -> Result<Numbering, ErrorCode> {
         let elastic = self.elastic();
-        Ok(elastic
-            .clients
-            .numbering(self.model(), caller, key, |group, member_id, chain| {
-                elastic.steering.fetches_until_ms(group, key, member_id, chain)
-            }))
+        Ok(elastic.clients.numbering(
+            (self.model(), &elastic.ownership),
+            caller,
+            key,
+            |group, member_id, chain| elastic.steering.fetches_until_ms(group, key, member_id, chain),
+        ))
     }
 
     /// Returns the largest id that names or named a slice of a partition, in any group.

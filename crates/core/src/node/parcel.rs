@@ -136,10 +136,11 @@ impl Node {
         all.into_iter().cloned().collect()
     }
 
-    /// Returns the topics in which a group has slices, or is about to. It must not move without them.
+    /// Returns the topics in which a group has slices or is about to, and those that are co-partitioned with them. It must
+    /// not move without them.
     pub fn topics_split_by(&self, id: &str) -> BTreeSet<String> {
-        let split = self.groups.model().view(id).split_topics();
-        split
+        self.groups
+            .topics_of_splits(id)
             .filter_map(|id| Some(self.topic_by_id(id)?.name.clone()))
             .collect()
     }

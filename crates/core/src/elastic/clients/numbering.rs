@@ -18,7 +18,8 @@
 //! member's offset, and a Fetch there is rejected.
 
 use super::{Clients, is_same_client};
-use crate::cursor::{Chain, ChainState, SliceId, SliceIds, SliceOffset};
+use crate::cursor::{Chain, ChainState, SliceId, SliceOffset};
+use crate::elastic::ownership::Ownership;
 use crate::group::Caller;
 use crate::group::model::{Model, TopicPartition};
 use crate::ids::Offset;
@@ -81,7 +82,7 @@ impl Clients {
     /// and a chain, and returns when the latest Fetch of that chain ends if its connection is open.
     pub(crate) fn numbering(
         &self,
-        model: &Model,
+        (model, ownership): (&Model, &Ownership),
         caller: &Caller,
         tp: TopicPartition,
         fetches_until_ms: impl Fn(&str, &str, SliceId) -> Option<u64>,
@@ -101,7 +102,8 @@ impl Clients {
             is_owner |= !group.is_split(tp) && group.is_owner(tp, by.member_id());
         }
         let software = self.software(caller);
-        let groups = model.slice_ids(tp).into_iter().flat_map(SliceIds::groups);
+        let was_split = model.slice_ids(tp).into_iter();
+        let groups = was_split.flat_map(|_| ownership.groups_splitting(tp));
         let may_check_start = groups.map(|id| model.view(id)).any(|group| {
             group.members().map(|state| &state.member).any(|member| {
                 let id = &member.member_id;
@@ -109,10 +111,12 @@ impl Clients {
                     && member.client.software == software
                     && member.habits().checks_start
                     && !self.is_presumed_dead(group.id, id)
-                    && group.held_chain(tp, id).is_some_and(|(name, _)| {
-                        fetches_until_ms(group.id, id, name)
-                            .is_none_or(|ms| ms.saturating_add(STRAY_FETCH_MS) < self.planned_ms)
-                    })
+                    && match group.held_chain(tp, id) {
+                        Some((name, _)) => fetches_until_ms(group.id, id, name)
+                            .is_none_or(|ms| ms.saturating_add(STRAY_FETCH_MS) < self.planned_ms),
+                        // Another member's seek has ended its chain, perhaps just after it was told its position.
+                        None => group.is_owner(tp, id) && group.is_split(tp),
+                    }
             })
         });
         if may_check_start && !is_owner {

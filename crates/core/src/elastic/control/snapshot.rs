@@ -10,7 +10,9 @@ use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound, SliceId};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::{Delivery, Work};
-use crate::elastic::inference::{Inference, exclusion, has_outdated_slots, slot_rule, split_mode};
+use crate::elastic::inference::{
+    Inference, exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode,
+};
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
@@ -224,7 +226,11 @@ impl Sources<'_> {
                 mode: split_mode(group, self.topics, topic),
                 ..self.topics.elastic(group.id, topic)
             },
-            excluded: exclusion(group, self.topics, topic),
+            // An exclusion ends the splits of siblings. Those only wait for a topic that is on its way: see `SiblingGate`.
+            excluded: match self.ownership.siblings().of_splits(group).any(|one| one == topic) {
+                true => lasting_exclusion(group, self.topics, topic),
+                false => exclusion(group, self.topics, topic),
+            },
             divided_ms: state.and_then(|state| state.split_ms.get(&topic).copied()),
             partitions,
         })

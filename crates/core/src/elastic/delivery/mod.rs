@@ -259,6 +259,10 @@ impl Delivery {
         })
     }
 
+    pub(crate) fn is_stalling(&self, group: &str) -> bool {
+        self.gaps.is_stalling(group)
+    }
+
     /// Returns the median of the microseconds that a record takes the members of a group.
     pub(crate) fn record_us(&self, group: &str) -> Option<u64> {
         super::planner::median(

@@ -153,8 +153,9 @@ pub(in crate::elastic) struct Ramp {
     /// The response to that request, and the one before it, which the client works on.
     next: Response,
     in_work: Response,
-    /// The latest response that was timed.
+    /// The latest response that was timed, and whether the client has waited for records since.
     timed: Poll,
+    has_waited: bool,
     /// The records that the client gets through in [`HANDED_OUT_AHEAD_MS`].
     records: u64,
     stage: Stage,
@@ -229,6 +230,7 @@ impl Ramp {
             return None;
         }
         let was_busy = arrived_ms.saturating_sub(self.answered_ms) >= poll.ms / 8;
+        self.has_waited = !was_busy;
         if was_busy {
             self.time(poll, done.limited > 0);
         } else {
@@ -340,7 +342,11 @@ impl Ramp {
             (Stage::Unknown, Some(1)) => (3, true),
             (Stage::Unknown, _) => (1, true),
             // The client is busy for longer than this Fetch waits, and its next one shows both costs.
-            (Stage::OneSize(small), Some(2..)) if fetch.is_in_poll && small.ms > fetch.wait_ms => (0, true),
+            (Stage::OneSize(small), Some(2..))
+                if fetch.is_in_poll && small.ms > fetch.wait_ms && !self.has_waited =>
+            {
+                (0, true)
+            }
             // That was still a response of the usual size.
             (Stage::OneSize(timed), Some(1)) if timed.records > self.in_work.records => (usual.max(3), true),
             (Stage::OneSize(_), Some(records @ 2..)) => (usual.max(records), true),

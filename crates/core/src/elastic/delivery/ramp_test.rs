@@ -97,3 +97,33 @@ fn two_trials_that_took_equally_long_by_chance_are_corrected() {
     });
     assert!(all[12..].iter().all(|records| *records <= 20), "{all:?}");
 }
+
+#[test]
+fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
+    for wait_ms in [500, 1_000, 5_000] {
+        let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
+        let (mut now_ms, mut offset, mut empty_responses) = (1, 0, 0);
+        for nth in 0..20 {
+            let fetch = Fetch {
+                at: SliceOffset::new(None, offset).unwrap(),
+                arrived_ms: now_ms,
+                wait_ms,
+                available: 100_000,
+                delivered: None,
+                is_in_poll: true,
+            };
+            let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap_or(100_000);
+            offset += records as i64;
+            if records == 0 {
+                (now_ms, empty_responses) = (now_ms + wait_ms, empty_responses + 1);
+                ramp.limit(&mut part, fetch, now_ms);
+            }
+            // The first record is processed after the second Fetch.
+            now_ms += if nth == 1 { 2 * wait_ms } else { 1 };
+        }
+        assert!(
+            empty_responses == 1 && offset > 100_000,
+            "{wait_ms} ms: {empty_responses}, {offset}"
+        );
+    }
+}

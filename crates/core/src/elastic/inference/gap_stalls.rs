@@ -77,6 +77,8 @@ struct GroupGaps {
     /// The topics in which members get no limit, as of the latest planning round.
     unlimited: BTreeSet<TopicId>,
     mark: GapMark,
+    /// Whether the latest check has found a member that may be about to count as stalled.
+    is_stalling: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -139,6 +141,12 @@ struct Waiting {
 }
 
 impl Waiting {
+    /// A member that has stood for twice the longest limit is not going to count as stalled.
+    fn is_stalling(&self) -> bool {
+        self.gap.is_some()
+            && (GAP_STALL_MS_MIN / 2..self.watchdog_ms.saturating_mul(2)).contains(&self.for_ms)
+    }
+
     fn is_stalled(&self, limit_ms: u64) -> bool {
         let limit_ms = limit_ms.max(if self.is_recovered { self.watchdog_ms } else { 0 });
         self.gap.is_some()
@@ -359,6 +367,10 @@ impl GapStalls {
         self.groups.remove(group);
     }
 
+    pub(in crate::elastic) fn is_stalling(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|gaps| gaps.is_stalling)
+    }
+
     /// Notes a request of a member.
     pub(in crate::elastic) fn member_seen(&mut self, now_ms: u64, group: &str, member_id: &str) {
         let gaps = self.groups.get_mut(group);
@@ -376,11 +388,9 @@ impl GapStalls {
         interval_ms: impl Fn(TopicPartition, &str) -> Option<u64>,
     ) -> Rebalance {
         if group.view().never_split().is_some() || self.groups.contains_key(group.id) {
-            self.groups
-                .entry(group.id.to_owned())
-                .or_default()
-                .mark
-                .review(group);
+            let gaps = self.groups.entry(group.id.to_owned()).or_default();
+            gaps.mark.review(group);
+            gaps.is_stalling = false;
         }
         let (view, now_ms) = (group.view(), group.now().mono_ms);
         if view.never_split().is_some() || !ownership.has_splits(view.id) {
@@ -454,6 +464,7 @@ impl GapStalls {
                 waiting.push(one);
             }
         }
+        gaps.is_stalling = waiting.iter().any(Waiting::is_stalling);
         // Ending the split would repeat the output of committed transactions.
         let stalled = gaps
             .stalled(&waiting)

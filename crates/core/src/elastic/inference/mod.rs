@@ -85,15 +85,25 @@ pub(crate) fn split_mode(group: GroupView<'_>, topics: &dyn Topics, topic: Topic
     }
 }
 
-/// Returns why a topic is not split for a group. A declaration lifts that for a compacted topic, unless it is internal.
-pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+/// Returns whether another shard has a topic of a group. The plan of a passed group only shows whether it should come here.
+fn is_elsewhere(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> bool {
     let reach = &group.model.reach;
     let is_foreign =
         reach.led_topics.is_some() && topics.by_id(topic).is_some_and(|topic| !reach.leads(topic.name));
-    // The plan of a passed group only shows whether its topics should come here.
-    if is_foreign && group.passed().is_none() && !group.split_topics().any(|split| split == topic) {
+    is_foreign && group.passed().is_none() && !group.split_topics().any(|split| split == topic)
+}
+
+/// Returns why a topic is not split for a group now.
+pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+    if is_elsewhere(group, topics, topic) {
         return Some("it is on its way to the node of the group".to_owned());
     }
+    lasting_exclusion(group, topics, topic)
+}
+
+/// Returns why a topic is not split for a group at any node. A declaration lifts that for a compacted topic, unless it is
+/// internal.
+pub(super) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
     let reason = topics.excluded_from_division(topic)?;
     let is_internal = topics
         .by_id(topic)

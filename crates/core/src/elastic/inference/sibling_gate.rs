@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use super::lull::{Lull, Stage};
 use super::lulls::Lulls;
-use crate::elastic::inference::Inference;
+use crate::elastic::inference::{Inference, is_elsewhere};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::sibling_view::combine;
@@ -30,6 +30,8 @@ const NAMES_MAX: usize = 4;
 
 const HELD_BACK: &str = "and their new records are held back for a moment, so that a backlog can be split \
     before it is begun";
+
+const ON_ITS_WAY: &str = "and one of them is on its way to the node of the group";
 
 /// The recent past of each set of siblings, under the first of them.
 #[derive(Debug, Default)]
@@ -134,6 +136,9 @@ impl SiblingGate {
             names.extend((set.len() > NAMES_MAX).then_some("..."));
             let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
             let members = snapshot.members.len();
+            let is_apart = set
+                .iter()
+                .any(|id| is_elsewhere(group.view(), group.topics(), *id));
             if self.lulls.is_holding(group.id) {
                 // No member has processed records that are held back.
                 for member in snapshot.members.values_mut() {
@@ -158,6 +163,7 @@ impl SiblingGate {
             for (&partition, view) in &mut combined.partitions {
                 let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
                 let obstacle = too_many(&siblings).or_else(|| match stage(partition) {
+                    _ if is_apart => Some(ON_ITS_WAY.to_owned()),
                     Some(Stage::Ready) => without_offset(group, ownership, &siblings),
                     Some(Stage::Collecting) if inference.is_some() => Some(inference?.refusal(HELD_BACK)),
                     _ => without_offset(group, ownership, &siblings)

@@ -10,7 +10,7 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
-use crate::elastic::inference::{Inference, exclusion, has_outdated_slots};
+use crate::elastic::inference::{Inference, has_outdated_slots, lasting_exclusion};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 
@@ -88,7 +88,7 @@ impl Ownership {
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
-                    || exclusion(group, topics, topic).is_some()
+                    || lasting_exclusion(group, topics, topic).is_some()
                     || has_outdated_slots(group, topics, (topic, tp.1))
             })
             || check_stateless(group, topics).is_err()

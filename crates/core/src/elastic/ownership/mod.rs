@@ -115,7 +115,7 @@ impl Ownership {
         &self.grants
     }
 
-    pub(super) fn siblings(&self) -> &Siblings {
+    pub(crate) fn siblings(&self) -> &Siblings {
         &self.siblings
     }
 

@@ -105,6 +105,13 @@ impl Siblings {
         self.groups.get(group).map_or(&[], |state| &state.sets)
     }
 
+    /// Iterates over the topics of the sets in which a partition is split, or about to be.
+    pub(crate) fn of_splits<'a>(&'a self, group: GroupView<'a>) -> impl Iterator<Item = TopicId> {
+        let sets = self.sets(group.id).iter();
+        let split = sets.filter(move |set| group.split_topics().any(|topic| set.contains(&topic)));
+        split.flatten().copied()
+    }
+
     /// Counts the changes of members and of sets at which Kafka would have rebalanced a running group.
     pub(in crate::elastic) fn membership_changes(&self, group: &str) -> u64 {
         self.groups.get(group).map_or(0, |state| state.changes)

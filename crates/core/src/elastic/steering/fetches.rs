@@ -222,7 +222,7 @@ impl Steering {
         let went_to_start = is_at_start
             && before.is_some_and(|before| before.offset > request.offset || before.offset < fetch.log_start);
         // A parked request is older than the lookup, and so may be a repetition that was queued behind it.
-        let is_withheld = watched.wait.is_some_and(|wait| !wait.is_over);
+        let is_withheld = watched.is_withheld();
         let is_waiting = is_withheld && before.is_some_and(|before| before.offset == request.offset);
         if is_new && !is_waiting {
             // If that end is deleted while the client waits there, its offset reset is a part of the same seek.

@@ -122,9 +122,8 @@ impl Steering {
         let (tp, connection) = (fetch.request.key, fetch.caller.connection);
         // A member that is cut off from the coordinator may still be the one that waits here for its reassignment.
         let watched = self.readers.get(connection, tp);
-        let awaits_reassignment = watched.is_some_and(|watched| {
-            watched.reassigned.is_some() && watched.wait.is_none_or(|wait| !wait.is_over)
-        });
+        let awaits_reassignment =
+            watched.is_some_and(|watched| watched.reassigned.is_some() && watched.is_withheld());
         let is_like = |group: GroupView<'_>, id: &str| {
             group
                 .member(id)

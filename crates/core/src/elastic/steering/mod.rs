@@ -25,6 +25,8 @@ mod signs;
 mod slice_readers;
 mod starts;
 
+use std::collections::BTreeSet;
+
 pub(super) use commits::Verdict;
 pub use fetches::Screening;
 pub(crate) use fetches::{FetchContext, Screened};
@@ -38,7 +40,7 @@ use crate::cursor::SliceId;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::state::Current;
 use crate::group::{Caller, Connection, Topics};
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicId};
 use progress::Progresses;
 use readers::Readers;
 
@@ -201,6 +203,11 @@ impl Steering {
 
     pub(super) fn forget_partitions(&mut self, group: &str, partitions: &[TopicPartition]) {
         self.progress.forget(group, |tp, _| partitions.contains(&tp));
+    }
+
+    /// Forgets what connections have asked of topics that leave the shard or arrive. Connections outlast a move.
+    pub(crate) fn forget_topics(&mut self, topics: &BTreeSet<TopicId>) {
+        self.readers.forget_topics(topics);
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {

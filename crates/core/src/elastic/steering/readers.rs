@@ -13,7 +13,7 @@ use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientSoftware;
 use crate::group::state::Member;
 use crate::group::{Caller, Connection};
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicId};
 use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, FETCHES_WATCHED_MAX, reached};
 
 /// One partition of a Fetch.
@@ -118,6 +118,11 @@ impl Watched {
     /// Returns whether the client may have sought to an offset as the end of the partition.
     pub(super) fn is_end(&self, offset: Offset) -> bool {
         self.ends.as_ref().is_some_and(|ends| ends.contains(&offset))
+    }
+
+    /// Returns whether its fetches wait for a member's slice, or for a reassignment.
+    pub(super) fn is_withheld(&self) -> bool {
+        self.wait.map_or(self.reassigned.is_some(), |wait| !wait.is_over)
     }
 
     /// Returns whether the end or a time was looked up.
@@ -273,6 +278,13 @@ impl Readers {
         partitions
             .filter(|(_, watched)| watched.has_listed())
             .map(|(tp, watched)| (*tp, watched))
+    }
+
+    pub(super) fn forget_topics(&mut self, topics: &BTreeSet<TopicId>) {
+        for reader in self.connections.values_mut() {
+            let gone = reader.partitions.extract_if(.., |tp, _| topics.contains(&tp.0));
+            self.watched -= gone.count();
+        }
     }
 
     pub(super) fn forget(&mut self, connection: Connection) {

@@ -86,10 +86,14 @@ fn a_stall_that_began_before_a_restart_is_noticed() {
     }
     world.restart();
     world.recall(&[(100, 5), (101, 4_000), (102, 5), (103, 4_000)]);
-    world.live(55);
+    world.live(2);
+    assert!(!world.bench.coordinator.is_stalling("g"));
+    world.live(53);
     assert_eq!(mark(&world), None, "the members may have crossed many gaps");
+    assert!(world.bench.coordinator.is_stalling("g"));
     world.live(10);
     assert!(mark(&world).is_some() && world.is_plain());
+    assert!(!world.bench.coordinator.is_stalling("g"));
 }
 
 #[test]

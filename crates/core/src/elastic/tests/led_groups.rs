@@ -6,7 +6,7 @@ use crate::elastic::Mode;
 use crate::group::elastic::ClientSoftware;
 use crate::group::step::Step;
 use crate::group::tests::consumer_fixture::Consumers;
-use crate::group::{OffsetLookup, Order, PartitionRequest};
+use crate::group::{Caller, Connection, OffsetLookup, Order, PartitionRequest};
 
 const BACKLOG: i64 = 50_000;
 
@@ -317,4 +317,35 @@ fn a_member_with_an_assignor_of_its_own_ends_the_split_and_brings_the_leader_bac
         (group.slice_readers(), group.owned()),
         (0, vec![vec![0], vec![], vec![]])
     );
+}
+
+#[test]
+fn a_member_that_checks_its_position_finds_it_below_the_end_although_its_chain_has_just_ended() {
+    let mut group = Consumers::with_backlog("range", 1, &[0]);
+    group.bench.topics.elastic.adaptive.split_records = false;
+    let joined = group.all[0].joined.clone();
+    assert!(
+        group
+            .bench
+            .commit(&joined.member_id, joined.generation_id, "t", 0, 100)
+            .is_ok()
+    );
+    group.add(&["range"]).caller.software = ClientSoftware::new("sarama", "v1.60.1");
+    group.live(6);
+    assert_eq!(group.slice_readers(), 2);
+    let (first, sarama) = (&group.all[0], &group.all[1]);
+    let (member, before_the_split) = (&first.joined, first.position - 50);
+    let rewound = group
+        .bench
+        .commit(&member.member_id, member.generation_id, "t", 0, before_the_split);
+    assert!(rewound.is_ok());
+    let fetcher = Caller {
+        connection: Connection(7),
+        ..sarama.caller.clone()
+    };
+    let numbering = group
+        .bench
+        .coordinator
+        .numbering(&fetcher, (group.bench.topics.id("t"), 0));
+    assert!(numbering.unwrap().last(BACKLOG) >= sarama.position);
 }

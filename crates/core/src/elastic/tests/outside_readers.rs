@@ -229,6 +229,51 @@ fn a_seek_to_the_end_is_undone_although_that_end_is_deleted_meanwhile() {
 }
 
 #[test]
+fn a_fetch_that_is_first_seen_after_a_lookup_does_not_hide_that_seek_to_the_end() {
+    let mut world = waiting_at_end();
+    world.bench.pass(crate::limits::STRAY_FETCH_MS);
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.calm();
+    let position = world.position("b");
+    world.look_up("b", OffsetLookup::End(6_000));
+    world.bench.pass(10);
+    assert_eq!(
+        world.screened("b", 5_000),
+        WITHHELD,
+        "a node had to ask Kafka first"
+    );
+    assert_eq!(world.screened_at_last("b", 6_000), Screening::Redirect(position));
+}
+
+#[test]
+fn a_connection_can_cause_a_reassignment_again_when_its_group_has_come_back_to_the_shard() {
+    let mut world = waiting_at_end();
+    world.work("a", 200);
+    for _ in 0..2 {
+        let before = world.position("b");
+        assert_eq!(world.screened("b", 5_000), WITHHELD);
+        world.bench.pass(crate::limits::STRAY_FETCH_MS);
+        assert_eq!(world.screened("b", 5_000), WITHHELD);
+        world.calm();
+        assert!(world.position("b") > before);
+        let (topics, groups) = ([world.key().0].into(), ["g".to_owned()].into());
+        let bench = &mut world.bench;
+        let part = bench.coordinator.model().part(&topics, &groups);
+        bench.coordinator.replace(&topics, &groups, part);
+        let arrived = bench
+            .coordinator
+            .recover_arrived(bench.now, &bench.topics, &groups, 0);
+        bench.take(arrived);
+        let resumed = bench
+            .coordinator
+            .end_suspension(bench.now, &bench.topics, &groups);
+        bench.take(resumed);
+        let at = world.position("a");
+        world.fetch_at("a", at.to_wire());
+    }
+}
+
+#[test]
 fn a_member_that_stands_still_after_its_seek_to_the_end_does_not_get_the_log_for_that() {
     let mut world = waiting_at_end();
     let before = world.position("b");

@@ -347,3 +347,35 @@ fn a_quiet_partition_is_not_merged_against_the_pause_of_a_member_with_a_backlog_
     join.live(1);
     assert!(is_merged(&join));
 }
+
+#[test]
+fn a_split_waits_for_a_new_sibling_that_another_shard_has() {
+    let mut join = Join::empty();
+    join.is_checked = false;
+    join.bench.coordinator.set_led_topics(["t".to_owned()].into());
+    join.join("a", &["t"]);
+    join.write("t", 20_000);
+    join.commit("a", "t", 100);
+    join.join("b", &["t"]);
+    join.live(3);
+    assert!(!join.slots("b", "t").is_empty());
+    for name in ["a", "b"] {
+        join.subscribe(name, &BOTH);
+    }
+    join.live(30);
+    let [t, u] = BOTH.map(|topic| join.tp(topic));
+    assert!(join.view().is_split(t), "the members' offsets would fall");
+    assert!(!join.view().is_split(u) && join.holders() == 1 && join.has_refused("on its way"));
+    assert!(
+        join.bench
+            .coordinator
+            .topics_of_splits("g")
+            .any(|topic| topic == u.0)
+    );
+    join.bench
+        .coordinator
+        .set_led_topics(BOTH.map(str::to_owned).into());
+    join.join("c", &BOTH);
+    join.live(10);
+    assert!(join.holders() > 1);
+}

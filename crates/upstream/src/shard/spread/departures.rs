@@ -70,7 +70,11 @@ impl Departures {
         let is_agreed = is_willing && receivers.iter().all(|shard| table.announced(*shard).is_some());
         if moves.is_empty() && is_agreed && now >= self.balanced_at + BALANCE_INTERVAL {
             self.balanced_at = now;
-            let is_calm = |bundle: &Bundle| bundle.groups.iter().all(|id| shard.locks.is_calm(id));
+            let is_stalling = |id: &String| shard.read(|node| node.groups().is_stalling(id));
+            let is_calm = |bundle: &Bundle| {
+                let mut groups = bundle.groups.iter();
+                groups.all(|id| shard.locks.is_calm(id) && !is_stalling(id))
+            };
             let is_in_use = |bundle: &Bundle| traffic.is_recent(now, &bundle.topics) && is_calm(bundle);
             moves = self.balance(now, &table, (&receivers, own), is_in_use);
             if moves.is_empty() {
