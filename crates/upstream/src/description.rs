@@ -40,6 +40,17 @@ pub(crate) fn is_unsupported(failure: &Failure) -> bool {
 
 impl Description {
     pub(crate) async fn of(cluster: &Cluster, group: &str) -> Result<Self, Failure> {
+        if let Some(classic) = Self::of_classic(cluster, group).await? {
+            return Ok(classic);
+        }
+        match Self::of_consumers(cluster, group).await {
+            Err(failure) if is_unsupported(&failure) => Ok(Self::default()),
+            described => described,
+        }
+    }
+
+    /// Returns `None` unless the group is one of the classic protocol, as every locked group is.
+    pub(crate) async fn of_classic(cluster: &Cluster, group: &str) -> Result<Option<Self>, Failure> {
         let request = DescribeGroupsRequest {
             groups: vec![group.to_owned()],
             ..Default::default()
@@ -51,21 +62,18 @@ impl Description {
         cluster.check(Target::Group(group), found.error_code)?;
         // DescribeGroups calls a group of the consumer protocol (KIP-848) dead.
         if found.members.is_empty() && found.group_state != "Empty" {
-            return match Self::of_consumers(cluster, group).await {
-                Err(failure) if is_unsupported(&failure) => Ok(Self::default()),
-                described => described,
-            };
+            return Ok(None);
         }
         let members = found.members.into_iter().map(|one| DescribedMember {
             id: one.member_id,
             instance: one.group_instance_id,
             assignment: Vec::new(),
         });
-        Ok(Self {
+        Ok(Some(Self {
             protocol: Some(found.protocol_data),
             is_stable: found.group_state == "Stable",
             members: members.collect(),
-        })
+        }))
     }
 
     /// Describes a group of the consumer protocol. A classic group has no members in the result.

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anabranch_core::Refused;
-use anabranch_core::cursor::Cursor;
 use anabranch_core::group::protocol::decode_assignment;
 use anabranch_core::group::{Caller, Effects};
 use anabranch_core::meta::Topic;
@@ -371,13 +370,11 @@ pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered,
 }
 
 /// Locks the groups again that the former owner held. It is unknown how long those locks still last, so this waits
-/// until each is confirmed, its members are removed, or it turns out to be passed through.
+/// until each is confirmed, its members are removed, or it turns out to be passed through or given back.
 pub(super) async fn resume(shard: &Shard<impl Host>, concerns: impl Fn(&str) -> bool, grace_ms: u64) {
     let held = shard.read(|node| {
-        let is_unsplit = |cursor| matches!(cursor, &Cursor::Plain(_));
         let all = node.groups().groups().iter().filter(|(id, _)| concerns(id));
-        let held =
-            all.filter(|(id, group)| node.groups().has_members(id) || group.cursors.values().any(is_unsplit));
+        let held = all.filter(|(id, group)| node.groups().has_members(id) || !group.cursors.is_empty());
         Vec::from_iter(held.map(|(id, _)| id.clone()))
     });
     let (checking, mut checked) = mpsc::channel(1);

@@ -317,6 +317,9 @@ impl<H: Host> Mirror<H> {
         let why = loop {
             let found = Description::of(&self.shard.locks.cluster, &self.group).await;
             if let Ok(found) = &found {
+                if takeover.is_some() && self.was_given_back(found) {
+                    return self.free(&mut *self.lock.is_held.write().await);
+                }
                 if takeover.is_some() && self.is_passed(found) {
                     let mut is_held = self.lock.is_held.write().await;
                     *is_held = false;
@@ -373,6 +376,18 @@ impl<H: Host> Mirror<H> {
             self.drop_unsplit_cursors();
         }
         self.free(&mut is_held)
+    }
+
+    /// Returns whether the journal has only the splits that a group keeps in Kafka. With its placeholder there, the former
+    /// owner may not have mirrored the last offsets.
+    fn was_given_back(&self, found: &Description) -> bool {
+        found.locked_by(&self.shard.settings.placeholder_name()).is_none()
+            && self.shard.read(|node| {
+                let group = node.groups().groups().get(&self.group);
+                let mut cursors = group.into_iter().flat_map(|group| group.cursors.values());
+                !node.groups().has_members(&self.group)
+                    && cursors.all(|cursor| matches!(cursor, Cursor::Divided(_)))
+            })
     }
 
     /// Returns whether the members in the journal are the copy of a group that Kafka coordinates.

@@ -13,9 +13,12 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::group_lock::{self, Entered};
+use super::spread::Location;
 use super::{Host, Shard, passage, release};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
+use crate::description::Description;
+use crate::directory::Item;
 use crate::placeholder::{self, Partitions};
 
 const GIVEN_BACK_INTERVAL: Duration = Duration::from_secs(15);
@@ -31,6 +34,8 @@ pub async fn look_up(
     if entered.is_held() {
         // The member that gets a merged partition asks for its offset first, and should not fetch far ahead.
         release::update_returning(shard, group, &entered.lock);
+    } else {
+        check_held_nowhere(shard, group).await?;
     }
     let has_cursors = |partitions: &Partitions| {
         shard.read(|node| {
@@ -49,6 +54,20 @@ pub async fn look_up(
     let offsets = passage::copy_offsets(shard, (group, &entered.lock), partitions, require_stable).await;
     let offsets = offsets.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
     Ok((entered, offsets))
+}
+
+/// Checks that no other node holds a group, since its offsets in Kafka would lag. That is certain only for a group that
+/// the directory gives this shard, and only with the lease. Otherwise the lock in Kafka tells.
+async fn check_held_nowhere(shard: &Shard<impl Host>, group: &str) -> Result<(), ErrorCode> {
+    if shard.lease.holds() && shard.locate(Item::Group(group)) == Location::Here {
+        return Ok(());
+    }
+    let found = Description::of_classic(&shard.settings.cluster, group).await;
+    let found = found.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
+    match found.is_some_and(|found| found.locked_by(&shard.settings.placeholder_name()).is_some()) {
+        true => Err(ErrorCode::NotCoordinator),
+        false => Ok(()),
+    }
 }
 
 /// Forwards a tool's commit for a group that is [entered](group_lock::enter) and not held, and ends the splits that
@@ -110,7 +129,7 @@ pub(super) async fn watch_given_back(shard: Shard<impl Host>) {
             Vec::from_iter(idle.map(|(id, _)| id.clone()))
         });
         for group in groups {
-            if shard.locate(crate::directory::Item::Group(&group)).is_served()
+            if shard.locate(Item::Group(&group)).is_served()
                 && let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
                 && let Ok(upstream) = placeholder::committed(&shard.locks.cluster, &group, None, false).await
             {

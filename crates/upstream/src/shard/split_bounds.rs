@@ -43,13 +43,16 @@ impl Unreported {
     pub(super) async fn ask(&mut self, cluster: &Cluster, logs: &Logs, all: &[LogId]) -> Vec<LogId> {
         let runtime = &cluster.runtime;
         let deadline = runtime.now() + PATIENCE;
-        let (mut results, replaced) = tokio::join!(logs.refresh(all), self.replaced(cluster));
-        // Bounds are asked for by name, so those of a topic that was created again are not the split's.
-        let gone = Vec::from_iter(self.logs.extract_if(.., |_, (_, name)| replaced.contains(name)));
+        let (split, mut results) = (self.logs.clone(), logs.refresh(all).await);
         let unknown = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
         loop {
-            self.logs.retain(|log, _| {
-                !results.get(log).is_some_and(Result::is_ok) && !runtime.breaks(Mutant::UnknownEndIsZero)
+            // Bounds are asked for by name, so they are the split's only if the name still has its id afterwards.
+            let replaced = replaced(cluster, &split).await;
+            self.logs.clone_from(&split);
+            self.logs.retain(|log, (_, name)| {
+                let is_reported = results.get(log).is_some_and(Result::is_ok);
+                replaced.iter().flatten().any(|other| other == name)
+                    || !(is_reported || runtime.breaks(Mutant::UnknownEndIsZero))
             });
             let missing = self
                 .logs
@@ -58,9 +61,10 @@ impl Unreported {
             let names = Vec::from_iter(missing.map(|(_, (_, name))| name.clone()));
             let asked = crate::topics::unknown_to_all(cluster, names);
             self.deleted = runtime.within(CONFIRM_TIME, asked).await.unwrap_or_default();
-            if self.logs.values().all(|(_, name)| self.deleted.contains(name)) || runtime.now() > deadline {
-                self.logs.extend(gone);
-                self.deleted.extend(replaced);
+            self.deleted.extend(replaced.iter().flatten().cloned());
+            let is_known =
+                replaced.is_some() && self.logs.values().all(|(_, name)| self.deleted.contains(name));
+            if is_known || runtime.now() > deadline {
                 return Vec::from_iter(
                     results
                         .into_iter()
@@ -70,27 +74,6 @@ impl Unreported {
             runtime.wait(RETRY).await;
             results.extend(logs.refresh(&Vec::from_iter(self.logs.keys().copied())).await);
         }
-    }
-
-    /// Returns the names that Kafka has given to a topic with another id.
-    async fn replaced(&self, cluster: &Cluster) -> Vec<String> {
-        let ids = BTreeMap::from_iter(self.logs.values().map(|(id, name)| (name.clone(), *id)));
-        if ids.is_empty() {
-            return Vec::new();
-        }
-        let names = Vec::from_iter(ids.keys().cloned());
-        let described = cluster
-            .runtime
-            .within(CONFIRM_TIME, cluster.describe(&names))
-            .await;
-        let mut found = described
-            .and_then(Result::ok)
-            .map(crate::topics::ids)
-            .unwrap_or_default();
-        found.retain(|name, id| {
-            TopicId(*id) != TopicId::default() && ids.get(name).is_some_and(|known| *known != TopicId(*id))
-        });
-        found.into_keys().collect()
     }
 
     /// Ends the splits. Those of a deleted topic go with it, and their members stay in the group, as on Kafka.
@@ -106,4 +89,19 @@ impl Unreported {
             }
         }
     }
+}
+
+/// Returns the names of these logs that Kafka has given to a topic with another id; `None` if it does not respond.
+async fn replaced(cluster: &Cluster, logs: &BTreeMap<LogId, (TopicId, String)>) -> Option<Vec<String>> {
+    let ids = BTreeMap::from_iter(logs.values().map(|(id, name)| (name.clone(), *id)));
+    if ids.is_empty() {
+        return Some(Vec::new());
+    }
+    let names = Vec::from_iter(ids.keys().cloned());
+    let described = cluster.runtime.within(CONFIRM_TIME, cluster.describe(&names));
+    let mut found = crate::topics::ids(described.await?.ok()?);
+    found.retain(|name, id| {
+        TopicId(*id) != TopicId::default() && ids.get(name).is_some_and(|known| *known != TopicId(*id))
+    });
+    Some(found.into_keys().collect())
 }

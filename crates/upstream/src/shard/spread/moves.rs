@@ -11,6 +11,7 @@ use anabranch_core::node::{Node, Parcel};
 use anabranch_engine::journal::Appender;
 
 use super::Tenure;
+use super::tenure::WAIT_STEP;
 use crate::directory::table::{Bundle, Change, Names, Table, Transfer, TransferId};
 use crate::kafka::Mutant;
 use crate::logs::Logs;
@@ -89,7 +90,7 @@ fn detach(shard: &Shard<impl Host>, tenure: &Tenure, mut more: Bundle) -> (Bundl
 pub(super) async fn await_acknowledgements(shard: &Shard<impl Host>, groups: &Names) {
     let deadline = shard.now() + ACKNOWLEDGE_TIME;
     while shard.share(|shares| shares.prepare_departure(groups)) && shard.now() < deadline {
-        shard.runtime.wait(Duration::from_millis(10)).await;
+        shard.runtime.wait(WAIT_STEP).await;
     }
 }
 
@@ -159,6 +160,15 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
         grace_ms,
         ..
     } = transfer;
+    // The directory may show their return before Kafka has acknowledged their departure. That would remove them again.
+    let is_leaving = || {
+        bundle
+            .items()
+            .any(|item| lock(&tenure.local).leaving.contains(item))
+    };
+    while is_leaving() {
+        shard.runtime.wait(WAIT_STEP).await;
+    }
     while adopt_topics(&shard, &parcel).await.is_err() {
         shard.runtime.wait(RETRY).await;
     }

@@ -26,7 +26,7 @@ use crate::lock;
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// How often it looks meanwhile.
-const WAIT_STEP: Duration = Duration::from_millis(10);
+pub(super) const WAIT_STEP: Duration = Duration::from_millis(10);
 
 /// A shard of a directory.
 #[derive(Clone)]
