@@ -336,6 +336,14 @@ impl Run {
                 self.world.after_ms(1_000, Event::Fault);
             }
             Stage::Calm(mut patience) => {
+                let has_healed = self
+                    .broker
+                    .cluster
+                    .as_ref()
+                    .is_none_or(|cluster| cluster.has_healed(now_ms));
+                if !has_healed {
+                    (patience, self.oracle.idle) = (Patience::from(now_ms), Default::default());
+                }
                 for group in self
                     .groups
                     .iter()

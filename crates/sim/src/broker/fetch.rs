@@ -238,12 +238,10 @@ impl Process {
         found.is_some_and(|(owner, topic)| !owner.serves(Item::Topic(&topic.name)))
     }
 
-    /// Returns whether Kafka has created a node's topic again. A real Fetch at a node has only the name, and so is told the
-    /// new topic's bounds.
-    fn is_replaced(&self, ctx: &Ctx<'_>, id: TopicId) -> bool {
-        let known = self.owner.as_ref().and(self.node().topic_by_id(id));
-        let in_kafka = known.and_then(|topic| ctx.oracle.replay.node().topic_by_name(&topic.name));
-        in_kafka.is_some_and(|topic| topic.id != id)
+    /// Returns whether Kafka has deleted a node's topic. A real Fetch at a node has only the name, and so may be told the
+    /// bounds of a later topic.
+    fn is_deleted(&self, ctx: &Ctx<'_>, id: TopicId) -> bool {
+        self.owner.is_some() && ctx.oracle.replay.node().topic_by_id(id).is_none()
     }
 
     fn advance(&mut self, ctx: &Ctx<'_>, fetching: &mut Fetching) -> (Step, Option<Outcome>) {
@@ -300,7 +298,7 @@ impl Process {
         for (seen, topic) in look.iter().zip(&fetch.topics) {
             if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first())
                 && !self.has_left(*id)
-                && !self.is_replaced(ctx, *id)
+                && !self.is_deleted(ctx, *id)
             {
                 let mut bounds = seen.bounds;
                 // A slice ends at the last stable offset, which a node may have learnt before the high watermark.

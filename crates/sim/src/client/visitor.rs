@@ -17,13 +17,11 @@ use super::member::REBALANCE_MS;
 use super::{Client, Seat};
 use crate::message::{Answer, Edge, Got, Request, Want};
 use crate::net::{CallId, Introduction, Line};
-use crate::oracle::moves::{GROUP, PARTITION, Side, TOPIC};
+use crate::oracle::moves::{GROUP, HEARTBEAT_MS, PARTITION, Side, TOPIC};
 use crate::oracle::slice_of;
 use crate::record::RecordId;
 use crate::run::Ctx;
 use crate::sights::Sight;
-
-const HEARTBEAT_MS: u64 = 600;
 
 /// What it knows of the group's one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

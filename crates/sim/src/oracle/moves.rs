@@ -25,6 +25,9 @@ pub const GIVEN_BACK: &str = "a group whose members have left the node is given 
 pub const CURRENT: &str =
     "an unsplit partition shows no record that Kafka lost over a second before the Fetch";
 
+/// The time between two heartbeats of a member at a node, in milliseconds.
+pub const HEARTBEAT_MS: u64 = 600;
+
 /// The moving group.
 pub const GROUP: &str = "movers";
 /// Its topic.
@@ -89,6 +92,8 @@ pub struct Moves {
     pub reads_until_ms: BTreeMap<usize, u64>,
     /// The losses of records that have not excused a second reader yet.
     unused_losses: u32,
+    /// Until when the last of them excuses readers, in milliseconds.
+    excused_until_ms: u64,
     log: Vec<RecordId>,
     /// The offset of each lost record, and when it was lost, in milliseconds since the start of the run.
     lost: BTreeMap<RecordId, (i64, u64)>,
@@ -181,8 +186,11 @@ impl Oracles {
     /// Checks that no member at a node may process records while the direct consumer does. After Kafka has lost records
     /// the node removes the members, which hear of that at their next heartbeat.
     pub fn read_directly(&mut self, now_ms: u64) {
-        let mut readers = self.moves.reads_until_ms.iter();
-        let Some((client, until_ms)) = readers.find(|(_, until_ms)| now_ms < **until_ms) else {
+        let (mut readers, after_ms) = (
+            self.moves.reads_until_ms.iter(),
+            now_ms.max(self.moves.excused_until_ms),
+        );
+        let Some((client, until_ms)) = readers.find(|(_, until_ms)| after_ms < **until_ms) else {
             return;
         };
         let detail =
@@ -191,7 +199,8 @@ impl Oracles {
             return self.judge(Err(Violation::new(ONE_READER, detail)));
         }
         self.moves.unused_losses -= 1;
-        self.moves.reads_until_ms.clear();
+        // The response to an earlier heartbeat may still be under way.
+        self.moves.excused_until_ms = now_ms + HEARTBEAT_MS;
         self.exemptions.note(Exemption::ReadAfterLoss);
     }
 

@@ -141,3 +141,7 @@ impl Deployment {
         self.with(|cluster, ctx| cluster.machines[node].impair(ctx, outage, for_ms));
     }
 }
+
+#[cfg(test)]
+#[path = "deployment_test.rs"]
+mod tests;

@@ -8,6 +8,7 @@ use super::{Cluster, Layout, Step, lock};
 use crate::oracle::moves::GROUP;
 use crate::run::Ctx;
 use crate::sights::Sight;
+use crate::world::World;
 
 /// After so long a node gives a request up if it is cut off, in milliseconds.
 const TIMEOUT_MS: u64 = 2_000;
@@ -25,13 +26,15 @@ pub enum Trouble {
     Leaderless,
 }
 
-/// How a node is impaired. The nodes' group does not hear it meanwhile.
+/// How a node is impaired. The nodes' group does not hear it meanwhile, unless that is said.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outage {
     Frozen,
     CutOff,
     /// It can write its journal, and cannot read the directory.
     Uninformed,
+    /// Its writes to the directory are stored and not acknowledged. All else works, the nodes' group too.
+    Unacknowledged,
 }
 
 /// One node. Times are milliseconds since the start of the run.
@@ -45,6 +48,7 @@ pub(super) struct Machine {
     without_directory_until_ms: u64,
     without_state_until_ms: u64,
     without_rest_until_ms: u64,
+    unacknowledged_until_ms: u64,
 }
 
 impl Machine {
@@ -72,6 +76,7 @@ impl Machine {
                 (self.without_state_until_ms, self.without_rest_until_ms) = (until_ms, until_ms);
             }
             Outage::Uninformed => self.without_directory_until_ms = until_ms,
+            Outage::Unacknowledged => return self.unacknowledged_until_ms = until_ms,
         }
         self.without_group_until_ms = until_ms;
     }
@@ -87,6 +92,8 @@ impl Machine {
             self.impair(ctx, Outage::CutOff, for_ms);
         } else if layout == Layout::Spread && ctx.world.rng.percent(30) {
             self.without_directory_until_ms = until_ms;
+        } else if layout == Layout::Spread && ctx.world.rng.percent(30) {
+            self.impair(ctx, Outage::Unacknowledged, for_ms);
         } else {
             self.without_state_until_ms = until_ms;
         }
@@ -183,7 +190,16 @@ impl Cluster {
             None if request.is_of_state() => machine.without_state_until_ms,
             _ => machine.without_rest_until_ms,
         };
-        let (cut_off_ms, mut delay_us) = (until_ms.saturating_sub(world.elapsed_ms()), latency_us(world));
+        let (cut_off_ms, delay_us) = (until_ms.saturating_sub(world.elapsed_ms()), latency_us(world));
+        let unacknowledged_ms = machine.unacknowledged_until_ms.saturating_sub(world.elapsed_ms());
+        if unacknowledged_ms > 0 && !self.is_calm && request.writes_directory() {
+            return time_out(
+                world,
+                (request, ticket),
+                Some(delay_us),
+                delay_us + unacknowledged_ms * 1_000,
+            );
+        }
         if self.is_calm || (cut_off_ms == 0 && !world.rng.percent(self.upstream.failing_percent)) {
             return Step::Arrive(request, ticket).after_us(world, delay_us);
         }
@@ -191,18 +207,35 @@ impl Cluster {
             0 => world.rng.between(1, 300),
             _ => cut_off_ms.min(TIMEOUT_MS),
         };
-        Step::Respond(ticket.reply, Err(TIMED_OUT)).after_us(world, delay_us + timeout_ms * 1_000);
-        match world.rng.below(3) {
-            0 => {}
+        let arrival_us = match world.rng.below(3) {
+            0 => Some(delay_us),
             1 if request.is_of_state() => {
-                delay_us += (timeout_ms + world.rng.below(cut_off_ms + 1_000)) * 1_000;
+                Some(delay_us + (timeout_ms + world.rng.below(cut_off_ms + 1_000)) * 1_000)
             }
-            _ => return,
-        }
+            _ => None,
+        };
+        time_out(
+            world,
+            (request, ticket),
+            arrival_us,
+            delay_us + timeout_ms * 1_000,
+        );
+    }
+}
+
+/// Lets a node give a request up after `timeout_us`. The request reaches Kafka after `arrival_us`, if at all.
+fn time_out(
+    world: &mut World,
+    (request, ticket): (Request, Ticket),
+    arrival_us: Option<u64>,
+    timeout_us: u64,
+) {
+    Step::Respond(ticket.reply, Err(TIMED_OUT)).after_us(world, timeout_us);
+    if let Some(arrival_us) = arrival_us {
         let unheard = Ticket {
             reply: oneshot::channel().0,
             ..ticket
         };
-        Step::Arrive(request, unheard).after_us(world, delay_us);
+        Step::Arrive(request, unheard).after_us(world, arrival_us);
     }
 }

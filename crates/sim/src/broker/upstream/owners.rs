@@ -115,7 +115,12 @@ impl Cluster {
         };
         self.instances.len() == shards
             && self.all_owners().is_some_and(|owners| owners.len() == shards)
-            && self.machines.iter().all(|machine| machine.is_well(now_ms))
+            && self.has_healed(now_ms)
+    }
+
+    /// Returns whether no node is frozen, stopping or down. Those faults do not end with the others.
+    pub fn has_healed(&self, now_ms: u64) -> bool {
+        self.machines.iter().all(|machine| machine.is_well(now_ms))
     }
 
     /// Returns whether [`Self::with_node`] shows all that has happened, and no former owner runs.

@@ -104,7 +104,7 @@ impl Run {
             return;
         }
         let node = moving.map_or_else(|| rng.index(NODES), |shard| shard.host.link.node);
-        let (kind, for_ms) = (rng.below(7), rng.between(500, 12_000).min(FAULTS_END_MS - now_ms));
+        let (kind, for_ms) = (rng.below(8), rng.between(500, 12_000).min(FAULTS_END_MS - now_ms));
         match kind {
             _ if !self.nodes.is_running(node) => self.nodes.start_node(node),
             0 | 1 => self.nodes.stop_node(node),
@@ -115,6 +115,7 @@ impl Run {
             }
             4 => self.nodes.impair(node, Outage::Frozen, for_ms),
             5 => self.nodes.impair(node, Outage::CutOff, for_ms),
+            6 => self.nodes.impair(node, Outage::Unacknowledged, for_ms),
             _ => self.nodes.impair(node, Outage::Uninformed, for_ms),
         }
     }

@@ -147,6 +147,14 @@ impl Request {
         }
     }
 
+    pub(super) fn writes_directory(&self) -> bool {
+        let Self::Produce(request) = self else {
+            return false;
+        };
+        let mut topics = request.topic_data.iter();
+        topics.any(|one| (TopicId(one.topic_id), one.partition_data[0].index) == DIRECTORY)
+    }
+
     pub(super) fn reads_directory(&self) -> bool {
         let Self::Fetch(request) = self else { return false };
         let mut topics = request.topics.iter();
