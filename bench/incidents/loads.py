@@ -96,7 +96,7 @@ INCIDENTS = {
         "the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none", stage=3
     ),
 }
-# The benchmark's rows I1, by their members.
+# The backlogs of `--efficiency`, by their members.
 BACKLOGS = {
     "8": Incident("4,800 records of 100 ms", 8, 100, backlog=4_800, keys=2_000, start_seconds=10),
     "64": Incident("5,760 records of 1 s", 64, 1_000, backlog=5_760, keys=50_000, start_seconds=10),

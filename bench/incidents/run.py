@@ -31,6 +31,8 @@ from runner.target import Anabranch, Broker
 KAFKA, NODE, OWN_LOG = "kafka", "node", "own log"
 # A node splits a group only after its members have used the node for 30 s.
 SETTLE_SECONDS = 35
+# The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
+EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
 
 
 class Cell(NamedTuple):
@@ -109,6 +111,23 @@ def print_table(environment: setup.Environment, names: list[str]) -> None:
         figure, ideal = incident.figure()
         shown = (incident.title, library, figure, *(str(outcomes[cell]) for cell in row), ideal)
         print("|", " | ".join(shown), "|")
+    print_targets(outcomes)
+
+
+def print_targets(outcomes: dict[Cell, Outcome]) -> None:
+    """Prints the targets of the incidents that were measured."""
+    print("\n| target | consumers | measured | met |\n|---|---|---|---|")
+    for cell in (cell for cell in outcomes if cell.side == NODE):
+        if cell.incident == INCIDENTS["backlog"]:
+            value = cell.incident.ideal_seconds() / outcomes[cell].seconds
+            target, is_met = f"the backlog reaches {EFFICIENCY_MIN} of the ideal", value >= EFFICIENCY_MIN
+        elif cell.incident.is_healthy:
+            value = (outcomes[cell].seconds - outcomes[cell._replace(side=KAFKA)].seconds) * 1000
+            target = f"a node adds at most {ADDED_MS_MAX} ms to a healthy group's median wait"
+            is_met = value <= ADDED_MS_MAX
+        else:
+            continue
+        print(f"| {target} | {cell.library} | {value:.2f} | {'yes' if is_met else '**no**'} |")
 
 
 def print_efficiency(environment: setup.Environment) -> None:
@@ -128,7 +147,7 @@ def main() -> int:
     parser.add_argument("--binary", default=str(ROOT / "target" / "dist" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")
     choice = parser.add_mutually_exclusive_group()
-    choice.add_argument("--efficiency", action="store_true", help="the benchmark's rows I1 instead, as JSON")
+    choice.add_argument("--efficiency", action="store_true", help="backlogs on the embedded log, as JSON")
     choice.add_argument("--only", action="append", choices=list(INCIDENTS), help="only this one (repeatable)")
     options = parser.parse_args()
     if not os.access(options.binary, os.X_OK):

@@ -119,7 +119,7 @@ struct RunArgs {
     /// Write the results into this folder. Without it only the default run writes them, into bench
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
-    /// Where I1 and N1 install their clients, if not in .cache/compat
+    /// Where I1, N1 and N2 install their clients, if not in .cache/compat
     #[arg(long, value_name = "FOLDER")]
     cache: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is
@@ -161,7 +161,7 @@ fn analyses() -> Result<String> {
 fn plan(args: &RunArgs, bench: &Path) -> Result<Plan> {
     for name in args.only.chunks(1) {
         ensure!(
-            table::all_rows().any(|row| table::wanted(name, row.id)),
+            table::all_ids().any(|id| table::wanted(name, id)),
             "--only: no row has the id `{}`; bench/README.md lists them",
             name[0]
         );
@@ -227,7 +227,7 @@ fn run(args: &RunArgs) -> Result<()> {
             .filter(|who| !plan.cases(*who).is_empty()),
     );
     ensure!(
-        !contenders.is_empty() && plan.scale.rounds > 0,
+        !(contenders.is_empty() && plan.tables().is_empty()) && plan.scale.rounds > 0,
         "these options leave nothing to measure"
     );
     let is_default = plan.only.is_empty() && plan.who.is_empty();
@@ -253,6 +253,7 @@ fn run(args: &RunArgs) -> Result<()> {
         kafka: KAFKA.to_owned(),
         note: args.note.clone(),
         rounds: Vec::new(),
+        tables: Default::default(),
     };
     if let Some(commit) = results.commit.as_ref().filter(|_| folder == Some(bench)) {
         // `cargo xtask bench` builds the broker as the last commit that changed it.

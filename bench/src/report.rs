@@ -208,7 +208,7 @@ impl Line {
         self.other.map_or_else(String::new, text)
     }
 
-    fn cells(&self) -> [String; 9] {
+    fn cells(&self) -> [String; 8] {
         let (row, (target, is_minimum)) = (&self.row, self.row.against.target());
         let mut value = spread(&self.values);
         if let Some(share) = self.of_disk {
@@ -228,9 +228,10 @@ impl Line {
             None => "not compared",
         };
         [
-            row.id.to_owned(),
-            row.what.to_owned(),
-            row.who.name().to_owned(),
+            match row.who {
+                Contender::Durable => row.what.to_owned(),
+                other => format!("{} ({})", row.what, other.name()),
+            },
             amount(self.own, row.shown_metric()),
             if self.is_loss() {
                 format!("**{}**", self.other_side())
@@ -244,6 +245,7 @@ impl Line {
                 count => format!("{}; Kafka unhealthy in {count}", self.values.len()),
             },
             verdict.to_owned(),
+            row.id.to_owned(),
         ]
     }
 }
@@ -312,8 +314,8 @@ pub(crate) fn comparison(rounds: &[Round]) -> String {
 /// Returns rows as a table in Markdown.
 pub(crate) fn table(lines: &[&Line]) -> String {
     let mut text =
-        "| id | what | who | Anabranch | against | ratio or value | target | rounds | met |\n".to_owned();
-    text.push_str("|---|---|---|---|---|---|---|---|---|\n");
+        "| what | Anabranch | against | ratio or value | target | rounds | met | `--only` |\n".to_owned();
+    text.push_str("|---|---|---|---|---|---|---|---|\n");
     for line in lines {
         let _ = writeln!(text, "| {} |", line.cells().join(" | "));
     }
@@ -413,7 +415,7 @@ pub(crate) mod tests {
         assert_eq!(line(&[(1_200.0, false)]).is_met(), Some(false), "a loss stands");
         let never = line(&[(300.0, false), (400.0, false)]);
         assert_eq!(never.is_met(), None);
-        assert!(!crate::chart::svg(&[never]).contains("catch-up"));
+        assert!(!crate::chart::svg(&[never]).contains("Catching up"));
     }
 
     #[test]

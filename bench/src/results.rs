@@ -6,6 +6,7 @@ use crate::machine::Machine;
 use crate::report::{BASELINE, Line, Round, amount, comparison, lines, median, short, table};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -29,15 +30,27 @@ pub(crate) struct Results {
     /// What whoever ran it says of the circumstances.
     pub(crate) note: Option<String>,
     pub(crate) rounds: Vec<Round>,
+    /// By id.
+    #[serde(default)]
+    pub(crate) tables: BTreeMap<String, Table>,
+}
+
+/// What a script has printed.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Table {
+    /// The version line of the binary that it has measured.
+    pub(crate) binary: String,
+    /// Markdown.
+    pub(crate) text: String,
 }
 
 /// The tables of the page, with the first letters of their ids.
 const SECTIONS: [(&str, &str); 5] = [
-    ("Lag incidents", "I"),
-    ("Elastic groups and queue mode", "EQ"),
-    ("Share groups", "G"),
+    ("Lag incidents through a node", "I"),
     ("Upstream mode", "N"),
-    ("The broker", "PUCLSMRWTX"),
+    ("Split groups on the embedded log", "EQ"),
+    ("Share groups", "G"),
+    ("The embedded log", "PUCLSMRWTX"),
 ];
 
 impl Results {
@@ -104,7 +117,7 @@ impl Results {
                 format!("commit `{commit}`")
             });
         let mut text = format!(
-            "# Benchmark results\n\nOne run of `{}` on {source}: {:.0} minutes on {cores} cores ({cpu}) with {memory_gb} GB and \
+            "# Benchmark results\n\nThe rounds are one run of `{}` on {source}: {:.0} minutes on {cores} cores ({cpu}) with {memory_gb} GB and \
              Linux {kernel}.\nThe binary is `{}`, and Apache Kafka is {}.\n[The README](README.md) has the contenders and the loads; \
              [results.json](results.json) has every number of every round.\n",
             self.command, self.minutes, self.binary, self.kafka
@@ -137,24 +150,25 @@ impl Results {
             .map(|verdict| all.iter().filter(|line| line.is_met() == verdict).count());
         let _ = writeln!(
             text,
-            "\nTargets: {met} met, {missed} missed, {open} not compared.\n\nValues are medians of the rounds. A ratio is computed \
+            "\nTargets of the rounds: {met} met, {missed} missed, {open} not compared.\n\nValues are medians of the rounds. A ratio is computed \
              within each round, and shown with its range. A rival that is ahead is in bold.\nAnabranch syncs before it acknowledges, and \
              Kafka does not. Where Kafka was [unhealthy](README.md#kafkas-health), its best round stands in."
         );
         for (heading, letters) in SECTIONS {
             let lines = Vec::from_iter(all.iter().filter(|line| letters.contains(&line.row.id[..1])));
-            if !lines.is_empty() {
-                section(text, heading, &table(&lines));
+            let mut parts = Vec::from_iter((!lines.is_empty()).then(|| table(&lines)));
+            for (id, one) in self.tables.iter().filter(|(id, _)| letters.contains(&id[..1])) {
+                parts.push(format!(
+                    "Measured once (`--only {id}`), with `{}`.\n\n{}",
+                    one.binary, one.text
+                ));
+                parts.extend(analysis(analyses, id).map(|found| format!("{found}\n")));
             }
+            section(text, heading, &parts.join("\n"));
         }
         let sentence = |line: &Line| {
             let (row, other) = (&line.row, line.other_side());
-            let both = format!(
-                "{}, {}: {}; {other}",
-                row.id,
-                row.what,
-                amount(line.own, row.shown_metric())
-            );
+            let both = format!("{}: {}; {other}", row.what, amount(line.own, row.shown_metric()));
             both.trim_end_matches("; ").to_owned()
         };
         let losses = Vec::from_iter(
@@ -167,12 +181,9 @@ impl Results {
             .iter()
             .filter(|line| line.is_met() == Some(false))
             .map(|line| {
-                let heading = format!("{}\n", line.row.metric);
-                let found = analyses
-                    .split("\n## ")
-                    .find_map(|part| part.strip_prefix(&heading));
+                let found = analysis(analyses, line.row.metric);
                 let lacking = format!("No profile or bound is recorded for `{}`.", line.row.metric);
-                format!("**{}.** {}\n", sentence(line), found.unwrap_or(&lacking).trim())
+                format!("**{}.** {}\n", sentence(line), found.unwrap_or(&lacking))
             });
         section(text, "Missed targets", &Vec::from_iter(misses).join("\n"));
         section(text, "Chart", "![The rows with a rival, as bars](chart.svg)\n");
@@ -209,6 +220,12 @@ impl Results {
     }
 }
 
+/// Returns the section of MISSED.md with this heading.
+fn analysis<'a>(analyses: &'a str, heading: &str) -> Option<&'a str> {
+    let mut parts = analyses.split("\n## ");
+    parts.find_map(|part| Some(part.strip_prefix(heading)?.strip_prefix('\n')?.trim()))
+}
+
 /// Appends a section, unless it is empty.
 fn section(text: &mut String, heading: &str, body: &str) {
     if !body.is_empty() {
@@ -221,7 +238,7 @@ mod tests {
     use super::*;
     use crate::case::Numbers;
     use crate::report::tests::round;
-    use crate::table::{MAIN_ROWS, all_rows};
+    use crate::table::{MAIN_ROWS, all_ids, all_rows};
 
     fn results() -> Results {
         let mut first = round("p1.mb_s", 200.0, 400.0);
@@ -243,19 +260,28 @@ mod tests {
             kafka: "4".into(),
             note: None,
             rounds: vec![first],
+            tables: BTreeMap::from([(
+                "I1".into(),
+                Table {
+                    binary: "commit def5678".into(),
+                    text: "| incident |\n".into(),
+                },
+            )]),
         };
         serde_json::from_str(&serde_json::to_string(&results).unwrap()).unwrap()
     }
 
     #[test]
     fn the_page_has_the_commit_both_sides_the_losses_their_bounds_and_what_failed() {
-        let text =
-            results().markdown("# Missed\n\n## p1.mb_s\n\nThe disk is the bound.\n\n## other\n\nStale.\n");
+        let text = results().markdown(
+            "# Missed\n\n## p1.mb_s\n\nThe disk is the bound.\n\n## I1\n\nSlower.\n\n## other\n\nStale.\n",
+        );
         for part in [
             "on commit `abc1234`",
             "| 200 MB/s | **Kafka: 400 MB/s** | 0.50; 0.40 of the disk |",
             "0 met, 1 missed, 0 not compared.",
-            "## Losses\n\n- P1",
+            "with `commit def5678`.\n\n| incident |\n\nSlower.\n\n## The embedded log",
+            "## Losses\n\n- Producing 1 KB",
             "400 MB/s.** The disk is the bound.\n\n## Chart",
             "| 1 | durable | 100 | 1,000 | 500 | 1,000 |",
             "- Round 1, K0, R1: it did not start",
@@ -293,7 +319,7 @@ mod tests {
 
     #[test]
     fn every_row_has_a_section_and_the_default_run_at_most_40_rows() {
-        assert!(all_rows().all(|row| SECTIONS.iter().any(|(_, letters)| letters.contains(&row.id[..1]))));
+        assert!(all_ids().all(|id| SECTIONS.iter().any(|(_, letters)| letters.contains(&id[..1]))));
         let main = all_rows().filter(|row| row.is_main()).count();
         assert!(main == MAIN_ROWS.len() && main <= 40);
     }

@@ -7,7 +7,7 @@ use crate::case::{
 use crate::elastic;
 use crate::machine::{Probes, level_the_field, wait_until_quiet};
 use crate::report::{BASELINE, Round};
-use crate::results::Results;
+use crate::results::{Results, Table};
 use crate::say;
 use crate::table::{MAIN_ROWS, wanted};
 use anyhow::{Context, Result};
@@ -54,10 +54,18 @@ impl Plan {
             cases.extend(elastic::IDS);
         }
         if who == Contender::Durable {
-            cases.extend(["X2", "N1", "I1"]);
+            cases.extend(["X2", "N1"]);
         }
         cases.retain(|ids| ids.split(' ').any(|id| self.wants(who, id)));
         cases
+    }
+
+    /// Returns the ids of the scripts' tables that are wanted. They have no place in a comparison of two binaries.
+    pub(crate) fn tables(&self) -> Vec<&'static str> {
+        let is_wanted = |id: &&str| {
+            wanted(&self.who, Contender::Durable.name()) && wanted(&self.only, id) && self.baseline.is_none()
+        };
+        scripts::TABLES.into_iter().filter(is_wanted).collect()
     }
 
     /// Measures the cases that `results` lacks, and saves it to `progress` after each. A case that fails is noted in
@@ -112,6 +120,25 @@ impl Plan {
             }
             turns.reverse();
         }
+        for id in self.tables() {
+            if results.tables.contains_key(id) {
+                continue;
+            }
+            say(&format!("once: {id}"));
+            self.prepare()?;
+            match scripts::table(&self.places, id, self.quick) {
+                Ok(text) => {
+                    let binary = results.binary.clone();
+                    results.tables.insert(id.to_owned(), Table { binary, text });
+                }
+                Err(error) => {
+                    results.rounds[0].failures.push(format!("{id}: {error:#}"));
+                    is_whole = false;
+                }
+            }
+            results.minutes = minutes_before + began.elapsed().as_secs_f64() / 60.0;
+            progress.map_or(Ok(()), |path| results.save(path))?;
+        }
         Ok(is_whole)
     }
 
@@ -145,7 +172,6 @@ impl Plan {
             "X1" => security::tls(who, places, scale, numbers),
             "X2" => security::acls(places, scale, numbers),
             "N1" => scripts::node_catch_up(places, self.quick, numbers),
-            "I1" => scripts::incidents(places, numbers),
             id => {
                 let stage = elastic::Stage {
                     contender: who,

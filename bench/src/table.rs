@@ -79,6 +79,11 @@ pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
     .flatten()
 }
 
+/// Iterates over the ids of all rows, and of the scripts' tables.
+pub(crate) fn all_ids() -> impl Iterator<Item = &'static str> {
+    all_rows().map(|row| row.id).chain(crate::case::scripts::TABLES)
+}
+
 pub(crate) const fn row(
     id: &'static str,
     what: &'static str,

@@ -14,7 +14,7 @@ use super::{Site, Stage};
 use crate::broker::Contender::{Durable, KafkaStock};
 use crate::case::Numbers;
 use crate::health::{self, Watch};
-use crate::table::Against::{Absolute, AbsoluteAtLeast, AtLeast, AtLeastBeside, AtMost};
+use crate::table::Against::{Absolute, AtLeast, AtLeastBeside, AtMost};
 use crate::table::{Row, row};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -26,22 +26,8 @@ pub(crate) const ROWS: &[Row] = &[
         AtLeastBeside(KafkaStock, 7.0),
     ),
     row(
-        "G1",
-        "the same, Zipf 1.0, through a node",
-        "g1_node.speed_up",
-        Durable,
-        AbsoluteAtLeast(5.0),
-    ),
-    row(
         "G2",
-        "key order, 64 members, 50 ms, 1 partition, times one member",
-        "g2_1.speed_up",
-        Durable,
-        AtLeastBeside(KafkaStock, 55.0),
-    ),
-    row(
-        "G2",
-        "the same, 16 partitions",
+        "key order, 64 members, 50 ms, 16 partitions, times one member",
         "g2_16.speed_up",
         Durable,
         AtLeastBeside(KafkaStock, 55.0),
@@ -62,14 +48,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "G4",
-        "no order, no work, 100 B, 4 members",
-        "g4_4.records_s",
-        Durable,
-        AtLeast(KafkaStock, 1.5),
-    ),
-    row(
-        "G4",
-        "the broker's CPU for that",
+        "no order, no work, 100 B, 4 members: the broker's CPU",
         "g4_4.cpu_s_per_gb",
         Durable,
         AtMost(KafkaStock, 0.5),
@@ -83,7 +62,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "G4",
-        "the broker's CPU for that",
+        "no order, no work, 100 B, 8 members: the broker's CPU",
         "g4_8.cpu_s_per_gb",
         Durable,
         AtMost(KafkaStock, 0.5),
@@ -221,7 +200,8 @@ pub(super) fn many_members(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f6
     let site = Site::start(stage, cpu)?;
     let setup = Setup::new(&site, LONG);
     let alone = setup.rate_of_one()?;
-    for (name, partitions) in [("narrow", 1), ("wide", 16)] {
+    let loads = [("narrow", 1), ("wide", 16)].into_iter();
+    for (name, partitions) in loads.filter(|(_, count)| stage.scale.has(&format!("g2_{count}"))) {
         let backlog = Backlog {
             partitions,
             ..Backlog::new(19_200, Keys::Uniform)
