@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anabranch_core::share::ShareFault;
 use anyhow::{Result, bail};
@@ -42,12 +43,18 @@ pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> 
     }
 }
 
+/// Runs a seed to its end. A panic is a violation of no oracle: it has a seed, and other runs go on.
+fn finish<B: Backend>(run: Run<B>) -> Result<Run<B>> {
+    let ended = catch_unwind(AssertUnwindSafe(|| run.finish()));
+    ended.unwrap_or_else(|_| bail!("a panic, whose message is above"))
+}
+
 fn run_on<B: Backend>(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {
     let (mut deliveries, mut restarts, mut exemptions, mut violations) = (0, 0, 0, 0);
     for seed in seeds.clone() {
         let run = Run::<B>::new(seed, mode, None)?;
         let plan = run.plan;
-        match run.finish() {
+        match finish(run) {
             Ok(run) => {
                 deliveries += run.oracle.deliveries;
                 restarts += run.restarts;
@@ -88,11 +95,11 @@ pub fn mutants(out: &mut impl Write, mode: Mode, seeds: &Range<u64>) -> Result<b
         let notices = |seed: &u64| {
             let violation = match mode {
                 Mode::Embedded => Run::<SteppedBroker>::new(*seed, mode, Some(fault))
-                    .and_then(Run::finish)
+                    .and_then(finish)
                     .err(),
                 Mode::Upstream(_) => {
                     Run::<ShareNodes>::new(*seed, Mode::Upstream(Layout::Fixed), Some(fault))
-                        .and_then(Run::finish)
+                        .and_then(finish)
                         .err()
                 }
             };
