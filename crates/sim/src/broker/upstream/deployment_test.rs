@@ -139,7 +139,7 @@ fn a_successor_gives_a_split_group_back_whose_last_member_had_just_left() {
     let host = nodes.shard_at(home).unwrap().host;
     host.with(|core| {
         core.outcomes
-            .push(core.engine.update(core.now, |update| update.run(vec![split])).1)
+            .push(core.engine.update(core.now, |update| update.run(vec![split])).1);
     });
     nodes.pass(200).unwrap();
     nodes.kill_node(home);
