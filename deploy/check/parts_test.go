@@ -151,7 +151,7 @@ func checkParts(t *testing.T, release rendered, name string) {
 	checkSafety(t, test.Spec)
 	checkVolumes(t, release, set)
 	checkServices(t, release, set)
-	checkProbes(t, pod.Containers[0], name == "upstream" || name == "relay")
+	checkProbes(t, pod.Containers[0], name == "upstream" || name == "relay" || name == "service")
 	if name := pod.ServiceAccountName; name != "default" && release.of("ServiceAccount")[name] == "" {
 		t.Errorf("there is no ServiceAccount %s", name)
 	}
