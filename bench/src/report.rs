@@ -81,7 +81,8 @@ impl Round {
 
     /// Returns Kafka's number for a row, unless it had a symptom or fell far short of its `best` round.
     fn healthy_kafka(&self, row: &Row, best: f64) -> Option<f64> {
-        let mark = self.number(row.against.other()?, &format!("{}.unhealthy", row.load()));
+        let name = format!("{}.unhealthy", row.load());
+        let mark = row.against.other().and_then(|who| self.number(who, &name));
         self.other(row)
             .filter(|number| mark != Some(1.0) && number.max(best) <= number.min(best) * SLUMP)
     }
@@ -92,10 +93,13 @@ impl Round {
             self.probes.get(row.who.name())?,
         );
         let mb_s = || self.number(row.who, &format!("{}.mb_s", row.load()));
+        let shown = self.number(row.who, row.shown_metric())?;
         Some(Seen {
-            own: self.number(row.who, row.shown_metric())?,
+            own: shown,
             other,
             value: match row.against {
+                // The case's own ratio does not know of a stand-in.
+                _ if matches!(row.sides, Sides::Rival(..)) => shown / other?,
                 Against::AtMostWithSync(..) => own / (other? + probes.sync_p50_us),
                 Against::AtMostWithSlowSync(..) => own / (other? + probes.sync_p99_us),
                 Against::AtLeastBeside(..) | Against::Absolute(_) | Against::AbsoluteAtLeast(_) => own,
@@ -132,10 +136,10 @@ impl Line {
         } else {
             f64::min
         };
-        let best = row
-            .against
-            .other()
-            .and(rounds.iter().filter_map(|round| round.other(row)).reduce(better));
+        let others = rounds.iter().filter_map(|round| round.other(row));
+        let best = others
+            .reduce(better)
+            .filter(|_| !matches!(row.sides, Sides::Itself(..)));
         let (mut seen, mut unhealthy) = (Vec::new(), 0);
         for round in rounds {
             let stand_in = best.filter(|best| round.healthy_kafka(row, *best).is_none());
@@ -416,6 +420,20 @@ pub(crate) mod tests {
         let never = line(&[(300.0, false), (400.0, false)]);
         assert_eq!(never.is_met(), None);
         assert!(!crate::chart::svg(&[never]).contains("Catching up"));
+    }
+
+    #[test]
+    fn a_slump_of_kafka_counts_also_where_one_case_measures_both_sides() {
+        let rounds = [800.0, 400.0, 640.0].map(|direct| {
+            let mut round = round("n1.mb_s", 480.0, 0.0);
+            let numbers = [("n1.direct_mb_s", direct), ("n1.to_direct", 480.0 / direct)];
+            let numbers = Numbers::from(numbers.map(|(name, value)| (name.to_owned(), value)));
+            round.add("durable", "N1", numbers, Ok(()));
+            round
+        });
+        let line = lines(&rounds).remove(0);
+        assert_eq!(line.values, [0.6, 0.6, 0.75]);
+        assert!(line.unhealthy == 1 && line.is_loss());
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl Results {
                 format!("commit `{commit}`")
             });
         let mut text = format!(
-            "# Benchmark results\n\nThe rounds are one run of `{}` on {source}: {:.0} minutes on {cores} cores ({cpu}) with {memory_gb} GB and \
+            "# Benchmark results\n\nOne run of `{}` on {source}: {:.0} minutes on {cores} cores ({cpu}) with {memory_gb} GB and \
              Linux {kernel}.\nThe binary is `{}`, and Apache Kafka is {}.\n[The README](README.md) has the contenders and the loads; \
              [results.json](results.json) has every number of every round.\n",
             self.command, self.minutes, self.binary, self.kafka
