@@ -65,8 +65,10 @@ impl Partition {
                 return false;
             }
             // The slot's position must have passed the key's finished records, and none that the scan has yet to find.
-            let has_returned =
-                (*resume..=self.ahead.scanned).contains(&self.progress.slot_resume(key.slot()));
+            // A recovered head is such a position too: its queue takes no earlier record.
+            let (scanned, head) = (self.ahead.scanned, self.ahead.first(QueueId::of_slot(key.slot())));
+            let has_returned = (*resume..=scanned).contains(&self.progress.slot_resume(key.slot()))
+                && head.is_none_or(|head| head <= scanned);
             if has_returned {
                 self.progress.keys.remove(key);
                 delta.keys.insert(*key, RETURNED);

@@ -63,6 +63,19 @@ fn a_key_that_has_overtaken_its_slot_keeps_its_position_through_a_restart() {
 }
 
 #[test]
+fn a_key_does_not_return_behind_a_record_of_its_slot_that_was_locked_before_a_restart() {
+    let mut world = with_first_waiting(&[1, 1, 2], false);
+    assert_eq!(world.fetch(1), [(2, 1)]);
+    world.restart();
+    // Retention ends the waiting record before the log is scanned again.
+    world.connect(1);
+    assert_eq!(world.accept_all(), [1]);
+    world.acknowledge(1, 2, 1).unwrap();
+    assert_eq!(world.start_and_lag(), (3, 0));
+    assert!(!world.has_keys());
+}
+
+#[test]
 fn beside_an_older_node_it_stays_in_its_slot() {
     let mut world = with_first_waiting(&[1, 2], true);
     assert_eq!(world.accept_all(), []);
