@@ -148,6 +148,9 @@ const ONCE_HARMED: [&str; 9] = [
     "58000557",
 ];
 
+/// Placement seeds in which a node's hindrance ends just before the first check.
+const LATE_HINDRANCES: [&str; 2] = ["361", "935"];
+
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
 /// long ones come first.
 pub(super) const STEPS: &[Step] = &[
@@ -303,6 +306,9 @@ pub(super) const STEPS: &[Step] = &[
         let seeds = depth.pick("60", "2000");
         simulate(&["--share", "--upstream", "--seeds", seeds])?;
         simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
+        for seed in LATE_HINDRANCES {
+            simulate(&["--placement", "--first", seed, "--seeds", "1"])?;
+        }
         simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
     })
     .runs(&[SIMULATOR])

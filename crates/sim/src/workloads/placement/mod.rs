@@ -14,7 +14,7 @@ use anabranch_upstream::shard::{Host, Shard};
 use anyhow::{Context, Result, bail, ensure};
 
 use self::clients::Clients;
-use crate::broker::spread::Location;
+use crate::broker::spread::{Location, is_hindered};
 use crate::broker::{Deployment, Handle, Outage};
 use crate::plan::Layout;
 use crate::rng::Rng;
@@ -32,7 +32,15 @@ const TIED_TOPICS: usize = 5;
 
 const STEP_MS: u64 = 50;
 const FAULTS_END_MS: u64 = 45_000;
-const END_MS: u64 = 85_000;
+
+/// When the faults must have been overcome, but for the hindrances that they have caused.
+const SETTLED_MS: u64 = 85_000;
+
+/// How long a node may take to get its part after a hindrance has ended.
+const FILL_MS: u64 = 10_000;
+
+/// The longest hindrance after repeated crashes is 16 minutes.
+const END_MS_MAX: u64 = SETTLED_MS + 16 * 60_000;
 
 #[derive(Clone)]
 struct Group {
@@ -130,7 +138,12 @@ impl Run {
         seen.violation.take().map_or(Ok(()), |violation| bail!(violation))
     }
 
-    fn check_end(&self) -> Result<()> {
+    fn hindered(&self) -> Vec<usize> {
+        let is_node_hindered = |node: &usize| self.nodes.shard_at(*node).as_ref().is_some_and(is_hindered);
+        (0..NODES).filter(is_node_hindered).collect()
+    }
+
+    fn check_settled(&self, now_ms: u64) -> Result<()> {
         let (serving, seen) = (self.serving(), self.clients.seen());
         let running = (0..NODES).filter(|node| self.nodes.is_running(*node)).count();
         ensure!(
@@ -142,7 +155,7 @@ impl Run {
             let id = &group.id;
             let served_ms = seen.positions.get(id).and_then(|all| all.values().max().copied());
             ensure!(
-                served_ms > Some(END_MS - 5_000),
+                served_ms > Some(now_ms - 5_000),
                 "{SETTLES}: {id} was last served at {served_ms:?}"
             );
             let mut keeping = serving.iter().filter(|shard| {
@@ -171,9 +184,10 @@ impl Run {
         Ok(())
     }
 
-    /// Returns the counts of acknowledged changes, of a client's changes of node, and of trims of the directory.
-    fn finish(mut self) -> Result<[u64; 3]> {
-        for now_ms in (STEP_MS..=END_MS).step_by(STEP_MS as usize) {
+    /// Runs until no node has a hindrance. It checks after the faults, and again after each hindrance that outlasts them.
+    fn settle(&mut self) -> Result<()> {
+        let (mut hindered, mut check_ms) = (Vec::new(), SETTLED_MS);
+        for now_ms in (STEP_MS..=END_MS_MAX).step_by(STEP_MS as usize) {
             self.step().with_context(|| format!("at {now_ms} ms"))?;
             if now_ms < FAULTS_END_MS {
                 self.inject(now_ms);
@@ -181,8 +195,23 @@ impl Run {
                 self.nodes.set_calm(true);
                 [1, 3].into_iter().for_each(|node| self.nodes.start_node(node));
             }
+            if std::mem::replace(&mut hindered, self.hindered()) != hindered {
+                check_ms = SETTLED_MS.max(now_ms + FILL_MS);
+            }
+            if now_ms == check_ms {
+                self.check_settled(now_ms)
+                    .with_context(|| format!("at {now_ms} ms"))?;
+                if hindered.is_empty() {
+                    return Ok(());
+                }
+            }
         }
-        self.check_end()?;
+        bail!("{SETTLES}: the nodes {hindered:?} still get no work")
+    }
+
+    /// Returns the counts of acknowledged changes, of a client's changes of node, and of trims of the directory.
+    fn finish(mut self) -> Result<[u64; 3]> {
+        self.settle()?;
         let seen = self.clients.seen();
         Ok([
             seen.positions.values().map(|all| all.len() as u64).sum(),
