@@ -74,13 +74,17 @@ impl Live {
 
 impl Step<'_> {
     /// Notes that the member of a chain has processed the delivered record at its committed position.
+    ///
+    /// It has no effect while the member has further records. Its next commit then settles what the caller only infers.
     pub fn note_processed(&mut self, name: SliceId) {
         let Ok(at) = self.held(name).map(Chain::position) else {
             return;
         };
         let found = self.live.slice(name, at.slice);
         let record = found.and_then(|found| found.at_or_after(at.offset).next());
+        let has_more = |split: &Divided| split.positions_in_hand(self.live, name).any(|one| one > at);
         if record.is_some_and(|record| record.offset == at.offset)
+            && !self.divided().is_ok_and(has_more)
             && let Some(live) = self.live.chains.get_mut(&name)
         {
             live.processed = Some(at);

@@ -59,6 +59,26 @@ fn a_member_that_commits_the_next_offset_has_yet_to_process_the_record_there() {
 }
 
 #[test]
+fn a_member_with_further_records_shows_the_offset_that_it_has_committed() {
+    // A correct member can name the last record of four runs in a row, or the first record that is still in work. In
+    // the third case it is the other member that commits its last offset.
+    for (commits, of_other) in [(&[151, 161, 171, 181][..], 1_000), (&[190], 1_000), (&[151], 999)] {
+        let mut world = World::new(&["a", "b"]);
+        world.split("a", "b");
+        let (a, b) = (world.position("a"), world.position("b"));
+        let records = [150, 151, 160, 161, 170, 171, 180, 181, 190, 200].map(|offset| (offset, 5));
+        world.read(a, &records, 201);
+        world.read(b, &[(999, 4_000)], 1_000);
+        world.commit("b", moved(b, of_other));
+        for offset in commits {
+            world.commit("a", moved(a, *offset));
+            world.live(1);
+            assert_eq!(world.bench.committed("t", 0), *offset, "{commits:?}");
+        }
+    }
+}
+
+#[test]
 fn the_deletion_of_the_last_record_is_no_loss() {
     let (mut world, a) = all_fetched(&[160, 161]);
     world.delete_below(500);
