@@ -92,8 +92,11 @@ def _only_those_involved(crew):
     """One member at most had the partition revoked for the third, and later only the sources and receivers of steals."""
     begun = crew.log_of("third").deliveries[0].begun
     given_up = [moment for log in crew.logs for moment in log.given_up if log.first_in_slice and moment > log.first_in_slice]
-    check(sum(moment < begun for moment in given_up) <= 1, lambda: f"both were revoked for the third member: {crew.story()}")
-    involved = 1 + sum(1 + len(row["to"]) for row in crew.decisions("steal", done=True))
+    steals = crew.decisions("steal", done=True)
+    # A third member that starts slowly can get its first record after a steal has begun.
+    until = min([begun, *(row["time_ms"] * 1000 for row in steals)])
+    check(sum(moment < until for moment in given_up) <= 1, lambda: f"both were revoked for the third member: {crew.story()}")
+    involved = 1 + sum(1 + len(row["to"]) for row in steals)
     check(len(given_up) <= involved, lambda: f"revoked {len(given_up)} times, decided {involved}: {crew.story()}")
 
 
