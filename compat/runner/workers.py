@@ -251,6 +251,11 @@ class Workers(Shown):
         """Waits until members have worked on a record each."""
         self.until(seconds, f"{' '.join(names)} at work", lambda: all(self.done_by(name) > 0 for name in names))
 
+    def until_shared(self, second):
+        """Waits until two members hold a slice, and the second works. Kafka's assignor may give it the whole partition first."""
+        self.until_begun(second)
+        self.until(SOON_SECONDS, "both hold a slice", lambda: self.holders() == 2)
+
     def until_committed(self, name, seconds=SOON_SECONDS):
         """Waits until a member has worked and committed. A library that does not tell counts once it has worked for long."""
 

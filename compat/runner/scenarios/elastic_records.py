@@ -56,7 +56,7 @@ def large(context):
         crew.append([(key, LARGE, 0)], max_bytes=8_000_000)
     crew.write(4000)
     crew.gather("first", "second")
-    crew.until_begun("second")
+    crew.until_shared("second")
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")

@@ -95,8 +95,7 @@ def split(context: Context) -> None:
     crew = Workers(context, **options)
     crew.write(RECORDS)
     crew.gather("first", "second")
-    crew.until_begun("second")
-    crew.until(SOON_SECONDS, "both hold a slice", lambda: crew.holders() == 2)
+    crew.until_shared("second")
     members = set(crew.shares())
 
     broker.renew_certificate()

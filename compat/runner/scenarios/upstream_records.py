@@ -94,7 +94,7 @@ def aborted(context: Context) -> None:
 
     expect(committed)
     crew.gather("first", "second")
-    crew.until_begun("second")
+    crew.until_shared("second")
     crew.drain()
 
     # A committed transaction behind an open one is not readable yet.
@@ -126,7 +126,7 @@ def recreated(context: Context) -> None:
     heads = [(offset, value.split(b"|")[0]) for offset, value in rows]
     _check_same("plain", heads, [(place[1], head(*one).encode()) for place, one in new.written.items()])
     new.gather("third", "fourth")
-    new.until_begun("fourth")
+    new.until_shared("fourth")
     new.drain()
     new.check()
 

@@ -151,7 +151,7 @@ def split(context: Context) -> None:
     crew.write(20_000)
     _grant(context, crew.topic, crew.group)
     crew.gather("first", "second", **context.broker.options("reader", "SCRAM-SHA-512"))
-    crew.until_begun("second")
+    crew.until_shared("second")
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
