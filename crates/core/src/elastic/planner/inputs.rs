@@ -79,7 +79,7 @@ pub struct IdleMember {
     pub id: MemberId,
     /// Whether it has drained what it holds; else it holds nothing.
     pub drained: bool,
-    /// For how long, in milliseconds.
+    /// For how long, in milliseconds. 0 if it is still at work.
     pub for_ms: u64,
     /// Its part of a cut by capacity: the records that it is to get, those that will arrive included. 0 in an even cut.
     pub arrivals: u64,

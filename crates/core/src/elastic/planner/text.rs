@@ -1,7 +1,7 @@
 //! Decisions and refusals as one sentence each, for people.
 
 use super::decision::{Change, Decision, How, Kind, Move, Refusal, ShareChange, Why, WhyNot};
-use super::inputs::{Inputs, SlowInputs};
+use super::inputs::{IdleMember, Inputs, SlowInputs};
 use crate::elastic::caveats::enable_hint;
 
 /// Most members that a sentence names.
@@ -21,7 +21,7 @@ impl Decision {
         match change.kind {
             Kind::Split | Kind::Steal => format!(
                 "split {of} because {}: of {} remaining records, {}{}",
-                why(change),
+                why(self),
                 number(before(change)),
                 list(&change.shares, |share| {
                     let verb = if share.member == owner { "keeps" } else { "gets" };
@@ -32,7 +32,7 @@ impl Decision {
             Kind::Isolate => format!(
                 "split {of} around a hot key because {}: {owner} keeps the slot with most of the {} remaining records, \
                  and {} the rest{}",
-                why(change),
+                why(self),
                 number(before(change)),
                 takers(change),
                 means(change, &owner),
@@ -214,11 +214,18 @@ fn before(change: &Change) -> u64 {
     change.shares.first().map_or(0, |share| share.before)
 }
 
-fn why(change: &Change) -> String {
-    let (who, was) = match grants(change)[..] {
+fn why(Decision { change, inputs, .. }: &Decision) -> String {
+    let grants = grants(change);
+    let (who, was) = match grants[..] {
         [one] => (one.to.clone(), "was"),
         ref many => (format!("{} members", many.len()), "were"),
     };
+    // A receiver that is still at work counts as drained for no time.
+    let is_at_work =
+        |one: &IdleMember| one.drained && one.for_ms == 0 && grants.iter().any(|moved| moved.to == one.id);
+    if matches!(inputs, Inputs::Divide(inputs) if inputs.needy.iter().any(is_at_work)) {
+        return format!("{who} had time to spare");
+    }
     match change.why {
         Why::MemberDrained => format!("{who} had caught up"),
         _ => format!("{who} {was} idle"),

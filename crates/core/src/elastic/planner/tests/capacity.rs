@@ -96,6 +96,14 @@ fn a_stalled_member_gets_nothing() {
 }
 
 #[test]
+fn a_member_that_is_still_at_work_is_not_said_to_have_caught_up() {
+    let mut world = backlogs(&[6_000, 10], 2);
+    world.view("m001").progress.has_spare_capacity = true;
+    let sentence = world.plan().decisions[0].sentence();
+    assert!(sentence.contains("because m001 had time to spare:"), "{sentence}");
+}
+
+#[test]
 fn a_member_that_waits_for_a_stalled_one_is_served_by_another() {
     let mut world = backlogs(&[6_000, 6_000], 3);
     world.view("m000").progress.is_stalled = true;

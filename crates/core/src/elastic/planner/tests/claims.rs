@@ -69,6 +69,7 @@ fn claim_4_ii_a_consumer_has_processed_all_messages_of_its_partition() {
     let plan = world.step();
     assert_eq!(kinds(&plan), [Kind::Steal]);
     assert_eq!(plan.decisions[0].change.why, Why::MemberDrained);
+    assert!(plan.decisions[0].sentence().contains("because b had caught up:"));
     assert!(world.load("a").abs_diff(world.load("b")) <= 100);
 }
 
