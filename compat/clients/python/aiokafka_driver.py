@@ -145,7 +145,13 @@ class AiokafkaMember(Member):
         if self.work and self.rebalancing:
             await asyncio.sleep(0.01)
             return records
-        for rows in (await self._consumer.getmany(timeout_ms=50, max_records=self.batch)).values():
+        fetching = self._consumer.getmany(timeout_ms=50, max_records=self.batch)
+        try:
+            # If a rebalance begins meanwhile, the call waits for its end, and the listener waits for this poll.
+            fetched = await asyncio.wait_for(fetching, 0.2 if self.work else None)
+        except TimeoutError:
+            return records
+        for rows in fetched.values():
             for row in rows:
                 records.append(
                     {
