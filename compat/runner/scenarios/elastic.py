@@ -166,8 +166,9 @@ def steal(context, **options):
     crew.write(RECORDS)
     crew.join("slow", record_us=1500)
     crew.until_committed("slow")
-    crew.join("quick", record_us=100)
-    crew.until_begun("quick")
+    # It is quick only after the split: with the whole partition from Kafka's assignor it would need no help.
+    crew.join("quick")
+    crew.until_shared("quick")
     crew.drain()
     crew.check()
     check(crew.decisions("steal", done=True), lambda: f"nothing was taken from the slow member: {crew.story()}")
