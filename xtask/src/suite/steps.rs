@@ -148,8 +148,8 @@ const ONCE_HARMED: [&str; 9] = [
     "58000557",
 ];
 
-/// Placement seeds in which a node's hindrance ends just before the first check.
-const LATE_HINDRANCES: [&str; 2] = ["361", "935"];
+/// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
+const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
 
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
 /// long ones come first.

@@ -36,8 +36,9 @@ const FAULTS_END_MS: u64 = 45_000;
 /// When the faults must have been overcome, but for the hindrances that they have caused.
 const SETTLED_MS: u64 = 85_000;
 
-/// How long a node may take to get its part after a hindrance has ended.
-const FILL_MS: u64 = 10_000;
+/// How long the load may be uneven after a hindrance has ended. A move between the other nodes waits 12 s, or 24 s
+/// after an earlier one.
+const BALANCE_MS: u64 = 30_000;
 
 /// The longest hindrance after repeated crashes is 16 minutes.
 const END_MS_MAX: u64 = SETTLED_MS + 16 * 60_000;
@@ -143,7 +144,7 @@ impl Run {
         (0..NODES).filter(is_node_hindered).collect()
     }
 
-    fn check_settled(&self, now_ms: u64) -> Result<()> {
+    fn check_served(&self, now_ms: u64) -> Result<()> {
         let (serving, seen) = (self.serving(), self.clients.seen());
         let running = (0..NODES).filter(|node| self.nodes.is_running(*node)).count();
         ensure!(
@@ -158,6 +159,14 @@ impl Run {
                 served_ms > Some(now_ms - 5_000),
                 "{SETTLES}: {id} was last served at {served_ms:?}"
             );
+        }
+        Ok(())
+    }
+
+    fn check_placed(&self) -> Result<()> {
+        let (serving, seen) = (self.serving(), self.clients.seen());
+        for group in &self.groups {
+            let id = &group.id;
             let mut keeping = serving.iter().filter(|shard| {
                 shard
                     .host
@@ -196,11 +205,13 @@ impl Run {
                 [1, 3].into_iter().for_each(|node| self.nodes.start_node(node));
             }
             if std::mem::replace(&mut hindered, self.hindered()) != hindered {
-                check_ms = SETTLED_MS.max(now_ms + FILL_MS);
+                check_ms = SETTLED_MS.max(now_ms + BALANCE_MS);
+            }
+            if now_ms == SETTLED_MS || now_ms == check_ms {
+                self.check_served(now_ms)?;
             }
             if now_ms == check_ms {
-                self.check_settled(now_ms)
-                    .with_context(|| format!("at {now_ms} ms"))?;
+                self.check_placed().with_context(|| format!("at {now_ms} ms"))?;
                 if hindered.is_empty() {
                     return Ok(());
                 }
