@@ -166,8 +166,8 @@ def steal(context, **options):
     crew.write(RECORDS)
     crew.join("slow", record_us=1500)
     crew.until_committed("slow")
-    # It is quick only after the split: with the whole partition from Kafka's assignor it would need no help.
-    crew.join("quick")
+    # Through a node it is quick only after the split: with the whole partition from Kafka's assignor it would need no help.
+    crew.join("quick", record_us=100 if context.broker.has_log else None)
     crew.until_shared("quick")
     crew.drain()
     crew.check()
