@@ -42,7 +42,7 @@ use tokio::time::Instant;
 pub(crate) use batches::has_valid_checksum;
 pub use batches::unmark;
 use spill::Spill;
-use table::{ACTIVE_FOR, Partition, Table};
+use table::{Partition, Table};
 
 use crate::cluster::Cluster;
 use crate::lock;
@@ -235,14 +235,19 @@ impl Logs {
 
     /// Returns all logs, or only those that a client has fetched recently.
     pub fn list(&self, only_read: bool) -> Vec<LogId> {
-        let is_read =
-            |partition: &Partition| partition.read_at.is_some_and(|at| self.now() - at < ACTIVE_FOR);
-        let table = self.table();
+        let (now, table) = (self.now(), self.table());
         let listed = table
             .partitions
             .iter()
-            .filter(|(_, partition)| !only_read || is_read(partition));
+            .filter(|(_, partition)| !only_read || partition.is_read(now));
         listed.map(|(log, _)| *log).collect()
+    }
+
+    /// Returns those of these logs that no client has read recently.
+    pub(crate) fn unread(&self, mut logs: Vec<LogId>) -> Vec<LogId> {
+        let (now, table) = (self.now(), self.table());
+        logs.retain(|log| table.partitions.get(log).is_some_and(|one| !one.is_read(now)));
+        logs
     }
 
     /// Returns what the logs hold and have read.

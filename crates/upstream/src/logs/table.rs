@@ -110,6 +110,12 @@ impl Partition {
         }
     }
 
+    /// Returns whether a client has fetched it recently.
+    pub(super) fn is_read(&self, now: Instant) -> bool {
+        self.read_at
+            .is_some_and(|at| now.saturating_duration_since(at) < ACTIVE_FOR)
+    }
+
     pub(super) fn may_fetch(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }

@@ -4,7 +4,7 @@
 //! members connect here. A request reads that under the group's read lock, and a takeover or a release changes it under
 //! the write lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use anabranch_core::Refused;
 use anabranch_core::group::protocol::decode_assignment;
 use anabranch_core::group::{Caller, Effects};
+use anabranch_core::ids::LogId;
 use anabranch_core::meta::Topic;
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
@@ -35,6 +36,9 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// A group stays held for so long for a client that has been told its member id and is about to join.
 const JOIN_TIME: Duration = Duration::from_secs(3);
+
+/// The longest that a group's first member waits for the bounds of its logs. Then it joins without them.
+const REFRESH_TIME: Duration = Duration::from_millis(500);
 
 /// After a refusal Kafka is asked again no sooner than this.
 pub(super) const REFUSAL_TIME: Duration = Duration::from_millis(500);
@@ -263,7 +267,23 @@ impl Admission {
     /// Admits the member to a held group at once. Returns `None` if Kafka must be asked.
     pub fn try_admit(&self, shard: &Shard<impl Host>) -> Option<Entered> {
         let entered = shard.locks.try_enter(&self.group).filter(Entered::is_held);
-        entered.filter(|_| self.pattern.is_none() && topics::unwatched(shard, &self.topics).is_empty())
+        entered.filter(|_| {
+            self.pattern.is_none()
+                && topics::unwatched(shard, &self.topics).is_empty()
+                && self.logs_to_refresh(shard).is_empty()
+        })
+    }
+
+    /// Returns the logs whose bounds a group's first member waits for: those of its topics that nobody reads. Their
+    /// bounds may be old, and the planner would take a backlog for records that have just arrived.
+    fn logs_to_refresh(&self, shard: &Shard<impl Host>) -> Vec<LogId> {
+        let logs = shard.read(|node| {
+            let is_first = !node.groups().has_members(&self.group);
+            let names = BTreeSet::from_iter(self.topics.iter().filter(|_| is_first));
+            let topics = names.into_iter().filter_map(|name| node.topic_by_name(name));
+            Vec::from_iter(topics.flat_map(|topic| &topic.logs).copied())
+        });
+        shard.logs.unread(logs)
     }
 
     /// Adopts the member's topics and takes its group over. The error is for the member.
@@ -311,7 +331,15 @@ impl Admission {
         topics::adopt(shard, &unwatched).await.map_err(failed)?;
         let matched = topics::adopt_matching(shard, self.pattern.as_slice()).await;
         matched.map_err(failed)?;
-        super::spread::admit(shard, &self.group, &self.topics, false).await
+        super::spread::admit(shard, &self.group, &self.topics, false).await?;
+        let logs = self.logs_to_refresh(shard);
+        if !logs.is_empty() {
+            shard
+                .runtime
+                .within(REFRESH_TIME, shard.logs.refresh(&logs))
+                .await;
+        }
+        Ok(())
     }
 
     /// Notes that the coordinator has handled the join.

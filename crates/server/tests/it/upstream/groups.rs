@@ -8,7 +8,7 @@ use anabranch_wire::msg::*;
 use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
-use crate::divided::divided;
+use crate::divided::{RECORDS, divided, split_backlog};
 
 /// Returns the offset and metadata that group `g` has in `t-0`, for a tool.
 pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
@@ -79,6 +79,21 @@ async fn a_group_moves_in_and_out_and_never_works_on_both_sides() {
     assert_eq!(direct.position().await, Some(40));
     direct.commit(50).await;
     assert_eq!(committed(&node).await.0, 50);
+}
+
+#[tokio::test]
+async fn a_backlog_that_the_node_has_not_heard_of_is_split_before_a_member_is_behind() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    let mut earlier = client(&node).await;
+    // The node adopts the topic while it is empty, and no member reads it.
+    let listed = earlier.call(7, &request::list_offsets("t", -1)).await;
+    assert_eq!(listed.topics[0].partitions[0].offset, 0);
+    kafka.client().await.produce("t", 0, numbered(0..RECORDS)).await;
+    // Its members commit no record, so they show no speed.
+    let [(_, a), (_, b)] = split_backlog(&node, LIBRDKAFKA).await;
+    assert_eq!((a.offset(), b.offset()), (0, 0));
 }
 
 #[tokio::test]
