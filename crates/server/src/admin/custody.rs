@@ -43,6 +43,8 @@ async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)])
         op: AlterOp::Set,
         value: Some((*value).to_owned()),
     }));
+    let refreshed = broker.backend.refresh_settings().await;
+    refreshed.map_err(|why| unavailable("unavailable", &why))?;
     let resource = Resource::Group(group.to_owned());
     let (result, after) = broker.update(|update| {
         update.run(update.node().incremental_alter_configs(&resource, &changes)?);

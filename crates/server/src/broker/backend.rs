@@ -182,6 +182,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Waits until the engine has the settings that other brokers have changed.
+    fn refresh_settings(&self) -> Later<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Gives a group whose mode is `off` back to its other coordinator at once. Returns the entry to wait for.
     fn force_release<'a>(&'a self, _group: &'a str) -> Later<'a, Lsn> {
         Box::pin(async { Err("this broker coordinates all its groups itself".to_owned()) })

@@ -185,6 +185,7 @@ impl Admin {
                 }
             }
         };
+        ctx.world.trace(format_args!("admin: {change:?} of {name}"));
         ctx.oracle.topics.began(name, change.clone());
         let call = self.seat.send(ctx, Line::Group, request);
         self.deed = Some((

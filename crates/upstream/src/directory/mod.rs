@@ -60,6 +60,9 @@ pub(crate) const POLL_MS: i32 = 2_000;
 /// The pause after a failed request.
 const RETRY: Duration = Duration::from_millis(100);
 
+/// How long a request waits for the changes of other nodes.
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
+
 /// A failure is logged after it has lasted so long. A topic that stays unknown for so long counts as deleted.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -89,6 +92,8 @@ pub struct Directory {
     pub(crate) view: watch::Receiver<View>,
     table: watch::Sender<Arc<Table>>,
     reader: Mutex<Reader>,
+    /// The offset up to which `table` has the partition's records.
+    read_until: watch::Sender<i64>,
     is_snapshot_due: AtomicBool,
     /// The offset at which the latest snapshot begins.
     snapshot_offset: watch::Sender<Option<i64>>,
@@ -129,6 +134,7 @@ impl Directory {
             view,
             table: watch::Sender::default(),
             reader: Mutex::default(),
+            read_until: watch::Sender::default(),
             is_snapshot_due: AtomicBool::new(false),
             snapshot_offset: watch::Sender::default(),
             turn: Mutex::default(),
@@ -180,7 +186,24 @@ impl Directory {
         if reader.table.version > self.table().version {
             self.table.send_replace(Arc::new(reader.table.clone()));
         }
+        self.read_until.send_replace(reader.next_offset);
         Ok(())
+    }
+
+    /// Waits until the table has every change that any node has completed before this call.
+    pub(crate) async fn catch_up(&self) -> Result<(), String> {
+        let name = &self.partition.topic.name;
+        let read = async {
+            loop {
+                if let Ok((_, end)) = self.partition.bounds().await {
+                    let mut read_until = self.read_until.subscribe();
+                    return drop(read_until.wait_for(|offset| *offset >= end).await);
+                }
+                self.runtime.wait(RETRY).await;
+            }
+        };
+        let late = || format!("this node could not read {name} to its end in time, and has changed nothing");
+        self.runtime.within(CATCH_UP_TIME, read).await.ok_or_else(late)
     }
 
     /// Writes a snapshot when retention could delete the last, or has deleted it.

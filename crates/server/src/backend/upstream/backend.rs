@@ -262,6 +262,10 @@ impl Backend for Shard {
         })
     }
 
+    fn refresh_settings(&self) -> Later<'_, ()> {
+        Box::pin(spread::refresh_settings(self))
+    }
+
     fn force_release<'a>(&'a self, group: &'a str) -> Later<'a, Lsn> {
         Box::pin(release::force(self, group))
     }

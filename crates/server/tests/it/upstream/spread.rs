@@ -341,6 +341,23 @@ async fn a_setting_from_any_node_applies_at_all_and_outlives_them() {
 }
 
 #[tokio::test]
+async fn a_setting_that_is_changed_back_at_another_node_holds() {
+    let kafka = with_topics(&["t"]).await;
+    let nodes = [spreading(&kafka).await, spreading(&kafka).await];
+    leaders(&nodes[1], &["t"]).await;
+    let mut clients = [client(&nodes[0]).await, client(&nodes[1]).await];
+    for _ in 0..20 {
+        for (client, mode) in clients.iter_mut().zip(["slices", "off"]) {
+            let request = request::set_config(2, "t", "elastic.mode", mode);
+            assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
+        }
+        for node in &nodes {
+            until(async || get(node, "overview").await["topics"][0]["mode"] == "off").await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_batch_is_served_for_the_groups_that_are_here() {
     let kafka = with_topics(&["t"]).await;
     let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);

@@ -302,6 +302,8 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
                 value,
             };
             let resource = Resource::Topic(topic);
+            let refreshed = anabranch_upstream::shard::spread::refresh_settings(shard).await;
+            refreshed.or(Err(ErrorCode::RequestTimedOut))?;
             match spread::configure(shard, |node| node.incremental_alter_configs(&resource, &[change])).await
             {
                 Some(Ok(())) => Ok(Prepared::Respond(Answer::Done { low_watermark: None }, Lsn(0))),

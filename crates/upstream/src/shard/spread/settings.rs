@@ -1,7 +1,7 @@
 //! Keeps the settings, users, ACLs and quotas of a shard's engine equal to the table's.
 //!
-//! A request changes the engine as on any broker. What then differs from the last merge goes into the table, entry by
-//! entry, before the response leaves. Of two changes of one entry the later one wins.
+//! A request waits for the latest table, and then changes the engine as on any broker. What then differs from the last
+//! merge goes into the table, entry by entry, before the response leaves. Of two changes of one entry the later one wins.
 
 use std::collections::BTreeMap;
 
@@ -72,6 +72,19 @@ impl Tenure {
     pub(super) fn has_unpublished_settings(&self) -> bool {
         !lock(&self.replica).unpublished.is_empty()
     }
+}
+
+/// Gives the engine the changes that other nodes have acknowledged. Call it before a request changes settings: on an
+/// older copy, a change back to the former value would look like none, and be lost.
+///
+/// # Errors
+/// Why the table could not be read.
+pub async fn refresh_settings(shard: &Shard<impl Host>) -> Result<(), String> {
+    if let Some(tenure) = shard.tenure() {
+        tenure.directory.catch_up().await?;
+        shard.update(|update| tenure.merge_settings(update));
+    }
+    Ok(())
 }
 
 /// Waits until the table has this shard's changes of settings. Returns `false` if the shard is lost first.

@@ -8,7 +8,7 @@ use anabranch_core::config::{Scope, find};
 use anabranch_core::ids::Lsn;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use anabranch_upstream::cluster::{TIMEOUT, Target};
-use anabranch_upstream::shard::topics;
+use anabranch_upstream::shard::{spread, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
@@ -275,6 +275,10 @@ async fn alter_one(
     validate_only: bool,
 ) -> Result<Lsn, Refused> {
     let broker = &call.broker;
+    if resource.0 != TOPIC || replaces || changes.iter().any(|one| is_elastic(&one.name)) {
+        let refreshed = spread::refresh_settings(shard).await;
+        refreshed.map_err(|why| Refused::new(ErrorCode::RequestTimedOut, why))?;
+    }
     if resource.0 == GROUP {
         super::share::check_configs(shard, call, resource.1, &changes).await?;
         // The shard checks the policy of a dead-letter topic that it knows.

@@ -15,7 +15,7 @@ use anabranch_wire::msg::share_fetch::LeaderIdAndEpoch;
 use anabranch_wire::msg::*;
 use bytes::Buf;
 
-use super::{Handled, Routed, add, handle, offsets, transactions};
+use super::{Handled, Routed, add, admin, handle, offsets, transactions};
 use crate::api::check_names;
 use crate::api::dispatch::{Call, decode};
 use crate::api::groups::refused_join;
@@ -170,6 +170,18 @@ fn publishing(routed: Routed<'_, '_>) -> Handled {
     })))
 }
 
+/// Changes the deployment's users, ACLs or quotas, unless those are Kafka's.
+fn change_security(Routed(shard, call, incoming): Routed<'_, '_>) -> Handled {
+    if admin::find(&shard, call.header.api_key).is_some() {
+        return handle(Routed(shard, call, incoming));
+    }
+    let incoming = incoming.clone();
+    call.prepare(|mut call| async move {
+        spread::refresh_settings(&shard).await.map_err(Close::Upstream)?;
+        publishing(Routed(shard, call.call(), &incoming))
+    })
+}
+
 /// Handles a request at the owner with this tenure, or one that a standby does not serve.
 pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Handled {
     use ApiKey::*;
@@ -261,14 +273,8 @@ pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Hand
             reject_acknowledge,
         ),
         _ if gate.0.is_none() => redirect(key, gate),
-        AlterConfigs
-        | IncrementalAlterConfigs
-        | CreateTopics
-        | DeleteTopics
-        | CreateAcls
-        | DeleteAcls
-        | AlterClientQuotas
-        | AlterUserScramCredentials => publishing(gate.1),
+        AlterConfigs | IncrementalAlterConfigs | CreateTopics | DeleteTopics => publishing(gate.1),
+        CreateAcls | DeleteAcls | AlterClientQuotas | AlterUserScramCredentials => change_security(gate.1),
         _ => handle(gate.1),
     }
 }
