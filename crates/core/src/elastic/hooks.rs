@@ -27,7 +27,7 @@ impl Hooks for Elastic {
         self.watch_failures(group, event);
         match event {
             Event::Joined { caller, member_id } => {
-                self.clients.member_joined(group.view(), caller, member_id);
+                self.clients.member_joined(group, caller, member_id);
                 self.steering.started(caller);
                 self.steering.rejoined(group.view(), member_id);
             }
@@ -90,7 +90,7 @@ impl Hooks for Elastic {
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
-        self.delivery.review_draining(group);
+        self.delivery.review_draining(group, &self.ownership);
         self.delivery.slow_start.assigned(group, &assignment);
         assignment
     }
@@ -332,7 +332,7 @@ impl Hooks for Elastic {
             }
         }
         if let Some(member_id) = likely.map(str::to_owned) {
-            self.clients.offsets_fetched(group, &member_id, request);
+            self.clients.offsets_fetched(group, caller, &member_id, request);
         }
     }
 }

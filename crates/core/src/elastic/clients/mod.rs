@@ -93,6 +93,8 @@ struct ConnectionState {
     noted: Option<(Fingerprint, Option<ClientSoftware>)>,
     /// The members that are bound to the connection, the latest last. They may have left their groups since.
     bound: Vec<MemberKey>,
+    /// The group of the last member that has fetched its committed offsets here.
+    asked_in: Option<String>,
     /// The members whose slices it has fetched, the latest last.
     slice_holders: Vec<Certain>,
     last_fetches: LastFetches,
@@ -229,18 +231,20 @@ impl Clients {
     }
 
     /// Binds a connection to a member that has joined on it. A KIP-848 member then fetches all its positions
-    /// again, and so does an eager one, unless its client is known to keep them.
-    pub(super) fn member_joined(&mut self, group: GroupView<'_>, caller: &Caller, member_id: &str) {
+    /// again, and so does an eager one, unless its client is known to keep them. That client keeps them under a new
+    /// member id too, so what it has asked on this connection counts.
+    pub(super) fn member_joined(&mut self, group: &mut GroupEdit<'_, '_>, caller: &Caller, member_id: &str) {
         self.bind(caller, group.id, member_id, true);
-        let Some(state) = group.member(member_id) else {
+        let Some(state) = group.view().member(member_id) else {
             return;
         };
         let member = &state.member;
-        let keeps_positions = member.is_classic()
-            && (member.is_cooperative() || member.recognised().habits().rejoin == Rejoin::Keeps);
-        if !keeps_positions {
+        let keeps_all = member.recognised().habits().rejoin == Rejoin::Keeps;
+        if !member.is_classic() || !(keeps_all || member.is_cooperative()) {
             self.pending_fetches
                 .expect_all(group.id, member_id, &state.current.assigned);
+        } else if keeps_all && self.connection(caller.connection).asked_in.as_deref() == Some(group.id) {
+            note_asks_position(group, member_id);
         }
     }
 
@@ -254,6 +258,7 @@ impl Clients {
     pub(super) fn offsets_fetched(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
+        caller: &Caller,
         member_id: &str,
         request: &OffsetFetch,
     ) {
@@ -278,12 +283,10 @@ impl Clients {
         // The response may be lost. For a split partition, only a Fetch of the slice shows that it has arrived.
         own.retain(|tp| !view.is_split(*tp));
         self.pending_fetches.fetched(view.id, member_id, own);
-        if !state.member.client.asks_position {
-            let mut member = state.member.clone();
-            member.client.asks_position = true;
-            let id = group.id.to_owned();
-            group.record(GroupChange::Member { group: id, member });
+        if let Some(connection) = self.connections.get_mut(&caller.connection) {
+            connection.asked_in = Some(view.id.to_owned());
         }
+        note_asks_position(group, member_id);
     }
 
     /// Returns the state of a connection, evicting the oldest one if there are too many.
@@ -367,6 +370,17 @@ impl Clients {
             .flat_map(|state| &state.bound)
             .filter(move |(of, _)| of == group)
             .map(|(_, member_id)| member_id.as_str())
+    }
+}
+
+/// Records that a member asks for its committed offsets, unless that is known.
+fn note_asks_position(group: &mut GroupEdit<'_, '_>, member_id: &str) {
+    let state = group.view().member(member_id);
+    if let Some(state) = state.filter(|state| !state.member.client.asks_position) {
+        let mut member = state.member.clone();
+        member.client.asks_position = true;
+        let id = group.id.to_owned();
+        group.record(GroupChange::Member { group: id, member });
     }
 }
 

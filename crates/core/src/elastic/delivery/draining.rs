@@ -8,9 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use super::activity::Activities;
+use super::activity::{Activities, Activity};
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::Family;
+use crate::elastic::ownership::Ownership;
 use crate::elastic::{Elastic, Snapshot};
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
@@ -86,6 +87,27 @@ fn committed_sum(group: GroupView<'_>, member_id: &str) -> u64 {
         .fold(0, u64::saturating_add)
 }
 
+/// Counts a member's uncommitted records in the slices that it has to yield.
+fn uncommitted_sum(group: GroupView<'_>, ownership: &Ownership, member_id: &str) -> u64 {
+    let own = yields(group).filter(|(_, id)| *id == member_id);
+    own.filter_map(|(tp, _)| {
+        let (name, _) = group.held_chain(tp, member_id)?;
+        Some(ownership.positions(group).uncommitted(tp, name))
+    })
+    .fold(0, u64::saturating_add)
+}
+
+/// Returns the milliseconds for the work of a full flow control window and one more commit.
+///
+/// A response can hold more than that. Then `work_ms`, the time of the uncommitted records, counts half as much again,
+/// unless it does not fit into the longest wait.
+fn wait_ms(interval_ms: u64, work_ms: Option<u64>) -> u64 {
+    let usual = |interval_ms: u64| interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS;
+    let longest_ms = usual(COMMIT_INTERVAL_ASSUMED_MS);
+    let work_ms = work_ms.filter(|ms| *ms <= longest_ms).unwrap_or(0);
+    (work_ms * 3 / 2 + interval_ms).clamp(usual(interval_ms), longest_ms)
+}
+
 /// Iterates over the partitions that their owners have to yield, each with that member's id.
 fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> {
     let shared = group.consumer().into_iter().flat_map(|consumer| &consumer.shared);
@@ -101,7 +123,13 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
 }
 
 impl Draining {
-    pub(super) fn review(&mut self, group: GroupView<'_>, now_ms: u64, activities: &Activities) {
+    pub(super) fn review(
+        &mut self,
+        group: GroupView<'_>,
+        now_ms: u64,
+        activities: &Activities,
+        ownership: &Ownership,
+    ) {
         let before = self.groups.remove(group.id).unwrap_or_default();
         // A split that has to end does not wait, and a transaction commits the offsets with the work.
         if group.must_end_splits().is_some() || group.has_transactional_slices() {
@@ -112,9 +140,8 @@ impl Draining {
             if !member.is_cooperative() || member.habits().family != Family::JavaClassic {
                 continue;
             }
-            let measured_ms = activities
-                .get(group.id, &member.member_id)
-                .and_then(|activity| activity.commits.interval_ms);
+            let activity = activities.get(group.id, &member.member_id);
+            let measured_ms = activity.and_then(|activity| activity.commits.interval_ms);
             let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
             let wait = running.cloned().unwrap_or_else(|| Wait {
@@ -126,12 +153,14 @@ impl Draining {
                     ms => ms.max(COMMIT_INTERVAL_ASSUMED_MS) + HANDED_OUT_AHEAD_MS,
                 },
                 held: BTreeMap::new(),
-                // The work of a full flow control window, and one more commit.
                 until_ms: now_ms.saturating_add(if group.is_returning() {
                     // Its partitions are unsplit, so the member may have fetched far ahead.
                     2 * LOOKALIKE_WAIT_MS_MAX
                 } else {
-                    interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS
+                    let records = uncommitted_sum(group, ownership, &member.member_id);
+                    let rate = activity.and_then(Activity::expected_rate);
+                    let work_ms = rate.and_then(|rate| records.saturating_mul(1_000).checked_div(rate));
+                    wait_ms(interval_ms, work_ms)
                 }),
             });
             self.groups

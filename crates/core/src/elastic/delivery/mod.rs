@@ -239,9 +239,9 @@ impl Delivery {
     }
 
     /// Starts and ends the waits for the commits of members that have to revoke.
-    pub(crate) fn review_draining(&mut self, group: &GroupEdit<'_, '_>) {
+    pub(crate) fn review_draining(&mut self, group: &GroupEdit<'_, '_>, ownership: &Ownership) {
         self.draining
-            .review(group.view(), group.now().mono_ms, &self.activities);
+            .review(group.view(), group.now().mono_ms, &self.activities, ownership);
     }
 
     /// Runs [`GapStalls::check`].

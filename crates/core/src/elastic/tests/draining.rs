@@ -3,8 +3,11 @@
 use anabranch_wire::ErrorCode;
 
 use super::client_fixture::Room;
+use super::moves::World;
+use super::planning::Log;
 use super::sharers::{half, moves};
 use super::steering::fetch_at;
+use crate::cursor::SliceOffset;
 use crate::elastic::How;
 use crate::group::elastic::Screening;
 use crate::group::step::Step;
@@ -12,22 +15,49 @@ use crate::group::tests::fixture::{Bench, classic};
 
 /// Returns a group whose first member has committed offset 100 and is to share its only partition.
 pub(super) fn about_to_split(assignor: &str) -> (Room, String) {
+    let (mut room, [a, b]) = with_two_members(assignor);
+    share(&mut room, How::Divide, [&a, &b]);
+    (room, a)
+}
+
+fn with_two_members(assignor: &str) -> (Room, [String; 2]) {
     let bench = Bench::new(&[("t", 1)]);
     let mut room = Room {
         t: bench.topics.id("t"),
         bench,
         tokens: 0,
     };
-    let key = (room.t, 0);
-    room.bench.topics.ends.insert(key, 5_000);
+    room.bench.topics.ends.insert((room.t, 0), 5_000);
     let [a, b] = ["a", "b"].map(|name| room.enter(&Bench::caller_of(name), classic("", assignor, &["t"])));
     commit(&mut room, &a, 100);
+    (room, [a, b])
+}
+
+/// Has `a` give half of its slots to `b`.
+fn share(room: &mut Room, how: How, [a, b]: [&str; 2]) {
     let (topics, bench) = (room.bench.topics.clone(), &mut room.bench);
     let mut step = Step::new(bench.now, &topics);
-    let change = moves(key, How::Divide, Some(&a), &[(&a, half(false)), (&b, half(true))]);
+    let change = moves((room.t, 0), how, Some(a), &[(a, half(false)), (b, half(true))]);
     super::apply(&mut bench.coordinator, &mut step, &change);
     bench.take(step.effects);
-    (room, a)
+}
+
+/// Gives a member all slots as one slice. Also returns a function that gives the offsets in that slice.
+fn with_whole_slice(bench: Bench, member: &str) -> (World, impl Fn(i64) -> SliceOffset + use<>) {
+    let mut world = World {
+        bench,
+        members: [].into(),
+        read_last: None,
+        paused: Vec::new(),
+    };
+    world.step(|coordinator, step, key| {
+        let (model, elastic) = coordinator.inner_mut().parts_mut();
+        let group = &mut model.edit(step, "g");
+        assert!(elastic.ownership.make_whole_slice(group, key, member));
+    });
+    let group = world.bench.coordinator.model().view("g");
+    let (name, _) = group.held_chain(world.key(), member).unwrap();
+    (world, move |offset| SliceOffset::new(Some(name), offset).unwrap())
 }
 
 fn commit(room: &mut Room, member: &str, offset: i64) {
@@ -65,28 +95,7 @@ fn the_wait_is_bounded_and_an_eager_member_has_none() {
 #[test]
 fn a_member_whose_fetch_is_out_of_range_is_not_waited_for() {
     let (room, a) = about_to_split("cooperative-sticky");
-    let mut world = super::moves::World {
-        bench: room.bench,
-        members: [].into(),
-        read_last: None,
-        paused: Vec::new(),
-    };
-    world.step(|coordinator, step, key| {
-        let (model, elastic) = coordinator.inner_mut().parts_mut();
-        assert!(
-            elastic
-                .ownership
-                .make_whole_slice(&mut model.edit(step, "g"), key, &a)
-        );
-    });
-    let (name, _) = world
-        .bench
-        .coordinator
-        .model()
-        .view("g")
-        .held_chain(world.key(), &a)
-        .unwrap();
-    let at = |offset| crate::cursor::SliceOffset::new(Some(name), offset).unwrap();
+    let (mut world, at) = with_whole_slice(room.bench, &a);
     world.read(at(100), &[(100, 5)], 101);
     let mut is_awaited = Vec::new();
     for log_start in [0, 1_000] {
@@ -132,4 +141,42 @@ fn a_member_gets_no_records_after_a_long_poll_either_but_not_for_ever() {
         fetch_at(&mut room.bench, "a", (room.t, 0), 300) == Screening::Serve
     });
     assert_eq!(served, [false, false, false, true]);
+}
+
+#[test]
+fn a_member_is_given_the_time_for_a_large_response_unless_that_is_too_long() {
+    // It commits 100 records every 200 ms.
+    for (records, expected_ms) in [(1_200, 400), (3_000, 4_000), (9_000, 1_600)] {
+        let (mut room, [a, b]) = with_two_members("cooperative-sticky");
+        room.bench.topics.ends.insert((room.t, 0), 10_000);
+        room.bench.topics.elastic.split_min_remaining = u64::MAX;
+        room.bench.topics.elastic.steal_min_remaining = u64::MAX;
+        let (mut world, at) = with_whole_slice(room.bench, &a);
+        let read = Vec::from_iter((100..100 + records).map(|offset| (offset, 5)));
+        world.fetch_at("a", at(100).to_wire());
+        world.read(at(100), &read, 100 + records);
+        let mut room = Room {
+            bench: world.bench,
+            ..room
+        };
+        let mut committed = 100;
+        let mut work = |room: &mut Room| {
+            room.bench.now.mono_ms += 200;
+            committed = (committed + 100).min(100 + records);
+            commit(room, &a, at(committed).to_wire());
+        };
+        for _ in 0..10 {
+            work(&mut room);
+            let bench = &mut room.bench;
+            let log = Log { end: 10_000 };
+            let (_, effects) = bench.coordinator.plan(bench.now, &bench.topics, &log);
+            bench.take(effects);
+        }
+        share(&mut room, How::Regrant, [&a, &b]);
+        let polls = (1..100).find(|_| {
+            work(&mut room);
+            is_told(&mut room, &a)
+        });
+        assert_eq!(polls.map(|polls| polls * 200), Some(expected_ms), "{records}");
+    }
 }

@@ -197,6 +197,27 @@ fn a_member_that_asks_on_a_new_connection_has_asked() {
     assert_eq!(room.state(&id).eligibility(), Ok(()));
 }
 
+#[test]
+fn a_member_that_keeps_its_positions_under_a_new_id_has_asked() {
+    for (software, connection, has_asked) in [
+        ("kafka-python 3.0.12", 0, true),
+        ("kafka-python 3.0.12", 1, false),
+        ("librdkafka 2.16.0", 0, false),
+    ] {
+        let mut room = Room::new();
+        let client = Client::new(software, "app", 10);
+        room.enter(&client.on(0), range());
+        room.fetch(&client.on(0), None, &[0, 1]);
+        let bench = &mut room.bench;
+        let effects = bench.coordinator.remove_members(bench.now, &bench.topics, "g");
+        bench.take(effects);
+        let id = room.enter(&client.on(connection), range());
+        let verdict = room.state(&id).eligibility().map_err(|why| why.reason);
+        let expected = if has_asked { Ok(()) } else { Err(Reason::NeverAsks) };
+        assert_eq!(verdict, expected, "{software} on {connection}");
+    }
+}
+
 /// It cannot have asked yet, and is the one that a share is cut for.
 #[test]
 fn a_member_without_partitions_may_get_a_share() {
