@@ -83,18 +83,18 @@ fn a_seed_in_the_default_layout_is_one_run_with_moves_of_split_groups_and_no_vio
 
 #[test]
 fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
-    // One seed in forty shows the last. The search begins at one that does, to save time.
+    // One seed in a hundred shows the last. The search begins at one that does, to save time.
     for (mutant, words, first) in [
         (Mutant::GapUnread, "is in the replay", 1),
         (Mutant::LeaseNotAwaited, "responds to nobody", 1),
-        (Mutant::GuessMirrored, "the offset in Kafka", 79),
+        (Mutant::GuessMirrored, "the offset in Kafka", 252),
     ] {
         let violation = |seed| {
             Run::upstream(seed, Layout::Fixed, Keep::Nothing, Some(mutant))
                 .finish()
                 .violation
         };
-        let mut violations = (first..first + 200).filter_map(violation);
+        let mut violations = (first..first + 600).filter_map(violation);
         assert!(
             violations.any(|found| found.invariant.contains(words)),
             "{mutant:?}"

@@ -14,7 +14,7 @@ use crate::sights::Sight;
 
 impl Oracles {
     /// What is known of a partition.
-    fn facts<'a>(&'a self, records: &'a truth::Records, tp: Tp) -> progress::Facts<'a> {
+    pub(super) fn facts<'a>(&'a self, records: &'a truth::Records, tp: Tp) -> progress::Facts<'a> {
         progress::Facts {
             records,
             delivery: &self.delivery,

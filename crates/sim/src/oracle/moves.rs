@@ -211,7 +211,17 @@ impl Oracles {
         } else if let Some(gap) = self.delivery.gap(key, self.log_start.allowed(key.1), offset) {
             let detail = format!("{key:?} has {offset} in Kafka, and has not processed offset {gap}");
             self.judge(Err(Violation::new(SAFE_OFFSET, detail).about(key)));
+        } else if let Some(passed) = self.first_uncommitted(key, offset) {
+            // The member may have processed the record, but the broker could only guess that.
+            let detail = format!("{key:?} has {offset} in Kafka, and has not committed offset {passed}");
+            self.judge(Err(Violation::new(SAFE_OFFSET, detail).about(key)));
         }
+    }
+
+    fn first_uncommitted(&self, key: &Key, end: i64) -> Option<i64> {
+        let facts = self.facts(self.replay.truth().of(key.1)?, key.1);
+        let found = self.progress.first_uncommitted(key, end, &facts);
+        found.filter(|_| !self.outside.may_have_reached(key, end))
     }
 
     /// Counts the records that the moving group was allowed to skip, once it is at the end of its log.

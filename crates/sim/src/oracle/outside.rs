@@ -46,6 +46,12 @@ impl Outside {
         }
     }
 
+    /// Returns whether a cursor may have come as far as an offset, and gone back since.
+    pub(super) fn may_have_reached(&self, key: &Key, offset: i64) -> bool {
+        let mut history = self.shown.get(key).into_iter().flatten();
+        self.resets.contains_key(key) || history.any(|shown| shown.lowest >= offset)
+    }
+
     /// Somebody asked at step `began` and was told this.
     pub fn read(
         &self,

@@ -128,6 +128,16 @@ impl Progress {
         }
     }
 
+    /// Returns the first record below `end` that is not committed; `None` also while the cursor is unsplit.
+    pub(super) fn first_uncommitted(&self, key: &Key, end: i64, facts: &Facts<'_>) -> Option<i64> {
+        let Place::Divided(pieces) = self.places.get(key)? else {
+            return None;
+        };
+        let start = facts.start.max(pieces.lowest()?).min(end);
+        let mut records = facts.records.range(start, end);
+        records.find_map(|(offset, slot)| (offset >= position(pieces, slot)).then_some(offset))
+    }
+
     /// Edits of a divided cursor are durable and have led to `cursor`. Returns how a client has moved the cursor, if one has.
     ///
     /// # Errors
