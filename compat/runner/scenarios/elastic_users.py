@@ -10,6 +10,9 @@ from .elastic import PLAIN, RECORDS, SESSION, SESSION_MS, elastic
 from .elastic_cases import RAW, several
 from .registry import check, scenario
 
+# The default leaves a backlog of a few seconds to one member, and cuts a longer one by the members' speeds.
+BY_NUMBER = {"elastic_split_min_remaining": "1000"}
+
 
 def _done_by(crew):
     """{member: records that it was the first to work on}."""
@@ -25,7 +28,7 @@ def _done_by(crew):
 @scenario("elastic-no-keys", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
 def no_keys(context):
     """No record has a key, four members: each does its part, in whatever order."""
-    crew, names = several(context, 4, record_us=1000)
+    crew, names = several(context, 4, record_us=1000, settings=BY_NUMBER)
     crew.write(RECORDS, key_of=lambda number: None, batch=20)
     # All are there when it is divided: who comes a moment later gets half of what one of the others got.
     crew.gather(names[0])
@@ -118,8 +121,6 @@ def _stood_still(log, window):
 
 # So that what lies behind a record that holds its member up is not too little to be moved.
 FINE = {"elastic_split_min_remaining": "50", "elastic_steal_min_remaining": "50"}
-# The backlogs of these scenarios take a few seconds, which the default leaves to one member.
-BY_NUMBER = {"elastic_split_min_remaining": "1000"}
 SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
 
 
