@@ -8,7 +8,7 @@ use anabranch_wire::msg::*;
 use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
-use crate::divided::{RECORDS, divided, split_backlog};
+use crate::divided::{RECORDS, divided, split_backlog_of};
 
 /// Returns the offset and metadata that group `g` has in `t-0`, for a tool.
 pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
@@ -91,8 +91,10 @@ async fn a_backlog_that_the_node_has_not_heard_of_is_split_before_a_member_is_be
     let listed = earlier.call(7, &request::list_offsets("t", -1)).await;
     assert_eq!(listed.topics[0].partitions[0].offset, 0);
     kafka.client().await.produce("t", 0, numbered(0..RECORDS)).await;
-    // Its members commit no record, so they show no speed.
-    let [(_, a), (_, b)] = split_backlog(&node, LIBRDKAFKA).await;
+    let first = Member::enter(&node, LIBRDKAFKA).await;
+    // The planner sees the group before its first Fetch. The members commit no record, so they show no speed.
+    tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;
+    let [(_, a), (_, b)] = split_backlog_of(first, &node).await;
     assert_eq!((a.offset(), b.offset()), (0, 0));
 }
 

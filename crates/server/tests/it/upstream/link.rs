@@ -33,6 +33,8 @@ pub(super) struct Faults {
     pub(super) rejects_writes: bool,
     /// The pause before each 100 bytes of a Fetch response.
     pub(super) fetch_pause: Option<Duration>,
+    /// The pause before each Fetch response, on the connections that are opened while it is set.
+    pub(super) fetch_lag: Option<Duration>,
     /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
     pub(super) tiered: Option<Uuid>,
     /// The newest version of an API.
@@ -84,6 +86,7 @@ impl Link {
 }
 
 async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>>) -> Option<()> {
+    let lag = faults.lock().unwrap().fetch_lag;
     let mut kafka = Client::connect(kafka).await;
     loop {
         let mut frame = vec![0; node.read_u32().await.ok()? as usize];
@@ -100,6 +103,9 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
                 with_length(&kafka.frame().await?)
             }
         };
+        if let Some(lag) = lag.filter(|_| incoming.header.api_key == ApiKey::Fetch) {
+            tokio::time::sleep(lag).await;
+        }
         let Some(pause) = faults
             .fetch_pause
             .filter(|_| incoming.header.api_key == ApiKey::Fetch)

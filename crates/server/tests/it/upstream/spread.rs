@@ -4,6 +4,7 @@ use anabranch_server::upstream::{NodeError, NodeOptions};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
+use super::link::Link;
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -341,20 +342,31 @@ async fn a_setting_from_any_node_applies_at_all_and_outlives_them() {
 }
 
 #[tokio::test]
-async fn a_setting_that_is_changed_back_at_another_node_holds() {
-    let kafka = with_topics(&["t"]).await;
-    let nodes = [spreading(&kafka).await, spreading(&kafka).await];
-    leaders(&nodes[1], &["t"]).await;
-    let mut clients = [client(&nodes[0]).await, client(&nodes[1]).await];
-    for _ in 0..20 {
-        for (client, mode) in clients.iter_mut().zip(["slices", "off"]) {
-            let request = request::set_config(2, "t", "elastic.mode", mode);
-            assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
-        }
-        for node in &nodes {
-            until(async || get(node, "overview").await["topics"][0]["mode"] == "off").await;
-        }
-    }
+async fn a_setting_that_is_changed_back_at_a_node_that_lags_holds() {
+    let link = Link::start().await;
+    link.kafka.client().await.create_topic("t", 1, &[]).await;
+    let start = async || {
+        let started = start_spreading(node_config(), in_front_of(link.address)).await;
+        let node = started.unwrap();
+        leaders(&node, &["t"]).await;
+        node
+    };
+    let set = async |at: &Node, mode| {
+        let request = request::set_config(2, "t", "elastic.mode", mode);
+        assert_eq!(
+            client(at).await.call(1, &request).await.responses[0].error_code,
+            0
+        );
+    };
+    let (prompt, _other) = (start().await, start().await);
+    set(&prompt, "off").await;
+    link.set(|faults| faults.fetch_lag = Some(std::time::Duration::from_millis(200)));
+    let lagging = start().await;
+    set(&lagging, "off").await;
+
+    set(&prompt, "slices").await;
+    set(&lagging, "off").await;
+    until(async || get(&prompt, "overview").await["topics"][0]["mode"] == "off").await;
 }
 
 #[tokio::test]
