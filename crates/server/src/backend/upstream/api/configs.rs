@@ -12,6 +12,7 @@ use anabranch_upstream::shard::{spread, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
+use tokio::sync::OnceCell;
 
 use super::identity::call_any;
 use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, versions};
@@ -265,10 +266,12 @@ fn unconfirmed(failure: &Failure) -> Refused {
     )
 }
 
-/// Changes one resource: checks the shard's part, sends Kafka's, and then makes the shard's.
+/// Changes one resource: checks the shard's part, sends Kafka's, and then makes the shard's. The resources of a request
+/// share `refreshed`, the result of reading the other nodes' settings.
 async fn alter_one(
     shard: &Shard,
     call: &OwnedCall,
+    refreshed: &OnceCell<Result<(), String>>,
     resource: (i8, &str),
     mut changes: Vec<AlterConfig>,
     replaces: bool,
@@ -276,8 +279,10 @@ async fn alter_one(
 ) -> Result<Lsn, Refused> {
     let broker = &call.broker;
     if resource.0 != TOPIC || replaces || changes.iter().any(|one| is_elastic(&one.name)) {
-        let refreshed = spread::refresh_settings(shard).await;
-        refreshed.map_err(|why| Refused::new(ErrorCode::RequestTimedOut, why))?;
+        let result = refreshed.get_or_init(|| spread::refresh_settings(shard)).await;
+        result
+            .clone()
+            .map_err(|why| Refused::new(ErrorCode::RequestTimedOut, why))?;
     }
     if resource.0 == GROUP {
         super::share::check_configs(shard, call, resource.1, &changes).await?;
@@ -324,6 +329,7 @@ pub(super) fn alter(shard: Arc<Shard>, call: Call<'_>, request: AlterConfigsRequ
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
     call.prepare(|mut call| async move {
         let (mut response, mut after) = (AlterConfigsResponse::default(), Lsn(0));
+        let refreshed = OnceCell::new();
         for alter_configs::AlterConfigsResource {
             resource_type,
             resource_name,
@@ -341,6 +347,7 @@ pub(super) fn alter(shard: Arc<Shard>, call: Call<'_>, request: AlterConfigsRequ
             let altered = alter_one(
                 &shard,
                 &call,
+                &refreshed,
                 (resource_type, &resource_name),
                 changes,
                 true,
@@ -369,6 +376,7 @@ pub(super) fn incremental_alter(
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
     call.prepare(|mut call| async move {
         let (mut response, mut after) = (IncrementalAlterConfigsResponse::default(), Lsn(0));
+        let refreshed = OnceCell::new();
         for incremental_alter_configs::AlterConfigsResource {
             resource_type,
             resource_name,
@@ -388,6 +396,7 @@ pub(super) fn incremental_alter(
                     alter_one(
                         &shard,
                         &call,
+                        &refreshed,
                         (resource_type, &resource_name),
                         changes,
                         false,
