@@ -36,7 +36,7 @@ pub(super) async fn custody(
     Ok(Json(of(&broker, &group)?))
 }
 
-/// Stores settings of a group, and waits until they are durable.
+/// Stores settings of a group, and waits until they are durable and every node can read them.
 async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)]) -> Result<(), Rejection> {
     let changes = Vec::from_iter(settings.iter().map(|(name, value)| AlterConfig {
         name: (*name).to_owned(),
@@ -52,6 +52,8 @@ async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)])
     });
     durable(broker, after).await?;
     result?;
+    let published = broker.backend.publish_settings().await;
+    published.map_err(|why| unavailable("unavailable", &why))?;
     tracing::info!(group, ?settings, "group configured through the HTTP API");
     Ok(())
 }

@@ -187,6 +187,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
+    /// Waits until other brokers can read the settings that were changed in the engine.
+    fn publish_settings(&self) -> Later<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Gives a group whose mode is `off` back to its other coordinator at once. Returns the entry to wait for.
     fn force_release<'a>(&'a self, _group: &'a str) -> Later<'a, Lsn> {
         Box::pin(async { Err("this broker coordinates all its groups itself".to_owned()) })

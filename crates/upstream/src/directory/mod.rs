@@ -202,7 +202,12 @@ impl Directory {
                 self.runtime.wait(RETRY).await;
             }
         };
-        let late = || format!("this node could not read {name} to its end in time, and has changed nothing");
+        let late = || {
+            format!(
+                "this node could not read the topic {name} in time, and has changed nothing. Check that its \
+                 partition {TABLE_PARTITION} has a leader, and try again or at another node"
+            )
+        };
         self.runtime.within(CATCH_UP_TIME, read).await.ok_or_else(late)
     }
 

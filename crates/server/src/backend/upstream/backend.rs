@@ -266,6 +266,14 @@ impl Backend for Shard {
         Box::pin(spread::refresh_settings(self))
     }
 
+    fn publish_settings(&self) -> Later<'_, ()> {
+        Box::pin(async {
+            let published = timeout(KAFKA_WAIT_MAX, spread::publish_settings(self)).await;
+            let late = "Kafka has not stored the change in time; it may still take effect. Try again";
+            (published == Ok(true)).then_some(()).ok_or(late.to_owned())
+        })
+    }
+
     fn force_release<'a>(&'a self, group: &'a str) -> Later<'a, Lsn> {
         Box::pin(release::force(self, group))
     }

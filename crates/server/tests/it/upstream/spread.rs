@@ -370,6 +370,36 @@ async fn a_setting_that_is_changed_back_at_a_node_that_lags_holds() {
 }
 
 #[tokio::test]
+async fn a_change_through_the_http_api_does_not_overwrite_a_later_one_at_another_node() {
+    let kafka = with_topics(&["t"]).await;
+    let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);
+    let _member = Member::enter(&first, LIBRDKAFKA).await;
+    let describe = DescribeConfigsRequest {
+        resources: vec![describe_configs::DescribeConfigsResource {
+            resource_type: 32,
+            resource_name: "g".to_owned(),
+            configuration_keys: Some(vec!["elastic.order".to_owned()]),
+        }],
+        ..Default::default()
+    };
+    for _ in 0..3 {
+        let address = first.http_address().unwrap();
+        let response = http_post(address, "/api/v1/groups/g/enable", r#"{"order":"key"}"#).await;
+        assert_eq!(parts(&response).0, 200, "{response}");
+        let later = request::set_config(32, "g", "elastic.order", "none");
+        assert_eq!(
+            client(&second).await.call(1, &later).await.responses[0].error_code,
+            0
+        );
+        until(async || {
+            let described = client(&first).await.call(4, &describe).await;
+            described.results[0].configs[0].value.as_deref() == Some("none")
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_batch_is_served_for_the_groups_that_are_here() {
     let kafka = with_topics(&["t"]).await;
     let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);
