@@ -57,9 +57,15 @@ struct Args {
     /// Runs an application without faults, with `elastic.mode=off` and with splitting, and compares the two.
     #[arg(long, conflicts_with_all = ["share", "letters", "placement", "upstream", "focus", "declared", "mutants", "mutant", "twice"])]
     twins: bool,
-    /// With --twins, runs this named application or `all`, by default with one seed.
+    /// With --twins, runs this named application or `all`, by default with its own seeds.
     #[arg(long, value_name = "NAME", requires = "twins")]
     case: Option<String>,
+    /// With --twins, draws only short incidents in which rebalances cost little, as --advise always does.
+    #[arg(long, requires = "twins", conflicts_with = "case")]
+    basic: bool,
+    /// With --twins, sets this for the elastic twin's group, or else for both brokers. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", requires = "twins", conflicts_with = "advise")]
+    set: Vec<anabranch_sim::twins::Setting>,
     /// With --twins, requires only the oracles that forbid harm, of every seed.
     #[arg(long, requires = "twins")]
     no_harm: bool,
@@ -158,6 +164,9 @@ fn main() -> anyhow::Result<ExitCode> {
         let options = anabranch_sim::twins::Options {
             seeds: args.first..args.first.saturating_add(args.seeds()),
             case: args.case.as_deref(),
+            has_default_seeds: args.seeds.is_none() && args.first == 1,
+            is_basic: args.basic,
+            settings: &args.set,
             is_harm_only: args.no_harm,
             is_traced: args.trace,
             jobs: args.jobs(),

@@ -142,7 +142,7 @@ const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 /// Pathspecs of what the linters may read. They recognise a script by its first line.
 const LINTED: &[&str] = &[":!*.md", ":!*.rs"];
 
-/// Twin seeds in which the broker has disturbed a healthy group, or made one slower.
+/// Basic twin seeds in which the broker has disturbed a healthy group, or made one slower.
 const ONCE_HARMED: [&str; 9] = [
     "58000110", "58000133", "58000186", "58000259", "58000362", "58000409", "58000451", "58000520",
     "58000557",
@@ -284,9 +284,9 @@ pub(super) const STEPS: &[Step] = &[
     step("sim", Background, |depth| {
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
         simulate(&["--twins", "--case", "all"])?;
-        simulate(&["--twins", "--no-harm", "--seeds", "60"])?;
+        simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
         for seed in ONCE_HARMED {
-            simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
+            simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
         }
         simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;

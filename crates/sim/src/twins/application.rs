@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::settings::Setting;
+
 /// The broker's default for `elastic.merge.delay.ms`.
 pub(super) const MERGE_DELAY_S: f64 = 300.0;
 
@@ -88,11 +90,42 @@ pub(super) struct Cost {
     pub(super) poll_s: f64,
     /// For each assignment callback with new partitions.
     pub(super) assignment_s: f64,
+    /// For each revocation callback with partitions.
+    pub(super) revocation_s: f64,
+    pub(super) cache: Option<CacheCost>,
+    /// The first record of each partition costs so many times as much.
+    pub(super) first_record: Option<f64>,
     /// All records are processed in a database that takes so many calls at a time.
     pub(super) connections: Option<usize>,
 }
 
-/// A time in which work takes longer.
+/// The costs of a cache with an entry for each key, which a revocation empties.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct CacheCost {
+    /// For a record whose key is not cached.
+    pub(super) miss_s: f64,
+    /// How many keys a member has on average.
+    pub(super) keys: f64,
+}
+
+/// `auto.offset.reset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OffsetReset {
+    Earliest,
+    Latest,
+}
+
+/// A time in which the topic's oldest records are deleted at a steady rate, like those of a backlog that is as
+/// old as `retention.ms`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Retention {
+    pub(super) from_s: f64,
+    pub(super) to_s: f64,
+    pub(super) check_interval_s: f64,
+    pub(super) records_per_s: f64,
+}
+
+/// A time in which the cost of work is multiplied by a factor.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Slowdown {
     /// `None` for all members.
@@ -119,6 +152,27 @@ pub(super) enum Scaling {
     Autoscaler {
         members_max: usize,
     },
+    /// An autoscaler with the same schedule in both twins. One member starts, and their number doubles at each
+    /// interval. Half of them leave at `halved_at_s`.
+    Doubling {
+        interval_s: f64,
+        halved_at_s: f64,
+    },
+    /// A rolling deploy: at each interval the next member is told to close, and is replaced `down_s` later.
+    Deploy {
+        from_s: f64,
+        interval_s: f64,
+        down_s: f64,
+    },
+}
+
+/// When one process of a member runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Lifetime {
+    /// `None` if it starts before the load.
+    pub(super) from_s: Option<f64>,
+    /// `None` if it runs to the end.
+    pub(super) to_s: Option<f64>,
 }
 
 /// A burst, or a time of load or slowness. It has drained when all records that arrived by its end are processed.
@@ -136,6 +190,10 @@ pub(super) struct Application {
     pub(super) is_declared: bool,
     /// `None` for the broker's default.
     pub(super) merge_delay_s: Option<f64>,
+    /// Further settings of the elastic twin's group, or of both brokers.
+    pub(super) settings: Vec<Setting>,
+    pub(super) retention: Option<Retention>,
+    pub(super) offset_reset: OffsetReset,
     pub(super) library: Library,
     pub(super) protocol: Protocol,
     pub(super) commit: Commit,
@@ -145,6 +203,8 @@ pub(super) struct Application {
     pub(super) scaling: Scaling,
     pub(super) partitions: i32,
     pub(super) cost: Cost,
+    /// Whether callbacks take no time before the load, so that a group with slow ones has formed by then.
+    pub(super) has_free_start: bool,
     /// The lasting factors of the members' costs, repeated over all members.
     pub(super) slowness: Vec<f64>,
     pub(super) slowdowns: Vec<Slowdown>,
@@ -164,6 +224,14 @@ impl Stream {
             Arrivals::Burst(_) => self.from_s,
             Arrivals::Flow { for_s, .. } => self.from_s + for_s,
         }
+    }
+}
+
+impl Cost {
+    /// Returns what a revocation and the next assignment cost a member.
+    pub(super) fn rebalance_s(&self) -> f64 {
+        let refill_s = self.cache.map_or(0.0, |cache| cache.miss_s * cache.keys);
+        self.revocation_s + self.assignment_s + refill_s
     }
 }
 
@@ -194,13 +262,42 @@ impl Application {
         factor
     }
 
-    /// Returns whether a member runs at a time of the load. Members that an autoscaler starts do not count.
-    pub(super) fn is_running(&self, member: usize, now_s: f64) -> bool {
+    /// Returns the lifetimes of a member's processes.
+    pub(super) fn lifetimes(&self, member: usize) -> impl Iterator<Item = Lifetime> {
+        let mut first = Lifetime::default();
+        let mut replacement = None;
         match self.scaling {
-            Scaling::Joins { early, at_s } => member < early || at_s <= now_s,
-            Scaling::Kill { .. } => member + 1 < self.members,
-            Scaling::Fixed | Scaling::Autoscaler { .. } => true,
+            Scaling::Fixed | Scaling::Autoscaler { .. } => {}
+            Scaling::Joins { early, at_s } => first.from_s = (member >= early).then_some(at_s),
+            Scaling::Kill { at_s } => first.to_s = (member + 1 == self.members).then_some(at_s),
+            Scaling::Doubling {
+                interval_s,
+                halved_at_s,
+            } => {
+                first.from_s = member.checked_ilog2().map(|log| f64::from(log + 1) * interval_s);
+                first.to_s = (2 * member >= self.members).then_some(halved_at_s);
+            }
+            Scaling::Deploy {
+                from_s,
+                interval_s,
+                down_s,
+            } => {
+                let closes_s = from_s + member as f64 * interval_s;
+                first.to_s = Some(closes_s);
+                replacement = Some(Lifetime {
+                    from_s: Some(closes_s + down_s),
+                    to_s: None,
+                });
+            }
         }
+        std::iter::once(first).chain(replacement)
+    }
+
+    /// Returns whether a member runs at a time of the load. Those of [`Scaling::Autoscaler`] do not count.
+    pub(super) fn is_running(&self, member: usize, now_s: f64) -> bool {
+        self.lifetimes(member).any(|Lifetime { from_s, to_s }| {
+            from_s.is_none_or(|from_s| from_s <= now_s) && to_s.is_none_or(|to_s| now_s < to_s)
+        })
     }
 
     /// Returns how long a synchronous commit takes.
@@ -233,7 +330,7 @@ impl Application {
     }
 
     /// Returns the work that the broker can neither shorten nor see into, for records of this cost: a sink's full batch,
-    /// or what a client that fetches in the background does in one poll or between two commits by count.
+    /// or what a client that fetches in the background does in one poll or between two commits.
     pub(super) fn step_s(&self, record_s: f64) -> f64 {
         let records = match (self.commit, self.library) {
             (Commit::Batch { records, .. }, _) => records,
@@ -241,7 +338,11 @@ impl Application {
             (_, Library::Librdkafka) => self.poll_records_max,
             _ => 1,
         };
-        self.cost.poll_s + records as f64 * record_s
+        let work_s = self.cost.poll_s + records as f64 * record_s;
+        match (self.commit, self.library) {
+            (Commit::Timer(interval_s), Library::Librdkafka) => work_s.max(interval_s),
+            _ => work_s,
+        }
     }
 
     pub(super) fn merge_delay_s(&self) -> f64 {
@@ -257,6 +358,15 @@ impl fmt::Display for Cost {
             "{spread} cost per record, {:.2} s per poll, {:.1} s per assignment",
             self.poll_s, self.assignment_s
         )?;
+        if self.revocation_s > 0.0 {
+            write!(out, ", {:.1} s per revocation", self.revocation_s)?;
+        }
+        if let Some(CacheCost { miss_s, keys }) = self.cache {
+            write!(out, ", a cache of {keys:.0} keys at {:.1} ms each", miss_s * 1e3)?;
+        }
+        if let Some(factor) = self.first_record {
+            write!(out, ", the first record costs {factor:.1} times as much")?;
+        }
         if let Some(factor) = self.costly_keys {
             write!(out, ", some keys cost {factor} times as much")?;
         }
@@ -315,6 +425,16 @@ impl fmt::Display for Application {
         writeln!(out, "    work: {}, slowness {:.1?}", self.cost, self.slowness)?;
         for slowdown in &self.slowdowns {
             writeln!(out, "    work: {slowdown:.1?}")?;
+        }
+        for setting in &self.settings {
+            writeln!(out, "    setting: {setting}")?;
+        }
+        if let Some(retention) = self.retention {
+            writeln!(
+                out,
+                "    topic: {retention:.1?}, reset to {:?}",
+                self.offset_reset
+            )?;
         }
         for stream in &self.streams {
             writeln!(out, "    load: {stream}")?;

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anabranch_core::elastic::{Entry, Workload};
-use anabranch_core::group::{Answer, Caller, Coordinator, Effects, Token, Topics};
+use anabranch_core::group::{Answer, Caller, Coordinator, Effects, OffsetLookup, Token, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
+use anabranch_core::log::Log;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, Options};
 use anabranch_engine::counting::{Counting, Thought};
@@ -22,9 +23,11 @@ use anabranch_store::Store;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchHeader;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 
+use super::application::OffsetReset;
+use super::settings::Overrides;
 use super::time::{Micros, ORIGIN, seconds};
 
 pub(super) const GROUP: &str = "g";
@@ -73,6 +76,10 @@ pub(super) struct Broker {
     pub(super) now: Micros,
     next_deadline: Micros,
     next_plan: Micros,
+    /// The partitions and connections that fetches and planning rounds have looked at so far.
+    pub(super) effort: usize,
+    /// What a planning round adds to that: the partitions and the open connections.
+    round_effort: usize,
     /// The member that waits for each JoinGroup and SyncGroup.
     waiting: BTreeMap<Token, usize>,
     /// By member.
@@ -105,11 +112,12 @@ pub(super) fn clocks_at(time: Micros) -> Now {
 }
 
 impl Broker {
-    /// Starts a broker with default settings, creates the topic, and gives the group these settings.
-    pub(super) fn start(partitions: i32, settings: &[(String, Option<String>)]) -> Result<Self> {
+    /// Starts a broker and creates the topic. Fails if the broker rejects a setting.
+    pub(super) fn start(partitions: i32, overrides: Overrides) -> Result<Self> {
         let now = clocks_at(ORIGIN);
         let mut recovery = Recovery::new(Options {
             started: now,
+            configs: overrides.broker,
             ..Options::default()
         })?;
         let options = anabranch_store::Options {
@@ -127,6 +135,8 @@ impl Broker {
             now: ORIGIN,
             next_deadline: Micros::MAX,
             next_plan: ORIGIN,
+            effort: 0,
+            round_effort: partitions as usize,
             waiting: BTreeMap::new(),
             parked: BTreeMap::new(),
             fetch_timers: BTreeSet::new(),
@@ -145,10 +155,11 @@ impl Broker {
             assignments: Vec::new(),
             configs: Vec::new(),
         };
+        let settings = Vec::from_iter(overrides.group.into_iter().map(|(key, value)| (key, Some(value))));
         let (result, outcome) = broker.engine.update(now, |update| {
             update.run(update.node().create_topic(now, &topic, TOPIC.0)?);
             let group = Resource::Group(GROUP.to_owned());
-            update.run(update.node().alter_configs(&group, settings)?);
+            update.run(update.node().alter_configs(&group, &settings)?);
             anyhow::Ok(())
         });
         result?;
@@ -194,11 +205,50 @@ impl Broker {
         self.moved.append(&mut self.appended);
     }
 
+    fn log(&self, partition: i32) -> Result<&Log> {
+        let node = self.engine.node();
+        let log = node
+            .topic_by_id(TOPIC)
+            .and_then(|topic| node.log(topic.log(partition)?));
+        log.with_context(|| format!("the topic has no partition {partition}"))
+    }
+
+    /// Deletes the records of a partition below an offset.
+    pub(super) fn delete_records(&mut self, partition: i32, below: Offset) -> Result<()> {
+        let log = self.log(partition)?.id();
+        let (result, outcome) = self.engine.update(clocks_at(self.now), |update| {
+            update.run(update.node().delete_records(log, below)?.0);
+            anyhow::Ok(())
+        });
+        self.pass_on(outcome);
+        self.note(format_args!("t-{partition} starts at {below}"));
+        result
+    }
+
+    /// Sends the ListOffsets of a member whose position is out of range.
+    pub(super) fn list_offset(
+        &mut self,
+        caller: &Caller,
+        partition: i32,
+        reset: OffsetReset,
+    ) -> Result<Offset> {
+        let key = (TOPIC, partition);
+        let log = self.log(partition)?;
+        let numbering = self.engine.node().groups().numbering(caller, key);
+        let numbering = numbering.map_err(|error| anyhow!("ListOffsets has failed with {error:?}"))?;
+        let first = numbering.first(log.start());
+        let end = log.high_watermark();
+        let (offset, lookup) = match reset {
+            OffsetReset::Earliest => (first, OffsetLookup::Start(first)),
+            OffsetReset::Latest => (numbering.last(end), OffsetLookup::End(end)),
+        };
+        self.engine.offset_listed(caller, key, lookup);
+        Ok(offset)
+    }
+
     /// Appends a batch. Members can read it after [`Self::sync`].
     pub(super) fn append(&mut self, partition: i32, batch: Bytes) -> Result<()> {
-        let topic = self.engine.node().topic_by_id(TOPIC);
-        let log = topic.and_then(|topic| topic.log(partition));
-        let log = log.with_context(|| format!("the topic has no partition {partition}"))?;
+        let log = self.log(partition)?.id();
         let header = BatchHeader::parse(&batch)?;
         self.engine.append(clocks_at(self.now), log, &header, batch)?;
         self.appended.insert(log);
@@ -207,11 +257,13 @@ impl Broker {
 
     pub(super) fn connect(&mut self, caller: &Caller) {
         self.engine.introduced(caller);
+        self.round_effort += 1;
     }
 
     pub(super) fn disconnect(&mut self, member: usize, caller: &Caller) {
         self.unpark(member);
         self.engine.connection_closed(caller.connection);
+        self.round_effort -= 1;
     }
 
     /// Sends a group request that is answered at once.
@@ -268,6 +320,7 @@ impl Broker {
 
     /// Takes a Fetch through the engine's loop until it responds or waits.
     fn advance(&mut self, member: usize, mut pending: PendingFetch) -> Result<()> {
+        self.effort += pending.fetch.wants().count();
         let mut step = Step::Advance;
         for _ in 0..FETCH_STEPS_MAX {
             step = match step {
@@ -367,6 +420,7 @@ impl Broker {
 
     fn plan(&mut self) -> Result<()> {
         self.next_plan = Micros::MAX;
+        self.effort += self.round_effort;
         let mut thought = Thought::default();
         loop {
             let (wanted, outcome) = self.engine.plan(clocks_at(self.now), thought.counted());

@@ -1,10 +1,12 @@
-//! Named applications that were also run with real clients. `TWINS.md` has the figures of both.
+//! Named applications that were also run with real clients. `TWINS.md` has their figures.
 
 use super::application::{
-    Application, Arrivals, Commit, Cost, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream,
+    Application, Arrivals, CacheCost, Commit, Cost, Incident, Keys, Library, OffsetReset, Protocol,
+    Retention, Scaling, Slowdown, Stream,
 };
 use super::history::{History, percentile};
-use super::input::Record;
+use super::input::{Record, arrived_by};
+use super::oracles::{HelpRule, Oracle};
 use super::time::{micros, seconds};
 
 pub(super) struct Case {
@@ -13,6 +15,11 @@ pub(super) struct Case {
     pub(super) application: fn(u64) -> Application,
     /// Describes the figure of the run with real clients, if that is not among the oracles' figures.
     pub(super) measure: Option<fn(&[Record], &History) -> String>,
+    pub(super) help_rule: HelpRule,
+    /// How many seeds it runs by default. One whose result depends on chance needs several.
+    pub(super) seeds: u64,
+    /// The oracles that the broker does not meet yet. Each must be violated in one of those seeds.
+    pub(super) known_failures: &'static [Oracle],
 }
 
 const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
@@ -20,10 +27,13 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
         name,
         application,
         measure: None,
+        help_rule: HelpRule::NoAllowance,
+        seeds: 1,
+        known_failures: &[],
     }
 }
 
-pub(super) const ALL: [Case; 13] = [
+pub(super) const ALL: [Case; 18] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -49,6 +59,43 @@ pub(super) const ALL: [Case; 13] = [
         measure: Some(early_efficiency),
         ..case("members_200", members_200)
     },
+    Case {
+        measure: Some(last_busy_minute),
+        seeds: 6,
+        known_failures: &[
+            Oracle::NeverSlower,
+            Oracle::Ends,
+            Oracle::Settles,
+            Oracle::FewMoves,
+        ],
+        ..case("cold_cache", cold_cache)
+    },
+    Case {
+        measure: Some(last_busy_minute),
+        seeds: 6,
+        known_failures: &[
+            Oracle::NeverSlower,
+            Oracle::Ends,
+            Oracle::Settles,
+            Oracle::FewMoves,
+        ],
+        ..case("assignment_4s_librdkafka", assignment_4s_librdkafka)
+    },
+    Case {
+        help_rule: HelpRule::AnyLength,
+        known_failures: &[Oracle::Help],
+        ..case("first_record_slow", first_record_slow)
+    },
+    Case {
+        help_rule: HelpRule::Usual,
+        known_failures: &[Oracle::Retention],
+        ..case("retention_race", retention_race)
+    },
+    Case {
+        help_rule: HelpRule::AnyLength,
+        known_failures: &[Oracle::Help],
+        ..case("back_from_zero", back_from_zero)
+    },
 ];
 
 /// Returns librdkafka consumers with default settings. Each burst is an incident; without bursts, each stream is.
@@ -64,6 +111,9 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         seed,
         is_declared: false,
         merge_delay_s: None,
+        settings: Vec::new(),
+        retention: None,
+        offset_reset: OffsetReset::Latest,
         library: Library::Librdkafka,
         protocol: Protocol::Eager("range"),
         commit: Commit::Timer(5.0),
@@ -73,6 +123,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         scaling: Scaling::Fixed,
         partitions,
         cost: Cost::default(),
+        has_free_start: false,
         slowness: vec![1.0],
         slowdowns: Vec::new(),
         send_interval_s: 0.25,
@@ -311,4 +362,82 @@ fn early_efficiency(records: &[Record], history: &History) -> String {
         "efficiency {:.2} in the first 102 s",
         done as f64 / records.len() as f64 / 1.7
     )
+}
+
+const BUSY_STREAM_S: f64 = 260.0;
+
+/// Five members are 70 % busy, and one partition gets 25 s of work more.
+fn busy_with_burst(seed: u64) -> Application {
+    let stream = Stream {
+        keys: Keys::Uniform(300),
+        ..steady(5, BUSY_STREAM_S, 70.0, 0.05)
+    };
+    let extra = Stream {
+        keys: Keys::Uniform(60),
+        ..burst(20.0, 500, 0.05)
+    };
+    group(seed, 5, 5, vec![stream, extra])
+}
+
+fn last_busy_minute(records: &[Record], history: &History) -> String {
+    let ids = arrived_by(records, BUSY_STREAM_S - 60.0)..records.len();
+    let mut waits = Vec::from_iter(ids.map(|id| history.processing(id).began - records[id].arrival));
+    waits.sort_unstable();
+    let p99_s = percentile(&waits, 99).map_or(0.0, seconds);
+    format!("p99 wait in the stream's last minute {p99_s:.1} s")
+}
+
+fn cold_cache(seed: u64) -> Application {
+    let mut application = busy_with_burst(seed);
+    application.cost.cache = Some(CacheCost {
+        miss_s: 0.1,
+        keys: 60.0,
+    });
+    application
+}
+
+fn assignment_4s_librdkafka(seed: u64) -> Application {
+    let mut application = busy_with_burst(seed);
+    application.cost.assignment_s = 4.0;
+    application
+}
+
+/// Eight members get 3,600 records of 100 ms, of which the first takes 320 ms.
+fn first_record_slow(seed: u64) -> Application {
+    Application {
+        is_declared: true,
+        cost: Cost {
+            first_record: Some(3.2),
+            ..Cost::default()
+        },
+        ..java(group(seed, 8, 1, vec![burst(0.0, 3_600, 0.1)]))
+    }
+}
+
+/// Eight members start on a waiting backlog. The real group was declared and ran through a node. On the embedded
+/// log, only an undeclared group leaves seven members idle as that one did.
+fn back_from_zero(seed: u64) -> Application {
+    Application {
+        scaling: Scaling::Joins { early: 0, at_s: 0.0 },
+        ..java(group(seed, 8, 1, vec![burst(0.0, 2_400, 0.1)]))
+    }
+}
+
+/// The owner does 400 records a second, and retention deletes 300. Three members join, one of them ten times slower.
+/// The run with real clients had ten times the records and rates.
+fn retention_race(seed: u64) -> Application {
+    Application {
+        is_declared: true,
+        scaling: Scaling::Joins { early: 1, at_s: 8.0 },
+        slowness: vec![1.0, 1.0, 1.0, 10.0],
+        retention: Some(Retention {
+            from_s: 13.0,
+            to_s: 88.0,
+            check_interval_s: 5.0,
+            records_per_s: 300.0,
+        }),
+        value_bytes: 100,
+        batch_bytes: 16_384,
+        ..java(group(seed, 4, 1, vec![burst(0.0, 200_000, 0.002_5)]))
+    }
 }

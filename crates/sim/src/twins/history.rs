@@ -1,5 +1,7 @@
 //! What the members of one twin saw. The oracles read nothing else of a run.
 
+use std::collections::BTreeSet;
+
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::Offset;
 
@@ -14,25 +16,38 @@ pub(super) struct Processing {
     pub(super) ended: Micros,
 }
 
+/// A revocation callback of a member that stays in the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Revocation {
+    pub(super) at: Micros,
+    pub(super) member: usize,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct History {
     /// By record id.
     pub(super) processed: Vec<Option<Processing>>,
     pub(super) unprocessed: usize,
+    /// By record id, when retention deleted the record or an offset reset skipped it. It may still be processed.
+    expired: Vec<Option<Micros>>,
+    /// The expired records that were unprocessed when a later one of their key was begun.
+    overtaken: BTreeSet<u32>,
     /// When the latest first processing ends.
     pub(super) last_progress: Micros,
     /// How often a record was processed again.
     pub(super) repeats: u64,
-    /// The ids of records that were begun before their key's previous record had ended.
+    /// The ids of records that were begun before their key's previous record had ended, or after a later one.
     pub(super) out_of_order: Vec<u32>,
-    /// The times of the revocation callbacks since the start of the load.
-    pub(super) revocations: Vec<Micros>,
+    /// The revocations since the start of the load.
+    pub(super) revocations: Vec<Revocation>,
+    /// When a member has left or was killed, or has started during the load.
+    pub(super) membership_changes: Vec<Micros>,
     /// When a member first got a record with a slice offset.
     pub(super) first_slice: Option<Micros>,
     /// How many members each partition is assigned to.
     holders: Vec<u32>,
-    /// When a partition last ceased to be assigned to several members.
-    last_unshared: Option<Micros>,
+    /// When each partition last ceased to be assigned to several members.
+    last_unshared: Vec<Option<Micros>>,
     /// The longest heartbeat interval of a member.
     pub(super) heartbeat_interval: Micros,
     /// The numbers of members that the autoscaler was asked for.
@@ -46,13 +61,16 @@ impl History {
         Self {
             processed: vec![None; records],
             unprocessed: records,
+            expired: vec![None; records],
+            overtaken: BTreeSet::new(),
             last_progress: ORIGIN,
             repeats: 0,
             out_of_order: Vec::new(),
             revocations: Vec::new(),
+            membership_changes: Vec::new(),
             first_slice: None,
             holders: vec![0; partitions as usize],
-            last_unshared: None,
+            last_unshared: vec![None; partitions as usize],
             heartbeat_interval: 0,
             desired_members: Vec::new(),
             ended: ORIGIN,
@@ -60,18 +78,41 @@ impl History {
         }
     }
 
-    pub(super) fn note_processing(&mut self, id: u32, record: &Record, processing: Processing) {
+    pub(super) fn note_processing(&mut self, id: u32, records: &[Record], processing: Processing) {
         if self.processed[id as usize].is_some() {
             self.repeats += 1;
             return;
         }
+        let mut previous = records[id as usize].previous;
+        while let Some(lost) = previous.filter(|id| self.is_lost_to_retention(*id as usize)) {
+            self.overtaken.insert(lost);
+            previous = records[lost as usize].previous;
+        }
         let has_ended = |id: u32| self.processed[id as usize].is_some_and(|it| it.ended <= processing.began);
-        if !record.previous.is_none_or(has_ended) {
+        if !previous.is_none_or(has_ended) || self.overtaken.contains(&id) {
             self.out_of_order.push(id);
         }
         self.processed[id as usize] = Some(processing);
         self.unprocessed -= 1;
         self.last_progress = self.last_progress.max(processing.ended);
+    }
+
+    pub(super) fn note_expired(&mut self, ids: &[u32], now: Micros) {
+        for id in ids {
+            self.expired[*id as usize].get_or_insert(now);
+        }
+    }
+
+    pub(super) fn is_lost_to_retention(&self, id: usize) -> bool {
+        self.processed[id].is_none() && self.expired[id].is_some()
+    }
+
+    /// Returns a record's first processing. One that had none counts as done when it expired, or the run ended.
+    pub(super) fn processing(&self, id: usize) -> Processing {
+        self.processed[id].unwrap_or_else(|| {
+            let ended = self.expired[id].unwrap_or(self.ended);
+            Processing { began: ended, ended }
+        })
     }
 
     pub(super) fn note_offset(&mut self, offset: Offset, now: Micros) {
@@ -88,29 +129,35 @@ impl History {
     pub(super) fn note_unassigned(&mut self, partition: i32, now: Micros) {
         self.holders[partition as usize] -= 1;
         if self.holders[partition as usize] == 1 {
-            self.last_unshared = Some(now);
+            self.last_unshared[partition as usize] = Some(now);
         }
     }
 
     /// Returns the last time at which a partition was assigned to several members, or `None` if none ever was.
     pub(super) fn shared_until(&self) -> Option<Micros> {
         let is_shared = self.holders.iter().any(|holders| *holders > 1);
-        is_shared.then_some(self.ended).or(self.last_unshared)
+        is_shared.then_some(self.ended).or(self.merges().max())
     }
 
-    /// Returns when the first `count` records were all processed; the end of the run if one never was.
+    /// Returns when each partition that was assigned to several members ceased to be so for good.
+    pub(super) fn merges(&self) -> impl Iterator<Item = Micros> {
+        let partitions = self.last_unshared.iter().zip(&self.holders);
+        partitions.filter_map(|(at, holders)| at.filter(|_| *holders <= 1))
+    }
+
+    /// Returns when the first `count` records were all done.
     pub(super) fn drained(&self, count: usize) -> Micros {
-        let ended = |processing: &Option<Processing>| processing.map_or(self.ended, |it| it.ended);
-        self.processed[..count].iter().map(ended).max().unwrap_or(ORIGIN)
+        (0..count)
+            .map(|id| self.processing(id).ended)
+            .max()
+            .unwrap_or(ORIGIN)
     }
 
     /// Returns, in ascending order, how long each record that had arrived by `until` had waited by then.
     pub(super) fn waits(&self, records: &[Record], until: Micros) -> Vec<Micros> {
         let arrived = records.iter().take_while(|record| record.arrival <= until);
-        let mut waits =
-            Vec::from_iter(arrived.zip(&self.processed).map(|(record, processing)| {
-                processing.map_or(until, |it| it.began.min(until)) - record.arrival
-            }));
+        let wait = |(id, record): (usize, &Record)| self.processing(id).began.min(until) - record.arrival;
+        let mut waits = Vec::from_iter(arrived.enumerate().map(wait));
         waits.sort_unstable();
         waits
     }

@@ -1,6 +1,6 @@
 //! The records of an application. They are drawn once, before either twin runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::application::{Application, Arrivals, Keys, Stream};
 use super::time::{Micros, micros};
@@ -93,6 +93,15 @@ pub(super) fn records(application: &Application) -> Vec<Record> {
         }
     }
     records.sort_by_key(|record| record.arrival);
+    if let Some(factor) = application.cost.first_record {
+        let mut partitions = BTreeSet::new();
+        for record in records
+            .iter_mut()
+            .filter(|record| partitions.insert(record.partition))
+        {
+            record.cost = (record.cost as f64 * factor) as Micros;
+        }
+    }
     let mut latest = BTreeMap::new();
     for (id, record) in (0..).zip(&mut records) {
         record.previous = latest.insert((record.partition, record.key), id);

@@ -20,6 +20,7 @@ mod input;
 mod member;
 mod oracles;
 mod run;
+mod settings;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -35,9 +36,13 @@ use std::sync::{Mutex, mpsc};
 use anyhow::{Context, Result, anyhow, ensure};
 
 use application::Application;
+use broker::Broker;
 use cases::Case;
-use oracles::{Comparison, Figures, Ideal};
+use history::History;
+use oracles::{Comparison, Oracle};
 use run::Twin;
+use settings::Overrides;
+pub use settings::Setting;
 use summary::Summary;
 
 /// Which applications to run, and how.
@@ -47,6 +52,12 @@ pub struct Options<'a> {
     pub seeds: Range<u64>,
     /// A named application, or `all`, to run with each seed; `None` draws an application from each seed.
     pub case: Option<&'a str>,
+    /// Whether a named application runs its own seeds instead, and is checked against its known failures.
+    pub has_default_seeds: bool,
+    /// Whether to draw only short incidents, in which rebalances cost little.
+    pub is_basic: bool,
+    /// The settings that override those of each application.
+    pub settings: &'a [Setting],
     /// Whether the set passes if no seed violates an oracle that forbids harm, whatever the others say.
     pub is_harm_only: bool,
     /// Whether to print the events of both twins.
@@ -57,9 +68,12 @@ pub struct Options<'a> {
 
 /// One application to run twice.
 #[derive(Clone, Copy)]
-struct Pair {
+struct Pair<'a> {
     seed: u64,
     case: Option<&'static Case>,
+    is_basic: bool,
+    settings: &'a [Setting],
+    known_failures: &'static [Oracle],
 }
 
 /// The result of both twins.
@@ -70,10 +84,36 @@ struct Outcome {
     figures: String,
 }
 
-impl Pair {
+impl Options<'_> {
+    /// Returns the runs of a named application, or those of drawn ones.
+    fn pairs(&self, case: Option<&'static Case>) -> impl Iterator<Item = Pair<'_>> {
+        let by_default = case.filter(|_| self.has_default_seeds);
+        let seeds = by_default.map_or(self.seeds.clone(), |case| 1..1 + case.seeds);
+        let known_failures = match by_default {
+            Some(case) if self.settings.is_empty() => case.known_failures,
+            _ => &[],
+        };
+        seeds.map(move |seed| Pair {
+            seed,
+            case,
+            is_basic: self.is_basic,
+            settings: self.settings,
+            known_failures,
+        })
+    }
+}
+
+impl Pair<'_> {
     fn application(self) -> Application {
-        self.case
-            .map_or(draw::application as fn(_) -> _, |case| case.application)(self.seed)
+        let mut application = match self.case {
+            Some(case) => (case.application)(self.seed),
+            None if self.is_basic => draw::basic(self.seed),
+            None => draw::application(self.seed),
+        };
+        for setting in self.settings {
+            setting.apply(&mut application);
+        }
+        application
     }
 
     fn name(self) -> String {
@@ -87,44 +127,38 @@ impl Pair {
         let application = &self.application();
         let records = &input::records(application);
         let mut traces = String::new();
-        let mut text = String::new();
-        let mut handover_s = 0.0;
-        let mut run_twin = |twin: Twin| -> Result<Figures> {
+        let mut run_twin = |twin: Twin| -> Result<History> {
             let (history, trace) = run::run(application, records, twin, is_traced)
                 .with_context(|| format!("the {twin:?} twin has failed"))?;
             for line in trace {
                 writeln!(traces, "{twin:?} {line}")?;
             }
-            let figures = Figures::of(application, records, &history);
-            write!(text, "    {twin:?}: {figures}")?;
-            if let Some(measure) = self.case.and_then(|case| case.measure) {
-                write!(text, "; {}", measure(records, &history))?;
-            }
-            writeln!(text)?;
-            if twin == Twin::Off {
-                handover_s = oracles::handover_s(application, &history);
-            }
-            Ok(figures)
+            Ok(history)
         };
         let off = run_twin(Twin::Off)?;
         let elastic = run_twin(Twin::Elastic)?;
-        let ideals = Vec::from_iter(application.incidents.iter().map(|incident| Ideal {
-            length_s: incident.to_s - incident.from_s,
-            drained_s: ideal::ideal_s(application, records, *incident),
-        }));
-        let ideal_drains_s = Vec::from_iter(ideals.iter().map(|ideal| ideal.drained_s - ideal.length_s));
+        let mut comparison = Comparison::of(application, records, &off, &elastic);
+        if let Some(case) = self.case {
+            comparison.help_rule = case.help_rule;
+        }
+        let mut text = String::new();
+        for (twin, figures, history) in [
+            (Twin::Off, &comparison.off, &off),
+            (Twin::Elastic, &comparison.elastic, &elastic),
+        ] {
+            write!(text, "    {twin:?}: {figures}")?;
+            if let Some(measure) = self.case.and_then(|case| case.measure) {
+                write!(text, "; {}", measure(records, history))?;
+            }
+            writeln!(text)?;
+        }
+        let ideal_drains_s = Vec::from_iter(comparison.ideals.iter().map(|it| it.drained_s - it.length_s));
         write!(text, "    Ideal: drains in {ideal_drains_s:.1?} s")?;
-        let cost_s = time::seconds(records.iter().map(|record| record.cost).sum());
-        let comparison = Comparison {
-            off,
-            elastic,
-            ideals,
-            batch_time_s: application.batch_time_s(),
-            handover_s,
-            step_s: application.step_s(cost_s / records.len().max(1) as f64),
-        };
-        if let Some(efficiency) = comparison.efficiency() {
-            write!(text, "; efficiency {efficiency:.2}")?;
+        if let Some((efficiency, bare)) = comparison.efficiency().zip(comparison.efficiency_with(0.0)) {
+            write!(
+                text,
+                "; efficiency {efficiency:.2}, without an allowance {bare:.2}"
+            )?;
         }
         Ok(Outcome {
             comparison,
@@ -138,14 +172,19 @@ impl Pair {
         let name = self.name();
         match outcome {
             Ok(outcome) => {
-                summary.add(&name, &outcome.comparison);
+                if let Some(case) = self.case {
+                    summary.add_known(case.name, &outcome.comparison, self.known_failures);
+                }
+                summary.add(&name, &outcome.comparison, self.known_failures);
                 out.write_all(outcome.traces.as_bytes())?;
                 let mut is_good = true;
                 for verdict in outcome.comparison.verdicts() {
                     if let Some(violation) = verdict.violation {
                         is_good = false;
                         let oracle = verdict.oracle.name();
-                        writeln!(out, "--- seed {name}: VIOLATED: {oracle}: {violation}")?;
+                        let is_known = self.known_failures.contains(&verdict.oracle);
+                        let label = if is_known { "known to fail" } else { "VIOLATED" };
+                        writeln!(out, "--- seed {name}: {label}: {oracle}: {violation}")?;
                     }
                 }
                 if is_good {
@@ -161,13 +200,18 @@ impl Pair {
                 writeln!(out, "--- seed {name}: ABORTED: {error:#}\n{}", self.application())?;
             }
         }
-        let case = self
-            .case
-            .map_or_else(String::new, |case| format!(" --case {}", case.name));
+        let mut flags = match self.case {
+            Some(case) => format!(" --case {}", case.name),
+            None if self.is_basic => " --basic".to_owned(),
+            None => String::new(),
+        };
+        for setting in self.settings {
+            write!(flags, " --set {setting}")?;
+        }
         let seed = self.seed;
         writeln!(
             out,
-            "    replay: cargo xtask sim --twins{case} --trace --first {seed} --seeds 1"
+            "    replay: cargo xtask sim --twins{flags} --trace --first {seed} --seeds 1"
         )?;
         Ok(())
     }
@@ -194,10 +238,12 @@ fn select(name: Option<&str>) -> Result<Vec<Option<&'static Case>>> {
 ///
 /// # Errors
 ///
-/// Fails if the case is unknown, or `out` cannot be written.
+/// Fails if the case is unknown, the broker rejects a setting, or `out` cannot be written.
 pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
+    let overrides = Overrides::default().with(options.settings, Twin::Elastic);
+    Broker::start(1, overrides).context("cannot apply --set")?;
     let cases = select(options.case)?.into_iter();
-    let pairs = cases.flat_map(|case| options.seeds.clone().map(move |seed| Pair { seed, case }));
+    let pairs = cases.flat_map(|case| options.pairs(case));
     let pairs = &Mutex::new(pairs.enumerate());
     let mut summary = Summary::default();
     std::thread::scope(|scope| {

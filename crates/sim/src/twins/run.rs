@@ -1,17 +1,21 @@
-//! One twin: the loop of events, the producer and the autoscaler.
+//! One twin: the loop of events, the producer, retention and the autoscaler.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Caller;
+use anabranch_core::ids::Offset;
 use anabranch_wire::batch::BatchBuilder;
 use anyhow::{Result, ensure};
 
-use super::application::{Application, Scaling};
+use super::application::{Application, Retention, Scaling};
 use super::broker::{Broker, clocks_at};
 use super::history::History;
 use super::input::{Record, arrived_by, fraction};
 use super::member::{Event, Member, commit_request};
 use super::oracles::{MERGE_WATCH_S, merge_deadline_s};
+use super::settings::Overrides;
 use super::time::{EventQueue, Micros, ORIGIN, micros, seconds};
 use crate::rng::Rng;
 
@@ -26,8 +30,8 @@ const AUTOSCALER_INTERVAL_S: f64 = 15.0;
 /// A run gives up when no record has arrived or been processed for so long.
 const STALL_MAX: Micros = 900_000_000;
 
-/// A run with so many events is in an endless loop.
-const STEPS_MAX: u64 = 20_000_000;
+/// A run is aborted when its events and [`Broker::effort`] add up to this. Unlike a timeout, that can be replayed.
+const EFFORT_MAX: usize = 10_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Twin {
@@ -39,7 +43,17 @@ pub(super) enum Twin {
 enum Action {
     Produce,
     Autoscale,
+    Delete(Retention),
     Member(usize, Event),
+}
+
+/// The records that were written to a partition.
+#[derive(Clone, Default)]
+struct Written {
+    /// By offset.
+    ids: Vec<u32>,
+    /// How many of them retention has deleted.
+    deleted: usize,
 }
 
 /// Everything of a run but its members.
@@ -51,6 +65,8 @@ pub(super) struct World<'a> {
     queue: EventQueue<Action>,
     /// When each connection of the shared database is free.
     database: Vec<Micros>,
+    /// By partition.
+    written: Vec<Written>,
 }
 
 impl World<'_> {
@@ -60,6 +76,39 @@ impl World<'_> {
 
     pub(super) fn schedule(&mut self, at: Micros, member: usize, event: Event) {
         self.queue.push(at, Action::Member(member, event));
+    }
+
+    pub(super) fn has_deleted(&self, partition: i32) -> bool {
+        self.written[partition as usize].deleted > 0
+    }
+
+    /// Notes that a member's offset reset has skipped these offsets, which may be those of a slice.
+    pub(super) fn note_skipped(&mut self, partition: i32, offsets: Range<Offset>) {
+        let ids = &self.written[partition as usize].ids;
+        let index =
+            |offset| SliceOffset::from_wire(offset).map_or(0, |at| ids.len().min(at.offset() as usize));
+        let skipped = ids.get(index(offsets.start)..index(offsets.end));
+        self.history.note_expired(skipped.unwrap_or_default(), self.now());
+    }
+
+    /// Deletes the records that are due, and schedules the next check.
+    fn delete(&mut self, retention: Retention) -> Result<()> {
+        let now = self.now();
+        let first_kept = ((seconds(now) - retention.from_s) * retention.records_per_s) as u32;
+        for (partition, written) in (0..).zip(&mut self.written) {
+            let below = written.ids.partition_point(|id| *id < first_kept);
+            if below > written.deleted {
+                self.broker.delete_records(partition, below as Offset)?;
+                self.history
+                    .note_expired(&written.ids[written.deleted..below], now);
+                written.deleted = below;
+            }
+        }
+        let next = now + micros(retention.check_interval_s);
+        if next <= micros(retention.to_s) {
+            self.queue.push(next, Action::Delete(retention));
+        }
+        Ok(())
     }
 
     /// Returns when a call of this duration ends that a member makes now, after it has waited for the database.
@@ -81,7 +130,7 @@ struct Run<'a> {
     /// Draws the same start times and member ids in both twins.
     rng: Rng,
     produced: usize,
-    steps: u64,
+    steps: usize,
 }
 
 /// Runs one twin to its end. Returns what its members saw, and its trace if `is_traced`.
@@ -102,7 +151,7 @@ pub(super) fn run_longer(
     is_traced: bool,
     extra: Micros,
 ) -> Result<(History, Vec<String>)> {
-    let mut broker = Broker::start(application.partitions, &settings(application, twin))?;
+    let mut broker = Broker::start(application.partitions, Overrides::of(application, twin))?;
     broker.trace = is_traced.then(Vec::new);
     let mut run = Run {
         world: World {
@@ -112,6 +161,7 @@ pub(super) fn run_longer(
             history: History::new(records.len(), application.partitions),
             queue: EventQueue::new(),
             database: vec![ORIGIN; application.cost.connections.unwrap_or(0)],
+            written: vec![Written::default(); application.partitions as usize],
         },
         members: Vec::new(),
         rng: Rng::new(!application.seed),
@@ -134,20 +184,6 @@ pub(super) fn run_longer(
     Ok((run.world.history, run.world.broker.trace.unwrap_or_default()))
 }
 
-fn settings(application: &Application, twin: Twin) -> Vec<(String, Option<String>)> {
-    let mut settings = Vec::new();
-    let mut set = |name: &str, value: &str| settings.push((name.to_owned(), Some(value.to_owned())));
-    if twin == Twin::Off {
-        set("elastic.mode", "off");
-    } else if application.is_declared {
-        set("elastic.order", "key");
-    }
-    if let Some(delay_s) = application.merge_delay_s {
-        set("elastic.merge.delay.ms", &format!("{:.0}", delay_s * 1e3));
-    }
-    settings
-}
-
 impl Run<'_> {
     fn set_up(&mut self) {
         let application = self.world.application;
@@ -156,30 +192,42 @@ impl Run<'_> {
         let request = commit_request("", -1, offsets);
         let broker = &mut self.world.broker;
         broker.request(|groups, topics, now| groups.commit(now, topics, &Caller::default(), &request));
-        for member in 0..application.members {
-            match application.scaling {
-                Scaling::Joins { early, at_s } if member >= early => self.add_member(at_s, LATE_STARTS_S),
-                _ => self.add_member(seconds(ORIGIN), EARLY_STARTS_S),
+        for machine in 0..application.members {
+            for lifetime in application.lifetimes(machine) {
+                match lifetime.from_s {
+                    Some(from_s) => self.add_member(machine, from_s, LATE_STARTS_S),
+                    None => self.add_member(machine, seconds(ORIGIN), EARLY_STARTS_S),
+                }
+                if let Some(to_s) = lifetime.to_s {
+                    let event = match application.scaling {
+                        Scaling::Kill { .. } => Event::Kill,
+                        _ => Event::Close,
+                    };
+                    self.world.schedule(micros(to_s), self.members.len() - 1, event);
+                }
             }
         }
         let queue = &mut self.world.queue;
-        match application.scaling {
-            Scaling::Kill { at_s } => {
-                queue.push(micros(at_s), Action::Member(application.members - 1, Event::Kill));
-            }
-            Scaling::Autoscaler { .. } => queue.push(micros(AUTOSCALER_INTERVAL_S), Action::Autoscale),
-            Scaling::Fixed | Scaling::Joins { .. } => {}
+        if let Scaling::Autoscaler { .. } = application.scaling {
+            queue.push(micros(AUTOSCALER_INTERVAL_S), Action::Autoscale);
+        }
+        if let Some(retention) = application.retention {
+            queue.push(micros(retention.from_s), Action::Delete(retention));
         }
         if let Some(first) = self.world.records.first() {
             queue.push(first.arrival, Action::Produce);
         }
     }
 
-    fn add_member(&mut self, from_s: f64, within_s: f64) {
+    fn add_member(&mut self, machine: usize, from_s: f64, within_s: f64) {
         let index = self.members.len();
         let starts = micros(from_s + within_s * fraction(&mut self.rng));
-        self.members
-            .push(Member::new(index, self.world.application, self.rng.bits()));
+        self.members.push(Member::new(
+            index,
+            machine,
+            self.world.application,
+            self.rng.bits(),
+        ));
         self.world.schedule(starts, index, Event::Start);
     }
 
@@ -198,9 +246,12 @@ impl Run<'_> {
         let world = &mut self.world;
         self.steps += 1;
         ensure!(
-            self.steps < STEPS_MAX,
-            "the run has not ended after {STEPS_MAX} events, at {} s",
-            seconds(world.now())
+            self.steps + world.broker.effort < EFFORT_MAX,
+            "the run has reached its limit of effort at {:.0} s, after {} events and {} revocations, with {} records left",
+            seconds(world.now()),
+            self.steps,
+            world.history.revocations.len(),
+            world.history.unprocessed
         );
         let next_timer = world.broker.next_timer();
         let next_action = world.queue.next_time();
@@ -212,6 +263,7 @@ impl Run<'_> {
             match action {
                 Action::Produce => self.produce()?,
                 Action::Autoscale => self.autoscale(),
+                Action::Delete(retention) => world.delete(retention)?,
                 Action::Member(index, event) => self.members[index].handle(world, event)?,
             }
         }
@@ -244,6 +296,9 @@ impl Run<'_> {
                 world.broker.append(record.partition, full)?;
                 world.broker.sync();
             }
+            world.written[record.partition as usize]
+                .ids
+                .push(self.produced as u32);
             self.produced += 1;
         }
         for (partition, batch) in batches.into_iter().filter(|(_, batch)| !batch.is_empty()) {
@@ -267,7 +322,7 @@ impl Run<'_> {
         let desired = needed.unwrap_or(self.members.len() as u64);
         self.world.history.desired_members.push(desired);
         while self.members.len() < members_max.min(desired as usize) {
-            self.add_member(now_s, LATE_STARTS_S);
+            self.add_member(self.members.len(), now_s, LATE_STARTS_S);
         }
         let next_s = now_s + AUTOSCALER_INTERVAL_S;
         if next_s < self.world.application.calm_from_s {

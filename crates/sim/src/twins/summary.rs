@@ -1,15 +1,13 @@
 //! The totals of a set of seeds, and whether they pass.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::history::percentile;
-use super::oracles::{Comparison, EFFICIENCY_MIN, Oracle};
+use super::oracles::{Comparison, Drift, EFFICIENCY_MIN, Ideal, LONG_BACKLOG_S, Oracle};
 
 /// The least median efficiency.
 const MEDIAN_EFFICIENCY_MIN: f64 = 0.9;
-
-/// The efficiency is also shown for the applications whose steps take at most so many seconds.
-const SHORT_STEP_S: f64 = 10.0;
 
 /// How many of the worst seeds, and of each oracle's failing seeds, are listed.
 const LISTED: usize = 5;
@@ -27,6 +25,15 @@ struct Failure {
     description: String,
 }
 
+/// How often each exemption was used.
+#[derive(Default)]
+struct Exemptions {
+    joins_and_leaves: usize,
+    merges: usize,
+    hot_keys: usize,
+    off_losses: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Summary {
     runs: usize,
@@ -34,20 +41,33 @@ pub(super) struct Summary {
     tallies: [Tally; Oracle::ALL.len()],
     /// Ascending.
     efficiencies: Vec<f64>,
-    /// Those of applications with short steps.
-    with_short_steps: Vec<f64>,
+    /// Those without the allowance, ascending: of all incidents, and of long backlogs.
+    without_allowance: Vec<f64>,
+    of_long_backlogs: Vec<f64>,
+    exemptions: Exemptions,
+    /// For each case and oracle that is known to fail, in how many seeds it has.
+    known: BTreeMap<(&'static str, &'static str), usize>,
     /// The worst first.
     worst: Vec<Failure>,
     /// Runs that have ended in an error or a panic.
     aborted: Vec<String>,
 }
 
+fn insert_sorted(ascending: &mut Vec<f64>, value: f64) {
+    ascending.insert(ascending.partition_point(|other| *other < value), value);
+}
+
 impl Summary {
-    /// Counts a run. `name` is its seed, or its case and seed.
-    pub(super) fn add(&mut self, name: &str, comparison: &Comparison) {
+    /// Counts a run. `name` is its seed, or its case and seed. The `known` oracles are left out.
+    pub(super) fn add(&mut self, name: &str, comparison: &Comparison, known: &[Oracle]) {
         self.runs += 1;
+        self.exemptions.joins_and_leaves += comparison.elastic.moves.exempt;
+        self.exemptions.merges += comparison.settling.map_or(0, |settling| settling.exempt);
+        self.exemptions.hot_keys += usize::from(comparison.drift == Drift::HotKey);
+        self.exemptions.off_losses += usize::from(comparison.off.expired > 0);
+        let verdicts = comparison.verdicts();
         let mut violations = Vec::new();
-        for verdict in comparison.verdicts() {
+        for verdict in verdicts.into_iter().filter(|it| !known.contains(&it.oracle)) {
             let tally = &mut self.tallies[verdict.oracle as usize];
             tally.applied += 1;
             if let Some(violation) = verdict.violation {
@@ -56,11 +76,16 @@ impl Summary {
             }
         }
         let mut excess = comparison.slowest().0;
-        if let Some(efficiency) = comparison.efficiency() {
-            self.efficiencies.push(efficiency);
-            self.efficiencies.sort_by(f64::total_cmp);
-            self.with_short_steps
-                .extend((comparison.step_s <= SHORT_STEP_S).then_some(efficiency));
+        if let Some(efficiency) = comparison.efficiency()
+            && let Some(bare) = comparison.efficiency_with(0.0)
+            && !known.contains(&Oracle::Help)
+        {
+            insert_sorted(&mut self.efficiencies, efficiency);
+            insert_sorted(&mut self.without_allowance, bare);
+            let is_long_backlog = |it: &Ideal| it.length_s == 0.0 && it.drained_s >= LONG_BACKLOG_S;
+            if comparison.ideals.iter().any(is_long_backlog) {
+                insert_sorted(&mut self.of_long_backlogs, bare);
+            }
             excess = excess.max(EFFICIENCY_MIN / efficiency);
         }
         if !violations.is_empty() {
@@ -68,6 +93,17 @@ impl Summary {
             self.worst.push(Failure { excess, description });
             self.worst.sort_by(|a, b| b.excess.total_cmp(&a.excess));
             self.worst.truncate(LISTED);
+        }
+    }
+
+    /// Counts the known failures in one run of a case. The set fails if one of them never happens.
+    pub(super) fn add_known(&mut self, case: &'static str, comparison: &Comparison, known: &[Oracle]) {
+        let verdicts = comparison.verdicts();
+        for oracle in known {
+            let fails = verdicts
+                .iter()
+                .any(|it| it.oracle == *oracle && it.violation.is_some());
+            *self.known.entry((case, oracle.name())).or_default() += usize::from(fails);
         }
     }
 
@@ -98,7 +134,9 @@ impl Summary {
     }
 
     pub(super) fn passes(&self) -> bool {
-        self.aborted.is_empty() && Oracle::ALL.into_iter().all(|oracle| self.is_met(oracle))
+        self.aborted.is_empty()
+            && self.known.values().all(|seeds| *seeds > 0)
+            && Oracle::ALL.into_iter().all(|oracle| self.is_met(oracle))
     }
 }
 
@@ -128,13 +166,40 @@ impl fmt::Display for Summary {
                 "efficiency: median {median:.2} (required {MEDIAN_EFFICIENCY_MIN}), \
                  5th percentile {low:.2} (required {EFFICIENCY_MIN})"
             )?;
-            let short = &self.with_short_steps;
-            let met = short.iter().filter(|value| **value >= EFFICIENCY_MIN).count();
-            writeln!(
-                out,
-                "efficiency: {met} of the {} with steps of at most {SHORT_STEP_S} s reach {EFFICIENCY_MIN}",
-                short.len()
-            )?;
+        }
+        for (which, values) in [
+            ("all", &self.without_allowance),
+            ("long backlogs", &self.of_long_backlogs),
+        ] {
+            if let Some(median) = percentile(values, 50) {
+                let met = values.iter().filter(|value| **value >= EFFICIENCY_MIN).count();
+                writeln!(
+                    out,
+                    "without the allowance, {which}: median {median:.2}, {met} of {} reach {EFFICIENCY_MIN}",
+                    values.len()
+                )?;
+            }
+        }
+        let Exemptions {
+            joins_and_leaves,
+            merges,
+            hot_keys,
+            off_losses,
+        } = self.exemptions;
+        writeln!(
+            out,
+            "exempt: {joins_and_leaves} revocations for joins and leaves, {merges} for merges, \
+             {hot_keys} seeds for a hot key, {off_losses} in which the off twin loses records"
+        )?;
+        for ((case, oracle), seeds) in &self.known {
+            if *seeds == 0 {
+                writeln!(
+                    out,
+                    "FAILED: {case} no longer violates \"{oracle}\"; remove that from its known failures in cases.rs"
+                )?;
+            } else {
+                writeln!(out, "known to fail: {case}: {oracle}, in {seeds} of its seeds")?;
+            }
         }
         for failure in &self.worst {
             writeln!(out, "worst: {}", failure.description)?;

@@ -169,8 +169,12 @@ impl fmt::Display for Tally {
 pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
     let mut tally = Tally::default();
     for case in select(options.case)? {
-        for seed in options.seeds.clone() {
-            let pair = Pair { seed, case };
+        for pair in options.pairs(case) {
+            // `Cluster` shows neither retention nor members that leave, so the draws are always the basic ones.
+            let pair = Pair {
+                is_basic: true,
+                ..pair
+            };
             let application = pair.application();
             let trial =
                 Trial::run(&application).map_err(|error| error.context(format!("seed {}", pair.name())))?;

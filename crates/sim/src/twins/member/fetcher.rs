@@ -9,13 +9,13 @@ use anabranch_core::group::Caller;
 use anabranch_core::ids::Offset;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchIter, DecompressLimits, records};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 use super::Event;
 use crate::twins::application::{Application, Commit, Library};
 use crate::twins::broker::FetchedPartition;
 use crate::twins::run::World;
-use crate::twins::time::{Micros, ORIGIN};
+use crate::twins::time::{Micros, ORIGIN, micros};
 
 /// librdkafka's `queued.min.messages`, `fetch.queue.backoff.ms` and `fetch.error.backoff.ms`.
 const QUEUED_RECORDS_MAX: usize = 100_000;
@@ -199,7 +199,13 @@ impl Fetcher {
                         .broker
                         .note(format_args!("pod{member} gets {count} records from {at}"));
                 }
-                Err(ErrorCode::OffsetOutOfRange) => bail!("the position {at} of pod{member} is out of range"),
+                Err(ErrorCode::OffsetOutOfRange) => {
+                    ensure!(
+                        world.has_deleted(partition),
+                        "the position {at} of pod{member} is out of range, but no record was deleted"
+                    );
+                    self.reset(world, partition, requested)?;
+                }
                 Err(error) => {
                     world
                         .broker
@@ -208,6 +214,29 @@ impl Fetcher {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Moves a position that is out of range to where `auto.offset.reset` says. Buffered records stay.
+    fn reset(&mut self, world: &mut World<'_>, partition: i32, from: Offset) -> Result<()> {
+        let application = world.application;
+        let to = world
+            .broker
+            .list_offset(&self.caller, partition, application.offset_reset)?;
+        world.broker.note(format_args!(
+            "pod{} resets {} to {}",
+            self.member,
+            Offsets(&[(partition, from)]),
+            Offsets(&[(partition, to)])
+        ));
+        world.note_skipped(partition, from..to);
+        let state = self.partitions.entry(partition).or_default();
+        state.fetch_offset = Some(to);
+        // Java's auto-commit sends the position, and librdkafka's only the offsets of records.
+        if application.library != Library::Librdkafka && matches!(application.commit, Commit::Timer(_)) {
+            state.stored = Some(to);
+        }
+        self.back_off(world, micros(application.round_trip_s));
         Ok(())
     }
 

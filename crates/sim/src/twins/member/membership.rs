@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anabranch_core::group::protocol::decode_assignment;
-use anabranch_core::group::{Answer, Caller, ConsumerHeartbeat, Heartbeat, JoinAnswer, JoinGroup, SyncGroup};
+use anabranch_core::group::{
+    Answer, Caller, ConsumerHeartbeat, Heartbeat, JoinAnswer, JoinGroup, LeaveGroup, Leaver, SyncGroup,
+};
 use anabranch_wire::ErrorCode;
 
 use super::fetcher::Fetcher;
@@ -121,6 +123,34 @@ impl Membership {
             self.id = format!("{:08x}-pod{}", self.rng.bits() as u32, self.member);
         } else {
             self.heartbeat_in(world, CLASSIC_HEARTBEAT_INTERVAL);
+        }
+    }
+
+    /// Leaves the group. A consumer that closes ignores the response.
+    pub(super) fn leave(&self, world: &mut World<'_>) {
+        let broker = &mut world.broker;
+        broker.note(format_args!("pod{} leaves", self.member));
+        if let Protocol::Consumer(_) = world.application.protocol {
+            let request = ConsumerHeartbeat {
+                version: 1,
+                group_id: GROUP.to_owned(),
+                member_id: self.id.clone(),
+                member_epoch: -1,
+                rebalance_timeout_ms: -1,
+                ..ConsumerHeartbeat::default()
+            };
+            let _ = broker.request(|groups, topics, now| {
+                groups.consumer_heartbeat(now, topics, [0; 16], &self.caller, &request)
+            });
+        } else {
+            let request = LeaveGroup {
+                group_id: GROUP.to_owned(),
+                members: vec![Leaver {
+                    member_id: self.id.clone(),
+                    instance_id: None,
+                }],
+            };
+            broker.request(|groups, topics, now| groups.leave(now, topics, &request));
         }
     }
 

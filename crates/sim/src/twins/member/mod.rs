@@ -5,23 +5,26 @@
 
 mod assignors;
 mod fetcher;
+mod key_cache;
 mod membership;
+mod offsets;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use anabranch_core::group::elastic::ClientSoftware;
-use anabranch_core::group::{Caller, CommitPartition, Connection, OffsetCommit, OffsetFetch, TopicRef};
-use anabranch_core::ids::Offset;
+use anabranch_core::group::{Caller, Connection};
 use anyhow::{Result, ensure};
 
 use super::application::{Application, Commit, Library, Protocol};
-use super::broker::{GROUP, Response, TOPIC};
-use super::history::Processing;
+use super::broker::Response;
+use super::history::{Processing, Revocation};
 use super::run::World;
 use super::time::{Micros, ORIGIN, micros, seconds};
 use fetcher::{Buffered, Fetcher};
+use key_cache::KeyCache;
 use membership::{Membership, Rebalance};
+pub(super) use offsets::commit_request;
 
 /// `retry.backoff.ms`, the same in both libraries.
 const RETRY_BACKOFF: Micros = 100_000;
@@ -32,6 +35,8 @@ const POLLS_AT_ONCE_MAX: u32 = 500_000;
 pub(super) enum Event {
     Start,
     Kill,
+    /// The application is told to finish its poll, commit and leave the group.
+    Close,
     Response(Response),
     /// The application thread has finished a task.
     Resume,
@@ -44,13 +49,14 @@ pub(super) enum Event {
 enum Task {
     /// Works for so many seconds at normal speed.
     Work(f64),
-    /// Runs the assignment callback, which no slowdown affects.
-    Prepare,
+    /// Spends so many seconds in a rebalance callback, which no slowdown affects.
+    Callback(f64),
     Process(Buffered),
     /// Commits, and waits for the response.
     Commit,
     Revoke(BTreeSet<i32>),
     Assign(BTreeSet<i32>),
+    Leave,
     /// Lets the library continue its rebalance after the callbacks.
     EndCallbacks {
         has_revoked: bool,
@@ -59,7 +65,7 @@ enum Task {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Thread {
-    /// The process has not started, or was killed.
+    /// The process has not started, or has ended.
     Stopped,
     Polling,
     Busy,
@@ -67,6 +73,10 @@ enum Thread {
 
 pub(super) struct Member {
     index: usize,
+    /// Which of the application's members this process is. A replacement has a new index on the same machine.
+    machine: usize,
+    is_closing: bool,
+    cache: KeyCache,
     membership: Membership,
     fetcher: Fetcher,
     thread: Thread,
@@ -82,31 +92,8 @@ pub(super) struct Member {
     next_lookup: Micros,
 }
 
-/// Builds an OffsetCommit of these partitions and offsets.
-pub(super) fn commit_request(
-    member_id: &str,
-    epoch: i32,
-    offsets: impl Iterator<Item = (i32, Offset)>,
-) -> OffsetCommit {
-    let partitions = offsets.map(|(partition, offset)| CommitPartition {
-        partition,
-        offset,
-        leader_epoch: -1,
-        metadata: None,
-    });
-    OffsetCommit {
-        version: 9,
-        group_id: GROUP.to_owned(),
-        generation_or_epoch: epoch,
-        member_id: member_id.to_owned(),
-        instance_id: None,
-        retention_ms: -1,
-        topics: vec![(TopicRef::Id(TOPIC), partitions.collect())],
-    }
-}
-
 impl Member {
-    pub(super) fn new(index: usize, application: &Application, seed: u64) -> Self {
+    pub(super) fn new(index: usize, machine: usize, application: &Application, seed: u64) -> Self {
         let (name, version) = match application.library {
             Library::Java3 => ("apache-kafka-java", "3.9.1"),
             Library::Java4 => ("apache-kafka-java", "4.3.1"),
@@ -122,6 +109,9 @@ impl Member {
         };
         Self {
             index,
+            machine,
+            is_closing: false,
+            cache: KeyCache::default(),
             membership: Membership::new(index, caller(2 * index + 1), seed),
             fetcher: Fetcher::new(index, caller(2 * index + 2)),
             thread: Thread::Stopped,
@@ -140,7 +130,8 @@ impl Member {
             Event::Start => self.start(world),
             _ if self.thread == Thread::Stopped => return Ok(()),
             Event::Kill => {
-                self.kill(world);
+                world.broker.note(format_args!("pod{} is killed", self.index));
+                self.stop(world);
                 return Ok(());
             }
             Event::Response(Response::Fetch(partitions)) => self.fetcher.receive(world, partitions)?,
@@ -152,6 +143,7 @@ impl Member {
                     return Ok(());
                 }
             }
+            Event::Close => self.is_closing = true,
             Event::Wake => {}
         }
         let mut polls = 0;
@@ -166,7 +158,7 @@ impl Member {
                 None => break,
             }
         }
-        if is_librdkafka {
+        if is_librdkafka && self.thread != Thread::Stopped {
             if self.next_commit <= world.now() {
                 self.auto_commit(world);
             }
@@ -181,12 +173,15 @@ impl Member {
         world.broker.connect(&self.membership.caller);
         world.broker.connect(&self.fetcher.caller);
         self.thread = Thread::Polling;
+        if world.now() >= 0 {
+            world.history.membership_changes.push(world.now());
+        }
         self.membership.start(world);
         self.restart_commit_timer(world);
     }
 
-    fn kill(&mut self, world: &mut World<'_>) {
-        world.broker.note(format_args!("pod{} is killed", self.index));
+    fn stop(&mut self, world: &mut World<'_>) {
+        world.history.membership_changes.push(world.now());
         world.broker.disconnect(self.index, &self.membership.caller);
         world.broker.disconnect(self.index, &self.fetcher.caller);
         self.fetcher.unassign(world, &self.fetcher.assigned());
@@ -196,6 +191,12 @@ impl Member {
     fn poll(&mut self, world: &mut World<'_>) -> Result<()> {
         let application = world.application;
         let is_java = application.library != Library::Librdkafka;
+        if self.is_closing {
+            self.process_batch(application);
+            self.run_revocation_callback(world);
+            self.tasks.extend([Task::Commit, Task::Leave]);
+            return Ok(());
+        }
         if is_java {
             self.membership.advance(world, &self.fetcher);
         }
@@ -270,6 +271,7 @@ impl Member {
             }
             Rebalance::Lost => {
                 self.batch.clear();
+                self.run_revocation_callback(world);
                 self.tasks.push_back(Task::Revoke(self.fetcher.assigned()));
                 self.tasks.push_back(Task::EndCallbacks { has_revoked: true });
                 return;
@@ -282,28 +284,45 @@ impl Member {
         let has_revoked = !revoked.is_empty();
         if has_revoked {
             self.process_batch(application);
-            // Java's cooperative consumer made its last auto-commit before it joined.
-            let is_java = application.library != Library::Librdkafka;
-            if !(is_auto && is_java && application.protocol == Protocol::Cooperative) {
-                self.tasks.push_back(Task::Commit);
+            let callback = Task::Callback(application.cost.revocation_s);
+            // Java's auto-commit comes before the callback. Its cooperative consumer made it before it joined.
+            if !is_auto || application.library == Library::Librdkafka {
+                self.tasks.extend([callback, Task::Commit]);
+            } else if application.protocol == Protocol::Cooperative {
+                self.tasks.push_back(callback);
+            } else {
+                self.tasks.extend([Task::Commit, callback]);
             }
             self.tasks.push_back(Task::Revoke(revoked));
         }
         if !added.is_empty() {
-            self.tasks.push_back(Task::Prepare);
+            self.tasks
+                .push_back(Task::Callback(application.cost.assignment_s));
             self.tasks.push_back(Task::Assign(added));
         }
         self.tasks.push_back(Task::EndCallbacks { has_revoked });
     }
 
+    fn run_revocation_callback(&mut self, world: &World<'_>) {
+        if !self.fetcher.assigned().is_empty() {
+            self.tasks
+                .push_back(Task::Callback(world.application.cost.revocation_s));
+        }
+    }
+
     fn begin(&mut self, world: &mut World<'_>, task: Task) {
         let application = world.application;
         let now = world.now();
-        let slowness = application.slowness_at(self.index, seconds(now));
+        let slowness = application.slowness_at(self.machine, seconds(now));
         let mut ends = now;
         match task {
             Task::Work(work_s) => ends += micros(work_s * slowness),
-            Task::Prepare => ends += micros(application.cost.assignment_s),
+            Task::Callback(_) if now < 0 && application.has_free_start => {}
+            Task::Callback(callback_s) => ends += micros(callback_s),
+            Task::Leave => {
+                self.membership.leave(world);
+                self.stop(world);
+            }
             Task::Process(buffered) => ends = self.process(world, buffered, slowness),
             Task::Commit => {
                 if self.commit(world) {
@@ -312,7 +331,11 @@ impl Member {
             }
             Task::Revoke(partitions) => {
                 if now >= 0 && !partitions.is_empty() {
-                    world.history.revocations.push(now);
+                    world.history.revocations.push(Revocation {
+                        at: now,
+                        member: self.index,
+                    });
+                    self.cache = KeyCache::default();
                 }
                 let index = self.index;
                 world
@@ -326,6 +349,9 @@ impl Member {
                     .broker
                     .note(format_args!("pod{index} is assigned {partitions:?}"));
                 self.fetcher.assign(world, &partitions);
+                if now < 0 {
+                    self.cache = KeyCache::warm(self.fetcher.assigned());
+                }
             }
             Task::EndCallbacks { has_revoked } => {
                 // So the Java members of one classic rebalance commit in step.
@@ -344,11 +370,19 @@ impl Member {
     /// Processes a record, and returns when that ends.
     fn process(&mut self, world: &mut World<'_>, buffered: Buffered, slowness: f64) -> Micros {
         let record = &world.records[buffered.id as usize];
+        let mut cost = record.cost;
+        if let Some(cache) = world.application.cost.cache
+            && self.cache.load(record)
+        {
+            cost += micros(cache.miss_s);
+        }
         let processing = Processing {
             began: world.now(),
-            ended: world.call_database((record.cost as f64 * slowness) as Micros),
+            ended: world.call_database((cost as f64 * slowness) as Micros),
         };
-        world.history.note_processing(buffered.id, record, processing);
+        world
+            .history
+            .note_processing(buffered.id, world.records, processing);
         self.uncommitted += 1;
         match world.application.commit {
             Commit::Timer(_) => {}
@@ -359,79 +393,5 @@ impl Member {
             _ => self.fetcher.store(buffered),
         }
         processing.ended
-    }
-
-    fn restart_commit_timer(&mut self, world: &mut World<'_>) {
-        if let Commit::Timer(interval_s) = world.application.commit {
-            self.next_commit = world.now() + micros(interval_s);
-            world.schedule(self.next_commit, self.index, Event::Wake);
-        }
-    }
-
-    fn auto_commit(&mut self, world: &mut World<'_>) {
-        if self.membership.is_stable() {
-            self.commit(world);
-        }
-        self.restart_commit_timer(world);
-    }
-
-    /// Commits the stored offsets, and returns whether there were any. Rejected ones stay for the next commit.
-    fn commit(&mut self, world: &mut World<'_>) -> bool {
-        self.uncommitted = 0;
-        let offsets = self.fetcher.offsets_to_commit(world.application);
-        if offsets.is_empty() {
-            return false;
-        }
-        let membership = &self.membership;
-        let request = commit_request(&membership.id, membership.epoch, offsets.iter().copied());
-        let response = world
-            .broker
-            .request(|groups, topics, now| groups.commit(now, topics, &membership.caller, &request));
-        for (partition, error) in response.into_iter().flat_map(|(_, partitions)| partitions) {
-            if error.is_ok() {
-                self.fetcher.note_committed(partition);
-                let now = world.now();
-                world.history.group_log.commit(now, partition, &offsets);
-            } else {
-                let index = self.index;
-                world
-                    .broker
-                    .note(format_args!("pod{index} cannot commit t-{partition}: {error:?}"));
-            }
-        }
-        let index = self.index;
-        let offsets = fetcher::Offsets(&offsets);
-        world.broker.note(format_args!("pod{index} commits {offsets}"));
-        true
-    }
-
-    /// Asks for the committed offsets of the partitions that have no position.
-    fn look_up_positions(&mut self, world: &mut World<'_>) {
-        if !self.fetcher.lacks_positions() || world.now() < self.next_lookup {
-            return;
-        }
-        let names_itself = world.application.is_java_kip848();
-        let membership = &self.membership;
-        let request = OffsetFetch {
-            group_id: GROUP.to_owned(),
-            member_id: names_itself.then(|| membership.id.clone()),
-            member_epoch: if names_itself { membership.epoch } else { -1 },
-            topics: Some(vec![(TopicRef::Id(TOPIC), self.fetcher.without_position())]),
-        };
-        let response = world
-            .broker
-            .request(|groups, topics, now| groups.fetch(now, topics, &membership.caller, &request));
-        let partitions = response.into_iter().flatten();
-        let found = Vec::from_iter(partitions.flat_map(|(_, partitions)| partitions));
-        // Both libraries repeat the whole request if one partition has a retriable error.
-        if found.iter().all(|one| one.error.is_ok()) {
-            for one in found {
-                self.fetcher.seek(one.partition, one.offset.max(0));
-            }
-        }
-        if self.fetcher.lacks_positions() {
-            self.next_lookup = world.now() + RETRY_BACKOFF;
-            world.schedule(self.next_lookup, self.index, Event::Wake);
-        }
     }
 }

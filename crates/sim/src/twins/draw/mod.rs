@@ -2,10 +2,17 @@
 //!
 //! The load is drawn first, in seconds of work. The number of records then gives the cost of one, so that every
 //! application takes about as long to simulate.
+//!
+//! This file has the basic draws, and `full` adds to them. CI runs basic seeds that once failed, so a basic seed
+//! must keep its application.
+
+mod full;
+
+pub(super) use full::application;
 
 use super::application::{
-    Application, Arrivals, Commit, Cost, Incident, Keys, Library, MERGE_DELAY_S, Protocol, Scaling, Slowdown,
-    Stream,
+    Application, Arrivals, Commit, Cost, Incident, Keys, Library, MERGE_DELAY_S, OffsetReset, Protocol,
+    Scaling, Slowdown, Stream,
 };
 use super::input::{COSTLY_KEY_IN, fraction};
 use crate::rng::Rng;
@@ -47,19 +54,16 @@ struct Draw {
     incidents: Vec<Incident>,
     slowdowns: Vec<Slowdown>,
     scaling: Scaling,
+    /// The members' slowness and the keys, if the load needs particular ones.
+    slowness: Option<Vec<f64>>,
+    keys: Option<Keys>,
+    record_max_s: f64,
 }
 
-/// Draws the application of a seed.
-pub(super) fn application(seed: u64) -> Application {
+/// Draws the application of a seed for `--basic`: a short incident, in which rebalances cost little.
+pub(super) fn basic(seed: u64) -> Application {
     let mut draw = Draw::new(seed);
-    match draw.rng.below(100) {
-        0..22 => draw.steady(),
-        22..37 => draw.bursts(),
-        37..62 => draw.backlog(),
-        62..79 => draw.hot_stream(),
-        79..90 => draw.slow_spell(),
-        _ => draw.slow_machine(),
-    }
+    draw.short_incident();
     draw.finish(seed)
 }
 
@@ -81,6 +85,9 @@ impl Draw {
             incidents: Vec::new(),
             slowdowns: Vec::new(),
             scaling: Scaling::Fixed,
+            slowness: None,
+            keys: None,
+            record_max_s: RECORD_MAX_S,
         }
     }
 
@@ -133,6 +140,17 @@ impl Draw {
             partitions,
         });
         self.incidents.push(Incident { from_s, to_s: from_s });
+    }
+
+    fn short_incident(&mut self) {
+        match self.rng.below(100) {
+            0..22 => self.steady(),
+            22..37 => self.bursts(),
+            37..62 => self.backlog(),
+            62..79 => self.hot_stream(),
+            79..90 => self.slow_spell(),
+            _ => self.slow_machine(),
+        }
     }
 
     fn steady(&mut self) {
@@ -269,22 +287,29 @@ impl Draw {
                 0.0
             },
             connections: self.rng.percent(10).then(|| 1 + self.rng.index(self.members / 2)),
+            ..Cost::default()
         }
     }
 
     /// Draws the clients and the costs, and turns the loads into records.
-    fn finish(mut self, seed: u64) -> Application {
+    fn finish(&mut self, seed: u64) -> Application {
         let work_s: f64 = self.loads.iter().map(|load| load.work_s).sum();
         let records_max = if self.rng.percent(4) { 300_000.0 } else { 40_000.0 };
         // What a record costs with its part of a full poll.
-        let record_s = (work_s / self.magnitude(1_000.0, records_max)).clamp(RECORD_MIN_S, RECORD_MAX_S);
-        let slowness = if self.rng.percent(20) {
+        let record_s = (work_s / self.magnitude(1_000.0, records_max)).clamp(RECORD_MIN_S, self.record_max_s);
+        let slowness = if let Some(slowness) = self.slowness.take() {
+            slowness
+        } else if self.rng.percent(20) {
             vec![1.0, self.between(1.0, 2.0), self.between(0.5, 1.0)]
         } else {
             vec![1.0]
         };
         let slowest = slowness.iter().copied().fold(1.0, f64::max);
-        let slowest = slowest * self.slowdowns.first().map_or(1.0, |slowdown| slowdown.factor);
+        let slowest = slowest
+            * self
+                .slowdowns
+                .first()
+                .map_or(1.0, |slowdown| slowdown.factor.max(1.0));
         let call_records_max = ((POLL_MAX_S / (record_s * slowest)) as usize).max(1);
         let library = match self.rng.below(10) {
             0 => Library::Java3,
@@ -302,7 +327,7 @@ impl Draw {
             Commit::Batch { records, .. } => records,
             _ => poll_records_max,
         };
-        let keys = self.keys();
+        let keys = self.keys.unwrap_or_else(|| self.keys());
         let cost = self.cost(commit, keys, call_records, record_s);
         let key_factor = 1.0 + (cost.costly_keys.unwrap_or(1.0) - 1.0) / f64::from(COSTLY_KEY_IN);
         let own_s = (record_s - cost.poll_s / call_records as f64) / key_factor;
@@ -336,6 +361,9 @@ impl Draw {
             seed,
             is_declared: self.rng.percent(50),
             merge_delay_s,
+            settings: Vec::new(),
+            retention: None,
+            offset_reset: OffsetReset::Latest,
             library,
             protocol: self.protocol(library),
             commit,
@@ -345,13 +373,14 @@ impl Draw {
             scaling: self.scaling,
             partitions: self.partitions,
             cost,
+            has_free_start: false,
             slowness,
             streams,
             send_interval_s: self.pick(&[0.1, 0.25, 0.25, 0.5]),
             batch_bytes: self.pick(&[16_384, 1_000_000]),
             value_bytes: self.pick(&[16, 100, 1_000]).min(value_bytes_max).max(4),
-            slowdowns: self.slowdowns,
-            incidents: self.incidents,
+            slowdowns: self.slowdowns.clone(),
+            incidents: self.incidents.clone(),
             calm_from_s,
         }
     }

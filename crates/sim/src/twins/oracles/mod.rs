@@ -1,11 +1,19 @@
 //! The figures of a twin, and the oracles that compare two twins. Times are in seconds.
 
+mod drift;
+mod moves;
+mod settling;
+
 use std::fmt;
 
-use super::application::{Application, Commit};
+use super::application::{Application, Commit, Scaling};
 use super::history::{History, percentile};
+use super::ideal::ideal_s;
 use super::input::{Record, arrived_by};
 use super::time::seconds;
+pub(super) use drift::Drift;
+use moves::Moves;
+use settling::Settling;
 
 /// An application is healthy if no record waits longer than this, plus its own batch time.
 const HEALTHY_WAIT_S: f64 = 10.0;
@@ -23,6 +31,9 @@ const REACTION_MIN_S: f64 = 3.0;
 /// Shorter incidents have no efficiency.
 const IDEAL_MIN_S: f64 = 60.0;
 
+/// A backlog is long from so many seconds on.
+pub(super) const LONG_BACKLOG_S: f64 = 600.0;
+
 /// The least efficiency of a seed. Members have spare capacity if they stay below it with the mode off.
 pub(super) const EFFICIENCY_MIN: f64 = 0.75;
 
@@ -38,8 +49,22 @@ pub(super) enum Oracle {
     NeverSlower,
     Help,
     Ends,
+    Settles,
+    FewMoves,
+    Together,
+    Retention,
     NoLoss,
     KeyOrder,
+}
+
+/// What *help* asks of an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HelpRule {
+    /// The ideal has an allowance of one step and one handover.
+    Usual,
+    NoAllowance,
+    /// The usual rule, also for an incident below [`IDEAL_MIN_S`].
+    AnyLength,
 }
 
 /// The result of an oracle that applies to a seed.
@@ -60,6 +85,9 @@ pub(super) struct Figures {
     pub(super) revocations: usize,
     pub(super) last_revocation_s: Option<f64>,
     pub(super) repeats: u64,
+    pub(super) moves: Moves,
+    /// The records that were never processed: those that retention deleted or an offset reset skipped, and the others.
+    pub(super) expired: usize,
     pub(super) unprocessed: usize,
     pub(super) out_of_order: usize,
     pub(super) first_slice_s: Option<f64>,
@@ -85,14 +113,23 @@ pub(super) struct Comparison {
     pub(super) ideals: Vec<Ideal>,
     pub(super) batch_time_s: f64,
     pub(super) handover_s: f64,
-    /// [`Application::step_s`]. No oracle depends on it.
+    /// [`Application::step_s`].
     pub(super) step_s: f64,
+    pub(super) help_rule: HelpRule,
+    pub(super) settling: Option<Settling>,
+    pub(super) drift: Drift,
+    /// Whether records are deleted, and no member is killed.
+    pub(super) races_retention: bool,
+}
+
+fn healthy_wait_s(application: &Application) -> f64 {
+    HEALTHY_WAIT_S + application.batch_time_s()
 }
 
 /// Returns the time allowed for one handover: a heartbeat for the old owner and one for the new, the call that the
-/// old owner finishes, and the new owner's assignment callback.
+/// old owner finishes, and the price of a rebalance.
 pub(super) fn handover_s(application: &Application, history: &History) -> f64 {
-    let callbacks_s = application.cost.poll_s + application.cost.assignment_s;
+    let callbacks_s = application.cost.poll_s + application.cost.rebalance_s();
     2.0 * seconds(history.heartbeat_interval).max(REACTION_MIN_S) + callbacks_s + HANDOVER_EXTRA_S
 }
 
@@ -109,11 +146,15 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Untouched,
         Self::NeverSlower,
         Self::Help,
         Self::Ends,
+        Self::Settles,
+        Self::FewMoves,
+        Self::Together,
+        Self::Retention,
         Self::NoLoss,
         Self::KeyOrder,
     ];
@@ -124,6 +165,10 @@ impl Oracle {
             Self::NeverSlower => "never slower",
             Self::Help => "help",
             Self::Ends => "it ends",
+            Self::Settles => "it settles",
+            Self::FewMoves => "few moves",
+            Self::Together => "together",
+            Self::Retention => "retention",
             Self::NoLoss => "no loss",
             Self::KeyOrder => "key order",
         }
@@ -132,9 +177,9 @@ impl Oracle {
     /// Returns the percentage of the seeds that must meet the oracle, of those that it applies to.
     pub(super) fn required_percent(self) -> usize {
         match self {
-            Self::Untouched | Self::NeverSlower => 99,
-            Self::Help => 95,
-            Self::Ends | Self::NoLoss | Self::KeyOrder => 100,
+            Self::Untouched | Self::NeverSlower | Self::Settles | Self::Retention => 99,
+            Self::Help | Self::Together => 95,
+            Self::Ends | Self::FewMoves | Self::NoLoss | Self::KeyOrder => 100,
         }
     }
 }
@@ -144,14 +189,19 @@ impl Figures {
         let waits = history.waits(records, history.ended);
         let drain_s = |to_s: f64| (seconds(history.drained(arrived_by(records, to_s))) - to_s).max(0.0);
         let incidents = application.incidents.iter();
+        let expired = (0..records.len())
+            .filter(|id| history.is_lost_to_retention(*id))
+            .count();
         Self {
             drains_s: incidents.map(|incident| drain_s(incident.to_s)).collect(),
             p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
             longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
             revocations: history.revocations.len(),
-            last_revocation_s: history.revocations.last().copied().map(seconds),
+            last_revocation_s: history.revocations.last().map(|it| seconds(it.at)),
             repeats: history.repeats,
-            unprocessed: history.unprocessed,
+            moves: Moves::of(history),
+            expired,
+            unprocessed: history.unprocessed - expired,
             out_of_order: history.out_of_order.len(),
             first_slice_s: history.first_slice.map(seconds),
             shared_until_s: history.shared_until().map(seconds),
@@ -167,6 +217,16 @@ impl fmt::Display for Figures {
             "drains in {:.1?} s, p99 wait {:.1} s, longest {:.1} s, {} revocations, {} repeats",
             self.drains_s, self.p99_wait_s, self.longest_wait_s, self.revocations, self.repeats
         )?;
+        if self.moves.in_five_minutes > 0 {
+            write!(
+                out,
+                ", up to {} moves of a member in 5 minutes",
+                self.moves.in_five_minutes
+            )?;
+        }
+        if self.expired > 0 {
+            write!(out, ", {} records lost to retention", self.expired)?;
+        }
         match self.first_slice_s {
             Some(at_s) => write!(out, ", first slice at {at_s:.1} s"),
             None => write!(out, ", never split"),
@@ -175,6 +235,32 @@ impl fmt::Display for Figures {
 }
 
 impl Comparison {
+    pub(super) fn of(
+        application: &Application,
+        records: &[Record],
+        off: &History,
+        elastic: &History,
+    ) -> Self {
+        let ideals = application.incidents.iter().map(|incident| Ideal {
+            length_s: incident.to_s - incident.from_s,
+            drained_s: ideal_s(application, records, *incident),
+        });
+        let cost_s = seconds(records.iter().map(|record| record.cost).sum());
+        let is_killed = matches!(application.scaling, Scaling::Kill { .. });
+        Self {
+            off: Figures::of(application, records, off),
+            elastic: Figures::of(application, records, elastic),
+            ideals: ideals.collect(),
+            batch_time_s: application.batch_time_s(),
+            handover_s: handover_s(application, off),
+            step_s: application.step_s(cost_s / records.len().max(1) as f64),
+            help_rule: HelpRule::Usual,
+            settling: Settling::of(application, records, off, elastic),
+            drift: Drift::of(application, records, elastic),
+            races_retention: application.retention.is_some() && !is_killed,
+        }
+    }
+
     /// Returns the verdicts of the oracles that apply.
     pub(super) fn verdicts(&self) -> Vec<Verdict> {
         let applying = Oracle::ALL.into_iter().filter(|oracle| self.applies(*oracle));
@@ -187,10 +273,15 @@ impl Comparison {
 
     fn applies(&self, oracle: Oracle) -> bool {
         match oracle {
+            // An off twin that has skipped records is no measure.
+            Oracle::NeverSlower | Oracle::Settles | Oracle::Retention if self.off.expired > 0 => false,
             Oracle::Untouched => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
             Oracle::Help => self.efficiency().is_some(),
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
-            Oracle::NeverSlower | Oracle::NoLoss | Oracle::KeyOrder => true,
+            Oracle::Settles => self.settling.is_some(),
+            Oracle::Together => matches!(self.drift, Drift::Repeats(_)),
+            Oracle::Retention => self.races_retention,
+            Oracle::NeverSlower | Oracle::FewMoves | Oracle::NoLoss | Oracle::KeyOrder => true,
         }
     }
 
@@ -207,6 +298,11 @@ impl Comparison {
                 Some(format!("the efficiency is {efficiency:.2}"))
             }
             Oracle::Ends => self.late_merge(),
+            Oracle::Settles => self.settling?.violation(),
+            Oracle::FewMoves => elastic.moves.violation(),
+            Oracle::Together => self.drift.violation(),
+            Oracle::Retention => (elastic.expired > 0)
+                .then(|| format!("{} records are lost, and none with the mode off", elastic.expired)),
             Oracle::NoLoss => (off.unprocessed + elastic.unprocessed > 0).then(|| {
                 format!(
                     "{} records are never processed, and {} with the mode off",
@@ -252,18 +348,30 @@ impl Comparison {
         slowest
     }
 
-    /// Returns the elastic twin's ideal time over its actual time, in its worst incident. Returns `None` unless an
-    /// incident is long enough, and leaves capacity unused with the mode off.
+    /// Returns the efficiency by which *help* judges, or `None` if that does not apply.
     pub(super) fn efficiency(&self) -> Option<f64> {
+        self.efficiency_with(match self.help_rule {
+            HelpRule::NoAllowance => 0.0,
+            HelpRule::Usual | HelpRule::AnyLength => self.step_s + self.handover_s,
+        })
+    }
+
+    /// Returns the elastic twin's ideal time, plus an allowance, over its actual time in its worst incident. Returns
+    /// `None` unless an incident is long enough and leaves capacity unused with the mode off, and no record expires.
+    pub(super) fn efficiency_with(&self, allowance_s: f64) -> Option<f64> {
+        if self.off.expired + self.elastic.expired > 0 {
+            return None;
+        }
         let incidents = self
             .ideals
             .iter()
             .zip(&self.off.drains_s)
             .zip(&self.elastic.drains_s);
         let efficiencies = incidents.filter_map(|((ideal, off_s), elastic_s)| {
-            let efficiency = |drain_s: f64| (ideal.drained_s / (ideal.length_s + drain_s)).min(1.0);
-            let applies = ideal.drained_s >= IDEAL_MIN_S && efficiency(*off_s) < EFFICIENCY_MIN;
-            applies.then(|| efficiency(*elastic_s))
+            let is_long = ideal.drained_s >= IDEAL_MIN_S || self.help_rule == HelpRule::AnyLength;
+            let has_spare_capacity = ideal.drained_s / (ideal.length_s + off_s) < EFFICIENCY_MIN;
+            let efficiency = (ideal.drained_s + allowance_s) / (ideal.length_s + elastic_s);
+            (is_long && has_spare_capacity).then_some(efficiency.min(1.0))
         });
         efficiencies.reduce(f64::min)
     }

@@ -1,7 +1,10 @@
+mod long_runs;
+mod members;
+
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};
 use super::input::Record;
-use super::oracles::Oracle;
+use super::oracles::{Drift, Figures, HelpRule, Ideal, Oracle};
 use super::time::micros;
 use super::*;
 
@@ -43,6 +46,10 @@ fn healthy() -> Comparison {
         batch_time_s: 0.0,
         handover_s: 7.0,
         step_s: 0.0,
+        help_rule: HelpRule::NoAllowance,
+        settling: None,
+        drift: Drift::Unmeasured,
+        races_retention: false,
     }
 }
 
@@ -74,7 +81,7 @@ fn violated_after(mut twins: Comparison, change: impl FnOnce(&mut Comparison)) -
 fn passes(sets: &[(usize, &Comparison)]) -> bool {
     let mut summary = Summary::default();
     for &(seeds, twins) in sets {
-        (0..seeds).for_each(|_| summary.add("1", twins));
+        (0..seeds).for_each(|_| summary.add("1", twins, &[]));
     }
     summary.passes()
 }
@@ -151,7 +158,7 @@ fn a_record_that_is_lost_repeated_or_begun_before_its_predecessor_ends_is_notice
     let mut history = History::new(records.len(), 1);
     for (id, began) in [(0, 0), (1, 10), (2, 19), (1, 30)] {
         let ended = began + 10;
-        history.note_processing(id, &records[id as usize], Processing { began, ended });
+        history.note_processing(id, &records, Processing { began, ended });
     }
     assert_eq!(history.out_of_order, [2]);
     let mut twins = healthy();
@@ -280,4 +287,79 @@ fn an_unknown_case_is_rejected_with_the_known_names() {
         error.contains("\"sink\"") && error.contains("sink_backlog"),
         "{error}"
     );
+}
+
+#[test]
+fn help_allows_for_one_step_and_one_handover() {
+    let allowed = |drain_s| Comparison {
+        help_rule: HelpRule::Usual,
+        step_s: 43.0,
+        ..backlog(drain_s)
+    };
+    assert_eq!(allowed(200.0).efficiency_with(0.0), Some(0.5));
+    assert_eq!(violated(&allowed(200.0)), []);
+    assert_eq!(violated(&allowed(201.0)), [Oracle::Help]);
+    let mut short = allowed(201.0);
+    short.ideals[0].drained_s = 30.0;
+    assert_eq!(violated(&short), []);
+    assert_eq!(
+        violated_after(short, |it| it.help_rule = HelpRule::AnyLength),
+        [Oracle::Help]
+    );
+    let mut application = small_backlog();
+    assert_eq!(application.step_s(0.1), 5.0, "librdkafka's commit interval");
+    application.library = Library::Java4;
+    assert_eq!(application.step_s(0.1), 0.1);
+}
+
+#[test]
+fn a_known_failure_must_happen_and_excuses_no_other() {
+    let passes = |twins: &Comparison| {
+        let mut summary = Summary::default();
+        summary.add_known("case", twins, &[Oracle::Help]);
+        summary.add("case 1", twins, &[Oracle::Help]);
+        summary.passes()
+    };
+    assert!(passes(&backlog(200.0)));
+    assert!(!passes(&backlog(100.0)), "the oracle is met");
+    assert!(!passes(&healthy()), "the oracle does not apply");
+    assert!(!passes(&backlog(500.0)), "the elastic twin is slower too");
+}
+
+#[test]
+fn a_setting_reaches_the_elastic_group_or_both_brokers() {
+    let mut application = small_backlog();
+    for text in [
+        "elastic.merge.delay.ms=9000",
+        "elastic.mode=off",
+        "group.initial.rebalance.delay.ms=3000",
+    ] {
+        text.parse::<Setting>().unwrap().apply(&mut application);
+    }
+    assert_eq!(application.merge_delay_s(), 9.0);
+    assert_eq!(history_of(&application, Twin::Elastic).first_slice, None);
+    Setting::new("elastic.mode", "slices").apply(&mut application);
+    let off = Overrides::of(&application, Twin::Off);
+    assert_eq!(off.group["elastic.mode"], "off");
+    assert_eq!(off.broker["group.initial.rebalance.delay.ms"], "3000");
+}
+
+#[test]
+fn a_bad_setting_is_rejected_before_any_run() {
+    let error = "elastic.mode".parse::<Setting>().unwrap_err();
+    assert!(error.to_string().contains("KEY=VALUE"), "{error}");
+    for key in ["elastic.mood", "elastic.mode", "elastic.interval.ms"] {
+        let options = Options {
+            seeds: 1..2,
+            case: None,
+            has_default_seeds: false,
+            is_basic: false,
+            settings: &[Setting::new(key, "soon")],
+            is_harm_only: false,
+            is_traced: false,
+            jobs: 1,
+        };
+        let error = run(&mut Vec::new(), &options).unwrap_err();
+        assert!(format!("{error:#}").contains(key), "{error:#}");
+    }
 }

@@ -1,0 +1,109 @@
+//! A member's OffsetCommit and OffsetFetch requests, and their timers.
+
+use anabranch_core::group::{CommitPartition, OffsetCommit, OffsetFetch, TopicRef};
+use anabranch_core::ids::Offset;
+
+use super::{Event, Member, RETRY_BACKOFF, fetcher};
+use crate::twins::application::Commit;
+use crate::twins::broker::{GROUP, TOPIC};
+use crate::twins::run::World;
+use crate::twins::time::micros;
+
+/// Builds an OffsetCommit of these partitions and offsets.
+pub(in crate::twins) fn commit_request(
+    member_id: &str,
+    epoch: i32,
+    offsets: impl Iterator<Item = (i32, Offset)>,
+) -> OffsetCommit {
+    let partitions = offsets.map(|(partition, offset)| CommitPartition {
+        partition,
+        offset,
+        leader_epoch: -1,
+        metadata: None,
+    });
+    OffsetCommit {
+        version: 9,
+        group_id: GROUP.to_owned(),
+        generation_or_epoch: epoch,
+        member_id: member_id.to_owned(),
+        instance_id: None,
+        retention_ms: -1,
+        topics: vec![(TopicRef::Id(TOPIC), partitions.collect())],
+    }
+}
+
+impl Member {
+    pub(super) fn restart_commit_timer(&mut self, world: &mut World<'_>) {
+        if let Commit::Timer(interval_s) = world.application.commit {
+            self.next_commit = world.now() + micros(interval_s);
+            world.schedule(self.next_commit, self.index, Event::Wake);
+        }
+    }
+
+    pub(super) fn auto_commit(&mut self, world: &mut World<'_>) {
+        if self.membership.is_stable() {
+            self.commit(world);
+        }
+        self.restart_commit_timer(world);
+    }
+
+    /// Commits the stored offsets, and returns whether there were any. Rejected ones stay for the next commit.
+    pub(super) fn commit(&mut self, world: &mut World<'_>) -> bool {
+        self.uncommitted = 0;
+        let offsets = self.fetcher.offsets_to_commit(world.application);
+        if offsets.is_empty() {
+            return false;
+        }
+        let membership = &self.membership;
+        let request = commit_request(&membership.id, membership.epoch, offsets.iter().copied());
+        let response = world
+            .broker
+            .request(|groups, topics, now| groups.commit(now, topics, &membership.caller, &request));
+        for (partition, error) in response.into_iter().flat_map(|(_, partitions)| partitions) {
+            if error.is_ok() {
+                self.fetcher.note_committed(partition);
+                let now = world.now();
+                world.history.group_log.commit(now, partition, &offsets);
+            } else {
+                let index = self.index;
+                world
+                    .broker
+                    .note(format_args!("pod{index} cannot commit t-{partition}: {error:?}"));
+            }
+        }
+        let index = self.index;
+        let offsets = fetcher::Offsets(&offsets);
+        world.broker.note(format_args!("pod{index} commits {offsets}"));
+        true
+    }
+
+    /// Asks for the committed offsets of the partitions that have no position.
+    pub(super) fn look_up_positions(&mut self, world: &mut World<'_>) {
+        if !self.fetcher.lacks_positions() || world.now() < self.next_lookup {
+            return;
+        }
+        let names_itself = world.application.is_java_kip848();
+        let membership = &self.membership;
+        let request = OffsetFetch {
+            group_id: GROUP.to_owned(),
+            member_id: names_itself.then(|| membership.id.clone()),
+            member_epoch: if names_itself { membership.epoch } else { -1 },
+            topics: Some(vec![(TopicRef::Id(TOPIC), self.fetcher.without_position())]),
+        };
+        let response = world
+            .broker
+            .request(|groups, topics, now| groups.fetch(now, topics, &membership.caller, &request));
+        let partitions = response.into_iter().flatten();
+        let found = Vec::from_iter(partitions.flat_map(|(_, partitions)| partitions));
+        // Both libraries repeat the whole request if one partition has a retriable error.
+        if found.iter().all(|one| one.error.is_ok()) {
+            for one in found {
+                self.fetcher.seek(one.partition, one.offset.max(0));
+            }
+        }
+        if self.fetcher.lacks_positions() {
+            self.next_lookup = world.now() + RETRY_BACKOFF;
+            world.schedule(self.next_lookup, self.index, Event::Wake);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The settings of a twin's broker and group: those of its application, and those of `--set`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anabranch_core::config::{self, Values};
+use anyhow::{Context, Error, Result};
+
+use super::application::Application;
+use super::run::Twin;
+
+const MERGE_DELAY: &str = "elastic.merge.delay.ms";
+
+/// A setting of the elastic twin's group. One that groups cannot have goes to the brokers of both twins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    key: String,
+    value: String,
+}
+
+impl FromStr for Setting {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let parts = text.split_once('=');
+        let (key, value) = parts.with_context(|| format!("{text:?} has no value; write KEY=VALUE"))?;
+        Ok(Self::new(key.trim(), value.trim()))
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}={}", self.key, self.value)
+    }
+}
+
+impl Setting {
+    pub(super) fn new(key: &str, value: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            value: value.to_owned(),
+        }
+    }
+
+    /// Adds the setting to an application, whose merge deadline follows a new merge delay.
+    pub(super) fn apply(&self, application: &mut Application) {
+        if self.key == MERGE_DELAY
+            && let Ok(delay_ms) = self.value.parse::<f64>()
+        {
+            application.merge_delay_s = Some(delay_ms / 1e3);
+        }
+        application.settings.push(self.clone());
+    }
+}
+
+/// All values of one twin that are not the defaults.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Overrides {
+    pub(super) broker: Values,
+    pub(super) group: Values,
+}
+
+impl Overrides {
+    pub(super) fn of(application: &Application, twin: Twin) -> Self {
+        let mut overrides = Self::default();
+        let group = &mut overrides.group;
+        if twin == Twin::Off {
+            group.insert("elastic.mode".into(), "off".into());
+        } else if application.is_declared {
+            group.insert("elastic.order".into(), "key".into());
+        }
+        if let Some(delay_s) = application.merge_delay_s {
+            group.insert(MERGE_DELAY.into(), format!("{:.0}", delay_s * 1e3));
+        }
+        overrides.with(&application.settings, twin)
+    }
+
+    /// Adds settings. The last value of a key wins.
+    pub(super) fn with(mut self, settings: &[Setting], twin: Twin) -> Self {
+        for Setting { key, value } in settings {
+            if config::find(config::Scope::Group, key).is_err() {
+                self.broker.insert(key.clone(), value.clone());
+            } else if twin == Twin::Elastic {
+                self.group.insert(key.clone(), value.clone());
+            }
+        }
+        self
+    }
+}
