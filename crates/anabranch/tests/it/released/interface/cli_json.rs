@@ -24,6 +24,7 @@ const COMMANDS: &[&str] = &[
     "group split billing orders:0 --dry-run",
     "group merge billing orders:0 --dry-run",
     "advise audit --watch 1s --rate 10 --members 2",
+    "group enable audit --dry-run",
     "group enable audit",
     "group pause billing",
     "group resume billing",

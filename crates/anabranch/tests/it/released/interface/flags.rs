@@ -22,7 +22,9 @@ const VALUES: &[(&str, &str, &str)] = &[
 const BOOTSTRAP_ALIASES: [&str; 2] = ["--bootstrap-server", "--brokers"];
 
 /// The pages of `anabranch help`.
-const HELP_PAGES: [&str; 7] = ["start", "lag", "elastic", "queues", "offsets", "trouble", "kafka"];
+const HELP_PAGES: [&str; 8] = [
+    "start", "upstream", "lag", "elastic", "queues", "offsets", "trouble", "kafka",
+];
 
 pub(super) fn observe(entries: &mut Entries) {
     observe_command("", entries);
