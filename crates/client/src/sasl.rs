@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::connection::{decode, encode};
 use crate::scram::{Proven, Started};
-use crate::{Credentials, ErrorKind, Foreign, printable};
+use crate::{Credentials, ErrorKind, Foreign, Token, printable};
 
 /// The correlation id of every SASL request. Client libraries count upwards from 0, so a relay can tell its own responses.
 pub(crate) const CORRELATION_ID: i32 = i32::MIN;
@@ -81,6 +81,12 @@ impl<'a> Login<'a> {
             return self.send(message);
         }
         let response: SaslAuthenticateResponse = decode(frame, self.version)?;
+        if let (State::Verdict, Credentials::Token { token, .. }) = (&self.state, self.credentials)
+            && let Token::Endpoint(issuer) = token
+        {
+            let is_rejected = response.error_code != 0 || !response.auth_bytes.is_empty();
+            issuer.set_rejected(&self.bearer, is_rejected);
+        }
         match (&self.state, self.credentials) {
             (State::TokenRejected(reason), _) => Err(self.failed(reason)),
             _ if response.error_code != 0 => {

@@ -1,6 +1,6 @@
 //! The search for AWS credentials. Each test has an environment of its own, in which every endpoint is off or a mock.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,6 +8,7 @@ use reqsign_core::StaticEnv;
 
 use super::settings::config;
 use super::token_endpoint::mock;
+use crate::TokenEndpoint;
 use crate::tokens::aws::AwsSettings;
 
 const BROKER: &str = "b-1.orders.abc.c2.kafka.eu-west-1.amazonaws.com";
@@ -39,6 +40,10 @@ macro_rules! of_sts {
 
 /// Returns the URL that a token encodes. The token is only made; nothing connects to `broker`.
 fn signed(broker: &str, options: &[(&str, &str)], variables: &[(&str, &str)]) -> Result<String, String> {
+    signed_at(&issuer(options, variables)?, Instant::now(), broker)
+}
+
+fn issuer(options: &[(&str, &str)], variables: &[(&str, &str)]) -> Result<TokenEndpoint, String> {
     let mut settings = AwsSettings::default();
     for (option, value) in options {
         settings.set(option, (*value).to_owned())?;
@@ -54,7 +59,11 @@ fn signed(broker: &str, options: &[(&str, &str)], variables: &[(&str, &str)]) ->
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect(),
     };
-    let token = settings.issuer(environment).token(Instant::now(), broker)?;
+    Ok(settings.issuer(environment))
+}
+
+fn signed_at(issuer: &TokenEndpoint, now: Instant, broker: &str) -> Result<String, String> {
+    let token = issuer.token(now, broker)?;
     Ok(String::from_utf8(URL_SAFE_NO_PAD.decode(token.0).unwrap()).unwrap())
 }
 
@@ -178,4 +187,56 @@ fn credentials_come_from_a_container_or_an_instance() {
         ("AWS_EC2_METADATA_DISABLED", "false"),
     ];
     assert_signer(signed(BROKER, &[], &instance), "of-platform");
+}
+
+#[test]
+fn a_source_that_fails_is_not_replaced_by_the_next() {
+    let (sts, _requests) = mock(&[
+        (503, ""),
+        (200, of_sts!("AssumeRoleWithWebIdentity")),
+        (403, ""),
+        (403, ""),
+    ]);
+    let (container, asked) = mock(&[(200, OF_PLATFORM)]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "identity").unwrap();
+    let variables = [
+        ("AWS_ENDPOINT_URL_STS", sts.as_str()),
+        ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/reader"),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", file.path().to_str().unwrap()),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container),
+    ];
+    assert_signer(signed(BROKER, &[], &variables), "ASIAMADEUP0000000000");
+    for options in [&[][..], &[("awsRoleArn", "arn:aws:iam::123456789012:role/other")]] {
+        let error = signed(BROKER, options, &variables).unwrap_err();
+        assert!(error.contains("responded with 403"), "{error}");
+    }
+    std::fs::remove_file(&file).unwrap();
+    let error = signed(BROKER, &[], &variables).unwrap_err();
+    assert!(error.contains("cannot read"), "{error}");
+    assert_eq!(asked.try_iter().count(), 0);
+}
+
+#[test]
+fn a_profile_that_is_being_rewritten_is_not_replaced_by_the_platform() {
+    let (container, _requests) = mock(&[(200, OF_PLATFORM)]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let variables = [
+        ("AWS_SHARED_CREDENTIALS_FILE", file.path().to_str().unwrap()),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container),
+    ];
+    let issuer = issuer(&[], &variables).unwrap();
+    let after = |hours: u64, text: &str| {
+        std::fs::write(&file, text).unwrap();
+        signed_at(
+            &issuer,
+            Instant::now() + Duration::from_secs(hours * 3_600),
+            BROKER,
+        )
+    };
+    let profile = |key| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = sesame\n");
+    assert_signer(after(0, &profile("first")), "first");
+    let error = after(1, "").unwrap_err();
+    assert!(error.contains("the profile no longer has credentials"), "{error}");
+    assert_signer(after(2, &profile("second")), "second");
 }

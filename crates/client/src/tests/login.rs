@@ -1,7 +1,7 @@
 //! OAUTHBEARER and re-authentication. The command line's tests log in to the real broker with passwords and certificates.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::{
@@ -11,6 +11,7 @@ use anabranch_wire::msg::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::mock::{Asked, Cluster, config};
+use super::token_endpoint::{LOGIN, endpoint, mock};
 use crate::connection::encode;
 use crate::{Client, Config, Connection, Credentials, ErrorKind, Route, Secret, ServiceLogin, Token};
 
@@ -22,7 +23,7 @@ fn oauth(asked: &Asked<'_>) -> Option<Vec<u8>> {
             let request: SaslAuthenticateRequest = asked.request.decode().unwrap();
             let (error_code, message) = match &request.auth_bytes[..] {
                 b"n,,\x01auth=Bearer good\x01pool=a\x01\x01" => (0, ""),
-                b"\x01" => (58, ""),
+                b"\x01" | b"n,,\x01auth=Bearer denied\x01\x01" => (58, ""),
                 _ => (0, "{\"status\":\"invalid_token\"}\x1b"),
             };
             asked.reply(&SaslAuthenticateResponse {
@@ -59,6 +60,36 @@ async fn a_rejected_token_is_explained_and_not_tried_again() {
     let reason = "the login by OAUTHBEARER failed: {\"status\":\"invalid_token\"}\\u{1b}";
     assert_eq!(errors[0].kind, ErrorKind::Login(reason.to_owned()));
     assert_eq!(cluster.receivers(ApiKey::SaslHandshake), [0]);
+}
+
+#[tokio::test]
+async fn a_rejected_token_is_replaced_as_soon_as_its_issuer_has_another() {
+    let cluster = Cluster::start(1, oauth);
+    let (url, _requests) = mock(&[
+        (200, r#"{"access_token": "explained", "expires_in": 9000}"#),
+        (200, r#"{"access_token": "denied", "expires_in": 9000}"#),
+        (400, ""),
+        (200, r#"{"access_token": "good", "expires_in": 9000}"#),
+    ]);
+    let issuer = endpoint(&url, LOGIN).unwrap();
+    let config = Arc::new(Config {
+        credentials: Some(Credentials::Token {
+            token: Token::Endpoint(issuer.clone()),
+            extensions: Vec::new(),
+        }),
+        ..config()
+    });
+    let began = Instant::now();
+    let after = |seconds| issuer.token(began + Duration::from_secs(seconds), "").unwrap().0;
+    assert_eq!(after(0), "explained");
+    assert!(Connection::open(&cluster.addresses[0], &config).await.is_err());
+    // A broker that rejects every token must not cause a request for each login.
+    assert_eq!([after(0), after(1_000)], ["explained", "denied"]);
+    assert!(Connection::open(&cluster.addresses[0], &config).await.is_err());
+    assert_eq!(
+        [after(2_000), after(3_000), after(4_000)],
+        ["denied", "good", "good"]
+    );
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::settings::config;
 use crate::{Credentials, Token, TokenEndpoint};
 
-const LOGIN: &str = "sasl.oauthbearer.client.id=app\nsasl.oauthbearer.client.secret=sesame";
+pub(super) const LOGIN: &str = "sasl.oauthbearer.client.id=app\nsasl.oauthbearer.client.secret=sesame";
 const FIRST: (u16, &str) = (200, r#"{"access_token": "first", "expires_in": "1000"}"#);
 
 /// Gives these responses in turn. Returns its URL and the requests.
@@ -44,7 +44,7 @@ pub(super) fn mock(responses: &'static [(u16, &str)]) -> (String, Receiver<Strin
     (url, requests)
 }
 
-fn endpoint(url: &str, more: &str) -> Result<TokenEndpoint, String> {
+pub(super) fn endpoint(url: &str, more: &str) -> Result<TokenEndpoint, String> {
     let lines = format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={url}\n{more}"
     );

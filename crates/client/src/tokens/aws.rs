@@ -5,14 +5,14 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqsign_aws_v4::{
-    AssumeRoleCredentialProvider, Credential, DefaultCredentialProvider, EMPTY_STRING_SHA256, RequestSigner,
-    SharedConfig,
+    AssumeRoleCredentialProvider, Credential, EMPTY_STRING_SHA256, RequestSigner, SharedConfig,
 };
 use reqsign_core::hash::{hex_hmac_sha256, hex_sha256};
 use reqsign_core::time::Timestamp;
 use reqsign_core::{Context, Env, Error, ProvideCredential, Result, Signer};
 
 use super::aws_host::Host;
+use super::aws_sources::Sources;
 use super::{Demand, Issuer, TokenEndpoint};
 use crate::{Secret, printable};
 
@@ -56,6 +56,7 @@ impl AwsSettings {
         let host = Host::default();
         TokenEndpoint::new(MskSigner {
             settings: self.clone(),
+            sources: Sources::new(self.profile.as_deref()),
             context: host.context(environment),
             host,
         })
@@ -64,18 +65,26 @@ impl AwsSettings {
 
 struct MskSigner {
     settings: AwsSettings,
+    sources: Sources,
     context: Context,
     host: Host,
 }
 
 impl Issuer for MskSigner {
     fn issue(&self, demand: &Demand<'_>) -> std::result::Result<(Secret, Duration), String> {
-        let signed = futures_executor::block_on(self.sign(demand.host));
-        let failures = self.host.take_failures();
-        signed.map_err(|error| {
-            let causes = String::from_iter(failures.iter().map(|failure| format!("; {failure}")));
-            printable(&format!("AWS IAM: {error}{causes}"))
-        })
+        let mut pauses_ms = demand.busy_pauses_ms().iter();
+        loop {
+            let signed = futures_executor::block_on(self.sign(demand.host));
+            let failures = self.host.take_failures();
+            match (signed, pauses_ms.next()) {
+                (Ok(token), _) => return Ok(token),
+                (Err(_), Some(ms)) if failures.is_busy => std::thread::sleep(Duration::from_millis(*ms)),
+                (Err(error), _) => {
+                    let causes = String::from_iter(failures.causes.iter().map(|cause| format!("; {cause}")));
+                    return Err(printable(&format!("AWS IAM: {error}{causes}")));
+                }
+            }
+        }
     }
 }
 
@@ -115,16 +124,7 @@ impl MskSigner {
 
     async fn credential(&self, region: &str) -> Result<Option<Credential>> {
         let settings = &self.settings;
-        let sources = match &settings.profile {
-            // Another identity must not take the place of the one that was named.
-            Some(profile) => DefaultCredentialProvider::builder()
-                .no_env()
-                .no_ecs()
-                .no_imds()
-                .with_profile(profile)
-                .build(),
-            None => DefaultCredentialProvider::new(),
-        };
+        let sources = self.sources.clone();
         let Some(role) = &settings.role_arn else {
             return sources.provide_credential(&self.context).await;
         };

@@ -9,7 +9,7 @@ use reqsign_core::{CommandExecute, CommandOutput, Context, Env, Error, FileRead,
 use ring::{digest, hmac};
 use ureq::http::{Request, Response};
 
-use super::{RESPONSE_BYTES_MAX, TIMEOUT, command, http_config, lock};
+use super::{RESPONSE_BYTES_MAX, TIMEOUT, command, http_config, is_busy, lock};
 use crate::config::read_file;
 use crate::error::reason;
 use crate::tls::TlsSettings;
@@ -17,11 +17,19 @@ use crate::tls::TlsSettings;
 /// The platform's endpoints are on the machine or its link, and speak plain HTTP. Outside AWS nothing responds there.
 const PLATFORM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The reads, requests and programs that have failed.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    pub(super) causes: Vec<String>,
+    /// Whether an endpoint has responded with a status that calls for a retry.
+    pub(super) is_busy: bool,
+}
+
 /// This machine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
-    /// The search passes over a source that fails, so its errors are kept here.
-    failures: Arc<Mutex<Vec<String>>>,
+    /// `reqsign` passes over a file that it cannot read, and its errors lack their causes.
+    failures: Arc<Mutex<Failures>>,
 }
 
 impl Host {
@@ -34,13 +42,13 @@ impl Host {
             .with_crypto(self.clone())
     }
 
-    /// Returns the reads, requests and programs that have failed since the last call.
-    pub(super) fn take_failures(&self) -> Vec<String> {
+    /// Returns the failures since the last call.
+    pub(super) fn take_failures(&self) -> Failures {
         std::mem::take(&mut lock(&self.failures))
     }
 
     fn failed(&self, why: String) -> Error {
-        lock(&self.failures).push(why.clone());
+        lock(&self.failures).causes.push(why.clone());
         Error::unexpected(why)
     }
 }
@@ -74,7 +82,11 @@ impl HttpSend for Host {
         };
         let (head, mut body) = response.map_err(failed)?.into_parts();
         if !head.status.is_success() {
-            lock(&self.failures).push(format!("{host} responded with {}", head.status));
+            let mut failures = lock(&self.failures);
+            failures.is_busy |= is_busy(head.status);
+            failures
+                .causes
+                .push(format!("{host} responded with {}", head.status));
         }
         let body = body
             .with_config()

@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `oauth` | an OAuth token endpoint |
 //! | `command` | a program |
-//! | `aws` | Amazon MSK's IAM, with `aws_host` for the search for credentials |
+//! | `aws` | Amazon MSK's IAM, with `aws_sources` and `aws_host` for the search for credentials |
 
 pub(crate) mod aws;
 mod aws_host;
+mod aws_sources;
 pub(crate) mod command;
 pub(crate) mod oauth;
 
@@ -25,8 +26,11 @@ use crate::Secret;
 const TIMEOUT: Duration = Duration::from_secs(8);
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
-/// The issuer is left alone for this time after a failure.
+/// The issuer is left alone for this time after a failure, and after it has issued a token that a broker rejects.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The pauses, in milliseconds, before a request that a login waits for is repeated because the endpoint is busy.
+const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
 
 /// The lifetime of a token that states none, in seconds.
 const LIFETIME_ASSUMED_S: f64 = 60.0;
@@ -36,8 +40,18 @@ const LIFETIME_MAX_S: f64 = 86_400.0;
 struct Demand<'a> {
     /// The broker's host; empty if the token is not for a broker.
     host: &'a str,
-    /// Whether the login waits. Otherwise the former token is still valid.
+    /// Whether the login has no other token. Otherwise the former one has not expired.
     is_awaited: bool,
+}
+
+impl Demand<'_> {
+    fn busy_pauses_ms(&self) -> &'static [u64] {
+        if self.is_awaited { &BUSY_PAUSES_MS } else { &[] }
+    }
+}
+
+fn is_busy(status: ureq::http::StatusCode) -> bool {
+    status == 429 || status.is_server_error()
 }
 
 trait Issuer: Send {
@@ -65,6 +79,7 @@ struct IssuedToken {
     requested_at: Instant,
     renew_at: Instant,
     expires_at: Instant,
+    is_rejected: bool,
 }
 
 impl TokenEndpoint {
@@ -79,22 +94,38 @@ impl TokenEndpoint {
         }))
     }
 
-    /// Returns a token that is valid at `now`. Blocks only if there is none: an ageing one is renewed in the background.
+    /// Returns a token that is valid at `now`. Blocks only if there is none, or if a broker has rejected it: an ageing one is
+    /// renewed in the background.
     pub(crate) fn token(&self, now: Instant, host: &str) -> Result<Secret, String> {
-        if let Some(issued) = lock(&self.0.token)
-            .as_mut()
-            .filter(|issued| now < issued.expires_at)
-        {
-            if now >= issued.renew_at {
-                issued.renew_at = now + TIMEOUT + RETRY_AFTER;
-                let (endpoint, ageing) = (self.clone(), issued.requested_at);
-                let host = host.to_owned();
-                // If this fails, the first login after the token's end reports why.
-                let _ = std::thread::Builder::new().spawn(move || endpoint.renew(now, &host, Some(ageing)));
-            }
-            return Ok(issued.token.clone());
+        let mut cached = lock(&self.0.token);
+        let Some(issued) = cached.as_mut().filter(|issued| now < issued.expires_at) else {
+            drop(cached);
+            return self.renew(now, host, None);
+        };
+        let token = issued.token.clone();
+        let ageing = Some(issued.requested_at);
+        if issued.is_rejected && now >= issued.requested_at + RETRY_AFTER {
+            drop(cached);
+            // A broker also rejects good tokens, as when it limits the rate of logins. So this one is better than none.
+            return Ok(self.renew(now, host, ageing).unwrap_or(token));
         }
-        self.renew(now, host, None)
+        if now >= issued.renew_at {
+            issued.renew_at = now + TIMEOUT + RETRY_AFTER;
+            let endpoint = self.clone();
+            let host = host.to_owned();
+            // If this fails, the first login after the token's end reports why.
+            let _ = std::thread::Builder::new().spawn(move || endpoint.renew(now, &host, ageing));
+        }
+        Ok(token)
+    }
+
+    /// Notes whether a broker has rejected a token or accepted it, unless that token has been replaced.
+    pub(crate) fn set_rejected(&self, token: &str, is_rejected: bool) {
+        if let Some(issued) = &mut *lock(&self.0.token)
+            && issued.token.0.trim() == token
+        {
+            issued.is_rejected = is_rejected;
+        }
     }
 
     /// Requests a token, unless another thread has got one meanwhile. `ageing` tells the token that is to be replaced.
@@ -118,6 +149,7 @@ impl TokenEndpoint {
         *lock(&self.0.token) = Some(IssuedToken {
             token: token.clone(),
             requested_at: now,
+            is_rejected: false,
             renew_at: now + lifetime.mul_f64(0.7),
             // It must still be valid when the broker gets it, and its end is rounded to a second.
             expires_at: now + lifetime.mul_f64(0.9).saturating_sub(Duration::from_secs(1)),

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use ureq::http::Uri;
 
-use super::{Demand, Issuer, RESPONSE_BYTES_MAX, TIMEOUT, TokenEndpoint, http_config, lifetime};
+use super::{Demand, Issuer, RESPONSE_BYTES_MAX, TIMEOUT, TokenEndpoint, http_config, is_busy, lifetime};
 use crate::error::reason;
 use crate::tls::TlsSettings;
 use crate::{Secret, Token, explain_tls_error, printable};
@@ -20,9 +20,6 @@ pub(crate) const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer
 
 /// Says that the assertion stands for the client's secret.
 const CLIENT_ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
-
-/// The pauses, in milliseconds, before a request that a login waits for is repeated because the endpoint is busy.
-const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
 
 /// The properties of a token request.
 #[derive(Clone, Debug, Default)]
@@ -151,13 +148,8 @@ impl Issuer for Endpoint {
                 assertion.read().map_err(|why| format!("the assertion: {why}"))?.0,
             ));
         }
-        let pauses_ms = if demand.is_awaited {
-            &BUSY_PAUSES_MS[..]
-        } else {
-            &[]
-        };
         let host = self.url.authority().map_or("", |authority| authority.as_str());
-        self.request(&form, pauses_ms)
+        self.request(&form, demand.busy_pauses_ms())
             .map_err(|why| format!("the token endpoint at {host} {why}"))
     }
 }
@@ -180,9 +172,8 @@ impl Endpoint {
                 request = request.header("Authorization", authorization);
             }
             let response = request.send_form(form.to_vec()).map_err(failed)?;
-            let is_busy = response.status() == 429 || response.status().is_server_error();
             match pauses_ms.next() {
-                Some(ms) if is_busy => std::thread::sleep(Duration::from_millis(*ms)),
+                Some(ms) if is_busy(response.status()) => std::thread::sleep(Duration::from_millis(*ms)),
                 _ => break response,
             }
         };
