@@ -107,6 +107,31 @@ pub(crate) struct NodeEntry {
     pub(crate) is_drained: bool,
     /// An operator has overruled the hindrances of this process.
     pub(crate) is_forced: bool,
+    /// Set once its settings have overruled another node's. They then hold while it takes no work or restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) caution: Option<Caution>,
+}
+
+/// How long the settings of a node that has left hold at the others, in milliseconds. A node that returns at another address
+/// can have another id, so they must end.
+const CAUTION_MS: u64 = 30 * 60_000;
+
+/// The hold of one node's cautious settings on the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Caution {
+    /// When it ends, in milliseconds since 1970; `None` until the node has left.
+    until_ms: Option<u64>,
+}
+
+impl Caution {
+    /// Returns what it is at `now_ms` for a node that has left; `None` if it has ended.
+    pub(crate) fn in_absence(self, now_ms: u64) -> Option<Self> {
+        let until_ms = self.until_ms.unwrap_or(now_ms + CAUTION_MS);
+        (now_ms < until_ms).then_some(Self {
+            until_ms: Some(until_ms),
+        })
+    }
 }
 
 impl NodeEntry {
@@ -195,10 +220,27 @@ pub(crate) fn objection(table: &Table, live: &Live, own: u16, profile: &Profile)
     verdicts.into_iter().flatten().next().filter(|_| is_upheld)
 }
 
-/// Returns the settings of which a serving node has a more cautious value than `own`, with the most cautious.
+/// Returns whether `own` has a more cautious value than one of the `running` nodes.
+pub(crate) fn overrules(table: &Table, running: &BTreeSet<i32>, own: &Profile) -> bool {
+    let mut others = running
+        .iter()
+        .filter_map(|id| table.announced(table.shard_at(*id)?));
+    others.any(|other| !stricter_values(&[own], &other.profile).is_empty())
+}
+
+/// Returns the settings of which a node that serves or has a [`Caution`] has a more cautious value than `own`, with the most
+/// cautious.
 pub(crate) fn cautious_values(table: &Table, own: &Profile) -> BTreeMap<&'static str, &'static str> {
     let serving = table.shards.values().filter(|one| one.phase == Phase::Serving);
-    let profiles = Vec::from_iter(serving.filter_map(|one| Some(&table.nodes.get(&one.node)?.profile)));
+    let serving = serving.filter_map(|one| table.nodes.get(&one.node));
+    let cautious = table.nodes.values().filter(|one| one.caution.is_some());
+    stricter_values(
+        &Vec::from_iter(serving.chain(cautious).map(|one| &one.profile)),
+        own,
+    )
+}
+
+fn stricter_values(profiles: &[&Profile], own: &Profile) -> BTreeMap<&'static str, &'static str> {
     let stricter = |(name, values): (&'static str, &[&'static str])| {
         let rank = |profile: &Profile| {
             let value = profile.settings.get(name)?;

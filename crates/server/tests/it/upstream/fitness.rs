@@ -135,27 +135,89 @@ async fn listeners_go_by_name_and_a_node_without_the_one_in_use_gets_no_work() {
 }
 
 #[tokio::test]
-async fn the_mode_is_off_at_all_nodes_while_one_with_that_setting_serves() {
+async fn one_undrain_also_overrules_the_hindrance_that_a_drain_has_hidden() {
+    let kafka = with_topics(&["t"]).await;
+    let first = with_listeners(&kafka, &["IN"]).await;
+    let _second = with_listeners(&kafka, &["IN"]).await;
+    let _member = Member::enter(&first, LIBRDKAFKA).await;
+    // A node is fit if it starts before the first has announced its client.
+    let stray = crate::common::soon(async {
+        loop {
+            let node = with_listeners(&kafka, &["OUT"]).await;
+            if is_hindered(&node, "unfit").await {
+                break node;
+            }
+            node.shutdown().await;
+        }
+    })
+    .await;
+    assert_eq!(parts(&order(&stray, "drain", id(&stray).await).await).0, 200);
+    until(async || is_hindered(&stray, "drained").await).await;
+    assert_eq!(parts(&order(&stray, "undrain", id(&stray).await).await).0, 200);
+    until(async || !is_hindered(&stray, "drained").await).await;
+    assert!(!is_hindered(&stray, "unfit").await);
+}
+
+async fn with_mode(kafka: &TestServer, node_id: i32, mode: &str) -> Node {
+    let mut config = Config {
+        node_id,
+        ..node_config()
+    };
+    config
+        .broker
+        .extend([("elastic.mode".to_owned(), mode.to_owned())]);
+    start_spreading(config, in_front_of(kafka.address()))
+        .await
+        .unwrap()
+}
+
+async fn has_mode(node: &Node, mode: &str) -> bool {
+    get(node, "overview").await["topics"][0]["mode"] == mode
+}
+
+#[tokio::test]
+async fn the_mode_stays_off_while_the_node_with_that_setting_restarts_or_is_drained() {
+    let kafka = with_topics(&["t"]).await;
+    let lacking = with_mode(&kafka, 6, "slices").await;
+    leaders(&lacking, &["t"]).await;
+    let cautious = with_mode(&kafka, 7, "off").await;
+    until(async || has_mode(&lacking, "off").await).await;
+    cautious.shutdown().await;
+    until(async || get(&lacking, "cluster").await["shards"].as_array().unwrap().len() == 1).await;
+    assert!(has_mode(&lacking, "off").await);
+
+    lacking.shutdown().await;
+    let lacking = with_mode(&kafka, 6, "slices").await;
+    leaders(&lacking, &["t"]).await;
+    assert!(has_mode(&lacking, "off").await);
+
+    let cautious = with_mode(&kafka, 7, "off").await;
+    assert_eq!(parts(&order(&cautious, "drain", 7).await).0, 200);
+    until(async || broker_ports(&mut client(&lacking).await).await == [port(&lacking)]).await;
+    assert!(has_mode(&lacking, "off").await);
+
+    cautious.shutdown().await;
+    let _changed = with_mode(&kafka, 7, "slices").await;
+    until(async || has_mode(&lacking, "slices").await).await;
+}
+
+#[tokio::test]
+async fn a_node_that_replaces_the_only_one_has_its_own_mode() {
+    let kafka = with_topics(&["t"]).await;
+    let former = with_mode(&kafka, 6, "off").await;
+    leaders(&former, &["t"]).await;
+    former.shutdown().await;
+    let later = with_mode(&kafka, 7, "slices").await;
+    until(async || has_mode(&later, "slices").await).await;
+}
+
+#[tokio::test]
+async fn an_operator_can_store_the_mode_that_another_node_imposes() {
     let kafka = with_topics(&["t"]).await;
     let lacking = spreading(&kafka).await;
     leaders(&lacking, &["t"]).await;
-    let has_mode = async |mode| get(&lacking, "overview").await["topics"][0]["mode"] == mode;
-    let with_mode_off = async || {
-        let mut config = node_config();
-        config
-            .broker
-            .extend([("elastic.mode".to_owned(), "off".to_owned())]);
-        let node = start_spreading(config, in_front_of(kafka.address()))
-            .await
-            .unwrap();
-        until(async || has_mode("off").await).await;
-        node
-    };
-    with_mode_off().await.shutdown().await;
-    until(async || has_mode("slices").await).await;
-
-    // The same value from an operator is stored.
-    let cautious = with_mode_off().await;
+    let cautious = with_mode(&kafka, 7, "off").await;
+    until(async || has_mode(&lacking, "off").await).await;
     let stored = client(&lacking)
         .await
         .call(1, &request::set_config(4, "", "elastic.mode", "off"))
@@ -163,8 +225,8 @@ async fn the_mode_is_off_at_all_nodes_while_one_with_that_setting_serves() {
     assert_eq!(stored.responses[0].error_code, 0);
     cautious.shutdown().await;
     lacking.shutdown().await;
-    let later = spreading(&kafka).await;
-    until(async || get(&later, "overview").await["topics"][0]["mode"] == "off").await;
+    let later = with_mode(&kafka, 7, "slices").await;
+    until(async || has_mode(&later, "off").await).await;
 }
 
 #[tokio::test]

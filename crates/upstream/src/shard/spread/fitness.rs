@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::moves::ACKNOWLEDGE_TIME;
 use super::{Seat, Tenure};
-use crate::directory::standing::{self, NodeEntry};
+use crate::directory::standing::{self, Caution, NodeEntry};
 use crate::directory::table::{Change, Phase, ShardEntry, Table};
 use crate::directory::{Cause, Hindrance, Profile, load};
 use crate::kafka::Runtime;
@@ -101,6 +101,9 @@ impl Process {
             crashes: crashed.map_or(0, |former| former.crashes.saturating_add(1)),
             profile: self.profile.clone(),
             is_drained: found.is_some_and(|former| former.is_drained),
+            caution: found
+                .filter(|former| former.profile.settings == self.profile.settings)
+                .and_then(|former| former.caution),
             ..NodeEntry::default()
         }
     }
@@ -193,7 +196,8 @@ fn observe(shard: &Shard<impl Host>, tenure: &Tenure) {
     }
 }
 
-fn hindrance(tenure: &Tenure, table: &Table, entry: &NodeEntry, memory: &mut Memory) -> Option<Hindrance> {
+/// Returns the hindrance that an operator can overrule.
+fn doubt(tenure: &Tenure, table: &Table, entry: &NodeEntry, memory: &mut Memory) -> Option<Hindrance> {
     let (process, directory) = (&tenure.process, &tenure.directory);
     let objection = (!memory.was_fit)
         .then(|| standing::objection(table, &directory.live(table), tenure.shard, &process.profile))
@@ -203,13 +207,7 @@ fn hindrance(tenure: &Tenure, table: &Table, entry: &NodeEntry, memory: &mut Mem
         .crashes
         .checked_sub(2)
         .map(|steps| PROBATION * (1 << steps.min(PROBATION_STEPS_MAX)));
-    let (cause, text) = if process.is_stopping.load(Ordering::Relaxed) {
-        (Cause::Stopping, "it is stopping".to_owned())
-    } else if entry.is_drained {
-        (Cause::Drained, "an operator has drained it".to_owned())
-    } else if entry.is_forced {
-        return None;
-    } else if let Some(text) = objection {
+    let (cause, text) = if let Some(text) = objection {
         (Cause::Unfit, text)
     } else if let Some(time) = probation.filter(|time| directory.runtime.now() < process.started_at + *time) {
         let (crashes, seconds) = (entry.crashes, time.as_secs());
@@ -228,19 +226,35 @@ fn hindrance(tenure: &Tenure, table: &Table, entry: &NodeEntry, memory: &mut Mem
     Some(Hindrance { cause, text })
 }
 
+fn hindrance(process: &Process, entry: &NodeEntry, doubt: Option<Hindrance>) -> Option<Hindrance> {
+    let (cause, text) = if process.is_stopping.load(Ordering::Relaxed) {
+        (Cause::Stopping, "it is stopping".to_owned())
+    } else if entry.is_drained {
+        (Cause::Drained, "an operator has drained it".to_owned())
+    } else {
+        return doubt.filter(|_| !entry.is_forced);
+    };
+    Some(Hindrance { cause, text })
+}
+
 fn changes(tenure: &Tenure, table: &Table) -> Vec<Change> {
     let (process, directory, own) = (&tenure.process, &tenure.directory, tenure.shard);
     let (node, now) = (directory.settings.node_id, directory.runtime.now());
     let mut entry = process.entry(table.nodes.get(&node));
-    {
+    let was_fit = {
         let memory = &mut *lock(&process.memory);
         let used = memory.used_at.iter().filter(|(_, at)| now < **at + USE_LINGER);
         entry.used = used
             .filter_map(|(index, _)| Some(process.profile.listeners.get(*index)?.name.clone()))
             .collect();
         entry.is_reached = !memory.used_at.is_empty();
-        entry.hindrance = hindrance(tenure, table, &entry, memory);
-    }
+        let doubt = doubt(tenure, table, &entry, memory);
+        // The entry showed only the drain, so the node that took the operator's request could not see this doubt.
+        let is_undrained = !entry.is_drained && entry.cause() == Some(Cause::Drained);
+        entry.is_forced |= is_undrained && doubt.is_some();
+        entry.hindrance = hindrance(process, &entry, doubt);
+        memory.was_fit
+    };
     entry.seat = (own, tenure.term);
     let (live, found) = (directory.live(table), table.shards[&own]);
     let is_needed = match found.phase {
@@ -252,6 +266,13 @@ fn changes(tenure: &Tenure, table: &Table) -> Vec<Change> {
     } else {
         Phase::Starting
     };
+    // A stray node must not change the settings of the proper ones.
+    let belongs = was_fit || phase == Phase::Serving;
+    if entry.caution.is_some()
+        || (belongs && standing::overrules(table, &directory.nodes(), &process.profile))
+    {
+        entry.caution = Some(Caution::default());
+    }
     let mut changes = Vec::from_iter(
         (phase != found.phase).then_some(Change::Shard(own, Some(ShardEntry { phase, ..found }))),
     );
@@ -264,16 +285,26 @@ fn changes(tenure: &Tenure, table: &Table) -> Vec<Change> {
     changes
 }
 
-/// Removes the entries that say nothing any more. A node of 0.3.0 leaves the ties of a group that it removes.
+/// Ends the cautions of nodes that have left, and removes the entries that say nothing any more.
+/// A node of 0.3.0 leaves the ties of a group that it removes.
 fn leftovers(table: &Table, now_ms: u64) -> impl Iterator<Item = Change> {
-    let gone = table.nodes.iter().filter(move |(id, entry)| {
-        let is_remembered =
-            entry.is_drained || (entry.cause() != Some(Cause::Stopping) && is_recent(entry, now_ms));
-        !is_remembered && table.shard_at(**id).is_none()
+    let gone = table
+        .nodes
+        .iter()
+        .filter(|(id, _)| table.shard_at(**id).is_none());
+    let aged = gone.filter_map(move |(id, entry)| {
+        let caution = entry.caution.and_then(|caution| caution.in_absence(now_ms));
+        let is_remembered = caution.is_some()
+            || entry.is_drained
+            || (entry.cause() != Some(Cause::Stopping) && is_recent(entry, now_ms));
+        let kept = is_remembered.then(|| NodeEntry {
+            caution,
+            ..entry.clone()
+        });
+        (kept.as_ref() != Some(entry)).then(|| Change::Node(*id, kept.map(Box::new)))
     });
     let loose = table.ties.keys().filter(|id| !table.groups.contains_key(*id));
-    gone.map(|(id, _)| Change::Node(*id, None))
-        .chain(loose.map(|id| Change::Ties(id.clone(), None)))
+    aged.chain(loose.map(|id| Change::Ties(id.clone(), None)))
 }
 
 /// Has the owner give its work to the others while it still serves. Returns early if they cannot take it.
@@ -303,5 +334,38 @@ pub(super) async fn withdraw(
     let deadline = directory.runtime.now() + WITHDRAW_TIME;
     while has_work(&directory.table()) && directory.runtime.now() < deadline {
         directory.runtime.wait(CHECK_INTERVAL / 5).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_settings_of_a_node_that_has_left_hold_for_half_an_hour() {
+        let own = Profile {
+            settings: [("elastic.mode".to_owned(), "slices".to_owned())].into(),
+            ..Profile::default()
+        };
+        let stored = r#"{"profile":{"settings":{"elastic.mode":"off"}},"caution":{"until_ms":null}}"#;
+        for is_drained in [false, true] {
+            let mut table = Table::default();
+            table.nodes.insert(
+                7,
+                NodeEntry {
+                    is_drained,
+                    ..serde_json::from_str(stored).unwrap()
+                },
+            );
+            for (minute, writes, values) in [(100, 1, 1), (129, 0, 1), (130, 1, 0), (131, 0, 0)] {
+                let changes = Vec::from_iter(leftovers(&table, minute * 60_000));
+                assert_eq!(changes.len(), writes, "{minute}");
+                for change in changes {
+                    table.apply(change);
+                }
+                assert_eq!(standing::cautious_values(&table, &own).len(), values, "{minute}");
+            }
+            assert_eq!(table.nodes.contains_key(&7), is_drained);
+        }
     }
 }

@@ -45,7 +45,8 @@ pub(in crate::shard) fn start(shard: &Shard<impl Host>) {
 
 /// Brings each new table to the engine, and ends the term when the table does.
 async fn follow(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
-    let (mut settings, mut cautious) = (Arc::default(), BTreeMap::new());
+    let mut settings = Arc::default();
+    let mut cautious = BTreeMap::<&str, &str>::new();
     loop {
         let table = tenure.directory.table();
         if !table.is_owned(tenure.shard, tenure.term) {
@@ -57,8 +58,12 @@ async fn follow(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
             .filter(|(name, value)| cautious.get(*name) != Some(*value))
         {
             tracing::warn!(
-                "another node was started with {name}={value}, which is more cautious, and holds here too while that node serves"
+                "another node was started with {name}={value}, which is more cautious, and holds here too until that node returns \
+                 with another value or has been gone for 30 minutes; `anabranch cluster config {name}=VALUE` overrides it"
             );
+        }
+        for (name, value) in cautious.iter().filter(|(name, _)| !values.contains_key(*name)) {
+            tracing::warn!("another node's {name}={value} no longer holds here");
         }
         if !Arc::ptr_eq(&settings, &table.settings) || values != cautious {
             (settings, cautious) = (Arc::clone(&table.settings), values);
