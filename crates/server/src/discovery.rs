@@ -1,4 +1,4 @@
-//! How the CLI gets from a broker's Kafka address to its HTTP listener.
+//! How the CLI gets from a broker's Kafka address to its HTTP listener, and to the facts that a redrive needs.
 //!
 //! It sends a DescribeConfigs for the default broker resource with exactly the [`KEYS`]. That needs a login but no ACL, as the
 //! addresses in Metadata do, and Kafka responds with no entries. Since ports may be mapped, the CLI then compares the id
@@ -14,6 +14,15 @@ pub const KEYS: [&str; 3] = [
     "anabranch.instance.id",
     "anabranch.admin.url",
     "anabranch.owner.admin.url",
+];
+
+/// The settings that `group redrive` must know of a topic. A DescribeConfigs for exactly these keys needs only Describe on
+/// the topic. The first is no setting: it keeps the requests of all other programs under Kafka's rule.
+pub const REDRIVE_KEYS: [&str; 4] = [
+    "anabranch.redrive",
+    "cleanup.policy",
+    "elastic.mode",
+    "max.message.bytes",
 ];
 
 /// The header of `/healthz` that has the id.

@@ -6,6 +6,7 @@ mod batches;
 mod filter;
 mod letter;
 mod pass;
+mod permissions;
 mod progress;
 mod reader;
 mod report;

@@ -1,8 +1,12 @@
 //! `group redrive`, with letters that the tests write as the broker does.
 
+use std::time::Duration;
+
 use anabranch_peer::Connection;
-use anabranch_wire::msg::OffsetCommitRequest;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::describe_configs::DescribeConfigsResource;
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use anabranch_wire::msg::{DescribeConfigsRequest, OffsetCommitRequest};
 use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 use serde_json::{Value, json};
 
@@ -17,7 +21,11 @@ struct Setup(Broker);
 impl Setup {
     /// Writes these keys and values to `t`, which has one further setting.
     fn new(setting: &str, records: &[(&str, &str)]) -> Self {
-        let setup = Self(Broker::start());
+        Self::on(Broker::start(), setting, records)
+    }
+
+    fn on(broker: Broker, setting: &str, records: &[(&str, &str)]) -> Self {
+        let setup = Self(broker);
         setup.run("topic create dlq.t -p 1").expect(0);
         setup
             .run("group config g errors.deadletterqueue.topic.name=dlq.t")
@@ -213,7 +221,7 @@ fn only_a_committed_record_goes_back() {
         .set("bootstrap.servers", &setup.0.address)
         .set("transactional.id", "x");
     let producer: ThreadedProducer<_> = config.create().unwrap();
-    let patience = std::time::Duration::from_secs(60);
+    let patience = Duration::from_secs(60);
     producer.init_transactions(patience).unwrap();
     for (offset, value) in [(0, "aborted"), (2, "committed"), (4, "open")] {
         producer.begin_transaction().unwrap();
@@ -236,4 +244,111 @@ fn only_a_committed_record_goes_back() {
     );
     producer.abort_transaction(patience).unwrap();
     assert_eq!(setup.values("t", 4), "c");
+}
+
+/// It takes a minute, the shortest `offsets.retention.minutes`.
+#[test]
+fn the_progress_outlasts_the_retention_of_offsets() {
+    let brief = [
+        "--set=offsets.retention.minutes=1",
+        "--set=offsets.retention.check.interval.ms=200",
+    ];
+    let kafka = Broker::start_with(&brief);
+    let brokers = [
+        Broker::start_with(&brief),
+        Broker::start_with(&["--upstream", &kafka.address]),
+    ];
+    let setups = brokers.map(|broker| Setup::on(broker, PLAIN, &ABCD));
+    for setup in &setups {
+        for (offset, record) in (0..).zip(ABCD) {
+            setup.letter(offset, Some(record), &[]);
+        }
+        setup.commit("g", "t", "");
+        setup.run("group redrive g --execute --key a").expect(0);
+        setup.commit("later", "t", "");
+    }
+    for setup in &setups {
+        let has_expired = (0..100).any(|_| {
+            std::thread::sleep(Duration::from_secs(2));
+            !setup.run("group list").expect(0).text().contains("later")
+        });
+        assert!(has_expired);
+        setup.commit("g", "t", "");
+        setup.run("group redrive g --execute").expect(0);
+        assert_eq!(setup.values("t", 4), "1324");
+    }
+}
+
+const ACLS: [&str; 2] = [
+    "--set=authorizer.class.name=StandardAuthorizer",
+    "--set=allow.everyone.if.no.acl.found=true",
+];
+
+#[test]
+fn a_user_who_may_not_read_the_settings_of_a_topic_can_redrive_to_it_safely() {
+    let kafka = Broker::start_with(&[]);
+    let node = [
+        "--upstream",
+        &kafka.address,
+        "--set=upstream.auth=service",
+        ACLS[0],
+        ACLS[1],
+    ];
+    for arguments in [&ACLS[..], &node] {
+        let setup = Setup::on(Broker::start_with(arguments), "cleanup.policy=compact", &ABCD);
+        for (offset, record) in (0..).zip(ABCD) {
+            setup.letter(offset, Some(record), &[]);
+        }
+        setup
+            .run("acl add --user * --operation write --topic t")
+            .expect(0);
+        let run = setup.run("group redrive g --execute").expect(1);
+        assert!(run.err.contains("needs Read on topic \"t\""), "{}", run.err);
+
+        setup.run("acl add --user * --operation read --topic t").expect(0);
+        let run = setup.run("group redrive g --execute").expect(1);
+        assert!(run.err.contains("is left: its topic is compacted"), "{}", run.err);
+        assert_eq!(setup.values("t", 4), "234");
+
+        // Any other request for these settings is denied, as on Kafka.
+        for keys in [
+            "cleanup.policy",
+            "anabranch.redrive cleanup.policy elastic.mode max.message.bytes retention.ms",
+        ] {
+            let request = DescribeConfigsRequest {
+                resources: vec![DescribeConfigsResource {
+                    resource_type: 2,
+                    resource_name: "t".into(),
+                    configuration_keys: Some(keys.split(' ').map(str::to_owned).collect()),
+                }],
+                ..Default::default()
+            };
+            let mut connection = Connection::open(&setup.0.address, "test").unwrap();
+            let response = connection.call(4, &request).unwrap();
+            assert_eq!(
+                response.results[0].error_code,
+                ErrorCode::TopicAuthorizationFailed.code()
+            );
+        }
+    }
+}
+
+#[test]
+fn a_missing_permission_is_named() {
+    let setup = Setup::on(Broker::start_with(&ACLS), PLAIN, &ABCD);
+    setup.letter(0, Some(ABCD[0]), &[]);
+    for (resource, needed) in [
+        ("--group g", "DescribeConfigs on group \"g\""),
+        ("--group g.redrive", "Read on group \"g.redrive\""),
+        ("--topic dlq.t", "Read on topic \"dlq.t\""),
+        ("--topic t", "Write on topic \"t\""),
+    ] {
+        let rule = format!("--user * --operation describe {resource}");
+        setup.run(&format!("acl add {rule}")).expect(0);
+        let run = setup.run("group redrive g --execute").expect(1);
+        assert!(run.err.contains(needed), "{}", run.err);
+        setup.run(&format!("acl delete {rule}")).expect(0);
+    }
+    setup.run("group redrive g --execute").expect(0);
+    assert_eq!(setup.values("t", 4), "1");
 }

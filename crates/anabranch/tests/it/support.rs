@@ -168,8 +168,13 @@ impl Broker {
                 _data: None,
             };
         }
+        Self::start_with(&[])
+    }
+
+    /// Starts a broker with further arguments of `serve`.
+    pub(crate) fn start_with(more: &[&str]) -> Broker {
         let data = TempDir::new().expect("a temporary folder");
-        let (child, started) = serve(data.path(), &[]);
+        let (child, started) = serve(data.path(), more);
         let address = started["kafka"][0]["address"]
             .as_str()
             .expect("an address")

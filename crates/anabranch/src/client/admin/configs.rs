@@ -99,9 +99,19 @@ impl Admin {
     pub(crate) fn topic_configs(&self, names: &[String]) -> Outcome<PerName<Vec<ConfigEntry>>> {
         let mut described = Vec::new();
         for some in names.chunks(TOPICS_PER_REQUEST) {
-            described.extend(self.describe_configs(Route::Controller, TOPIC, some)?);
+            described.extend(self.describe_configs(Route::Controller, TOPIC, some, None)?);
         }
         Ok(described)
+    }
+
+    /// Returns the settings of a topic that [`discovery::REDRIVE_KEYS`] names.
+    pub(crate) fn redrive_configs(&self, name: &str) -> Outcome<PerName<Vec<ConfigEntry>>> {
+        self.describe_configs(
+            Route::Controller,
+            TOPIC,
+            &[name.to_owned()],
+            Some(&discovery::REDRIVE_KEYS),
+        )
     }
 
     /// One setting of a broker; `None` if the broker has no such setting or does not show it.
@@ -113,7 +123,7 @@ impl Admin {
     /// Returns all settings of a group or a broker.
     pub(crate) fn configs_of(&self, owner: ConfigOwner<'_>) -> Outcome<Result<Vec<ConfigEntry>, ApiError>> {
         let (route, kind, name) = owner.resource();
-        let described = self.describe_configs(route, kind, &[name])?.pop();
+        let described = self.describe_configs(route, kind, &[name], None)?.pop();
         Ok(described.map_or(Ok(Vec::new()), |(_, entries)| entries))
     }
 
@@ -122,11 +132,12 @@ impl Admin {
         route: Route<'_>,
         kind: i8,
         names: &[String],
+        keys: Option<&[&str]>,
     ) -> Outcome<PerName<Vec<ConfigEntry>>> {
         let resource = |name: &String| DescribeConfigsResource {
             resource_type: kind,
             resource_name: name.clone(),
-            configuration_keys: None,
+            configuration_keys: keys.map(|keys| keys.iter().map(ToString::to_string).collect()),
         };
         let request = DescribeConfigsRequest {
             resources: names.iter().map(resource).collect(),

@@ -238,15 +238,17 @@ impl Admin {
         group: &str,
         offsets: &[(TopicPartition, i64)],
     ) -> Outcome<Result<Vec<PartitionOffset>, ApiError>> {
-        self.commit_with_metadata(group, offsets, "")
+        self.commit_with(group, offsets, "", None)
     }
 
-    /// Commits as [`Self::commit`] does, and gives each offset this metadata.
-    pub(crate) fn commit_with_metadata(
+    /// Commits as [`Self::commit`] does, and gives each offset this metadata. `retention_ms` takes the place of the
+    /// broker's `offsets.retention.minutes`.
+    pub(crate) fn commit_with(
         &self,
         group: &str,
         offsets: &[(TopicPartition, i64)],
         metadata: &str,
+        retention_ms: Option<i64>,
     ) -> Outcome<Result<Vec<PartitionOffset>, ApiError>> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (at, offset) in offsets {
@@ -265,12 +267,15 @@ impl Admin {
             partitions,
             ..Default::default()
         };
+        // Later versions lack the field.
+        let versions = if retention_ms.is_some() { 2..=4 } else { 2..=9 };
         let request = OffsetCommitRequest {
+            retention_time_ms: retention_ms.unwrap_or(-1),
             group_id: group.to_owned(),
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let response = self.call(Route::Group(group), 2..=9, &request, |got| {
+        let response = self.call(Route::Group(group), versions, &request, |got| {
             if_all_moved(
                 got.topics
                     .iter()

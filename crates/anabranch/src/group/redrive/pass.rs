@@ -11,6 +11,7 @@ use anabranch_wire::ErrorCode;
 use super::Redrive;
 use super::batches::{self, Outgoing};
 use super::letter::{self, Letter};
+use super::permissions;
 use super::progress::{Progress, RANGES_BYTES_MAX, Store, Write};
 use super::safety::{Reason, Source};
 use super::topics::{self, Topic};
@@ -282,7 +283,8 @@ impl Pass<'_, '_> {
                     .into_iter()
                     .any(|code| error.is(code)) =>
             {
-                Err(error.failure(&place).hint(RUN_AGAIN))
+                let failure = error.failure(&place).hint(RUN_AGAIN);
+                Err(permissions::explain(failure, &error, "Write", &target.topic))
             }
             (Err(error), [only]) => {
                 self.leave(only.letter.offset, &Reason::Rejected(error.sentence()), true);

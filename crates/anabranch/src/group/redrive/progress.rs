@@ -1,19 +1,22 @@
 //! Which letters of one partition are done. It is stored as an offset of the group `GROUP.redrive`, with its metadata.
 //!
-//! All letters below the offset are done. The metadata is empty, or `redrive RANGES [TOPIC PARTITION TIME]`. RANGES lists the
-//! further offsets that are done as `GAP+LENGTH,...`, or is `-`. The rest names a write that may or may not have happened.
+//! `docs/format/redrive.md` has the format.
 
 use std::ops::Range;
 
 use anabranch_wire::ErrorCode;
 
-use crate::client::{Admin, TopicPartition};
+use super::permissions;
+use crate::client::{Admin, ApiError, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::group::group_failure;
 
 /// The ranges may take so many of the 4,096 bytes that Kafka allows for metadata by default. The rest is for a write and
 /// for the gaps while it goes on.
 pub(super) const RANGES_BYTES_MAX: usize = 2_800;
+
+/// A century: the progress must last as long as the letters. Kafka adds this to its clock, so the largest number would overflow.
+const RETENTION_MS: i64 = 100 * 365 * 86_400_000;
 
 /// A write whose result is not stored yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,10 +141,20 @@ impl<'a> Store<'a> {
         Ok((store, progress))
     }
 
+    fn failure(&self, error: &ApiError, verb: &str) -> Failure {
+        let failure = group_failure(error, self.group, verb);
+        let name = if error.is(ErrorCode::TopicAuthorizationFailed) {
+            &self.at.topic
+        } else {
+            self.group
+        };
+        permissions::explain(failure, error, "Read", name)
+    }
+
     fn load(&self) -> Outcome<Progress> {
         let committed = match self.admin.committed(self.group)? {
             Err(error) if error.is(ErrorCode::GroupIdNotFound) => Vec::new(),
-            committed => committed.map_err(|error| group_failure(&error, self.group, "describe"))?,
+            committed => committed.map_err(|error| self.failure(&error, "describe"))?,
         };
         let Some(own) = committed.iter().find(|one| one.at == *self.at) else {
             return Ok(Progress::default());
@@ -164,13 +177,13 @@ impl<'a> Store<'a> {
             return Err(Failure::failed(text).hint("run one at a time"));
         }
         let offsets = [(self.at.clone(), progress.offset)];
-        let results = self
-            .admin
-            .commit_with_metadata(self.group, &offsets, &progress.metadata())?;
+        let results =
+            self.admin
+                .commit_with(self.group, &offsets, &progress.metadata(), Some(RETENTION_MS))?;
         if let Some(error) =
             results.map_or_else(Some, |results| results.into_iter().find_map(|one| one.error))
         {
-            return Err(group_failure(&error, self.group, "commit for"));
+            return Err(self.failure(&error, "commit for"));
         }
         self.stored = progress.clone();
         Ok(())

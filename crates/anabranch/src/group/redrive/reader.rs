@@ -6,9 +6,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
+use super::permissions;
 use crate::client::{Connection, TopicPartition, received, setup_error, tunnel};
 use crate::failure::{Failure, Outcome};
 use crate::record::Received;
@@ -78,6 +79,11 @@ impl Reader {
             match self.consumer.poll(self.timeout) {
                 Some(Ok(message)) if offsets.contains(&message.offset()) => visit(&received(&message)),
                 Some(Ok(_) | Err(KafkaError::PartitionEOF(_))) => break Ok(()),
+                Some(Err(KafkaError::MessageConsumption(
+                    code @ RDKafkaErrorCode::TopicAuthorizationFailed,
+                ))) => {
+                    break Err(unreadable(at, &code).hint(permissions::hint("Read", "topic", &at.topic)));
+                }
                 Some(Err(error)) => break Err(unreadable(at, &error)),
                 None => break Err(unreadable(at, &"no response in time")),
             }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
+use super::permissions::explain;
 use crate::client::{Admin, ConfigOwner, SHARE, TopicDescription, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::group::group_failure;
@@ -48,7 +49,8 @@ pub(super) fn describe(admin: &Admin, name: &str) -> Outcome<Option<TopicDescrip
     match admin.describe_topics(&[name.to_owned()])?.pop() {
         Some((_, Ok(description))) => Ok(Some(description)),
         Some((_, Err(error))) if !error.is(ErrorCode::UnknownTopicOrPartition) => {
-            Err(topic_failure(&error, name, "describe"))
+            let failure = topic_failure(&error, name, "describe");
+            Err(explain(failure, &error, "Describe", name))
         }
         _ => Ok(None),
     }
@@ -66,8 +68,11 @@ fn look_up(admin: &Admin, name: &str) -> Outcome<Option<Topic>> {
         return Ok(None);
     };
     let mut configs = Vec::new();
-    for (_, found) in admin.topic_configs(&[name.to_owned()])? {
-        configs.extend(found.map_err(|error| topic_failure(&error, name, "read the settings of"))?);
+    for (_, found) in admin.redrive_configs(name)? {
+        configs.extend(found.map_err(|error| {
+            let failure = topic_failure(&error, name, "read the settings of");
+            explain(failure, &error, "DescribeConfigs", name)
+        })?);
     }
     let value = |key: &str| {
         let entry = configs.iter().find(|one| one.name == key);
@@ -84,9 +89,10 @@ fn look_up(admin: &Admin, name: &str) -> Outcome<Option<Topic>> {
 /// Describes the dead-letter topic of a group.
 pub(super) fn of_letters(admin: &Admin, group: &str) -> Outcome<TopicDescription> {
     const SETTING: &str = "errors.deadletterqueue.topic.name";
-    let configs = admin
-        .configs_of(ConfigOwner::Group(group))?
-        .map_err(|error| group_failure(&error, group, "redrive"))?;
+    let configs = admin.configs_of(ConfigOwner::Group(group))?.map_err(|error| {
+        let failure = group_failure(&error, group, "redrive");
+        explain(failure, &error, "DescribeConfigs", group)
+    })?;
     let setting = configs
         .iter()
         .find(|one| one.name == SETTING && !one.value.is_empty());
@@ -104,7 +110,8 @@ pub(super) fn read_by(admin: &Admin, group: &str) -> Outcome<BTreeSet<TopicParti
         Err(error) if !error.is(ErrorCode::GroupIdNotFound) => Err(error),
         _ => admin.committed(group)?,
     };
-    let committed = found.map_err(|error| group_failure(&error, group, "redrive"))?;
+    let committed =
+        found.map_err(|error| explain(group_failure(&error, group, "redrive"), &error, "Describe", group))?;
     Ok(committed.into_iter().map(|one| one.at).collect())
 }
 

@@ -15,6 +15,11 @@ use anabranch_wire::msg::{
 use anabranch_wire::prim::Uuid;
 
 use super::{Judge, Rule, Verdict, message, remove};
+use crate::discovery::REDRIVE_KEYS;
+
+// Kafka's numbers for the resources that have a configuration.
+const TOPIC: i8 = 2;
+const GROUP: i8 = 32;
 
 /// Judged by the handler, under the lock: whether a topic needs Create depends on whether it exists.
 impl Rule for MetadataRequest {
@@ -114,8 +119,6 @@ impl Rule for CreatePartitionsRequest {
 
 /// Returns the error for the configuration of a resource; `None` if it is allowed.
 fn deny_config(judge: &Judge<'_>, operation: Operation, resource_type: i8, name: &str) -> Option<i16> {
-    const TOPIC: i8 = 2;
-    const GROUP: i8 = 32;
     match resource_type {
         TOPIC => judge.deny_named(operation, name),
         GROUP => (!judge.access.group(operation, name)).then(|| judge.group_error()),
@@ -127,7 +130,13 @@ impl Rule for DescribeConfigsRequest {
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
         let denied = remove(
             &mut self.resources,
-            |one| deny_config(judge, DescribeConfigs, one.resource_type, &one.resource_name),
+            |one| {
+                let operation = match &one.configuration_keys {
+                    Some(keys) if one.resource_type == TOPIC && *keys == REDRIVE_KEYS => Describe,
+                    _ => DescribeConfigs,
+                };
+                deny_config(judge, operation, one.resource_type, &one.resource_name)
+            },
             |one, error_code| DescribeConfigsResult {
                 error_code,
                 error_message: message(),
