@@ -21,7 +21,7 @@ const KEY_ORDER_AHEAD: usize = 16_384;
 /// Without key order so many records are kept ready.
 const UNORDERED_AHEAD: usize = 1_024;
 
-/// Without key order a scan lists so many records: a batch that the default number of locks allows is listed whole.
+/// Without key order a scan lists so many records.
 const UNORDERED_SCAN: usize = 2_048;
 
 /// Records that a partition may queue however much the others have.
@@ -100,7 +100,7 @@ pub struct ScanTask {
     pub from: Offset,
     /// The most records to list.
     pub records_max: usize,
-    /// Key order needs [`Scanned::tags`], and the other [`Scanned::batches`].
+    /// Key order needs [`Scanned::tags`].
     pub order: Order,
     generation: u64,
 }
@@ -112,7 +112,7 @@ pub struct Scanned {
     pub records: Vec<(Offset, Slot)>,
     /// The [`key_tag`](anabranch_wire::slot::key_tag) of each record. Without them a slot counts as one key.
     pub tags: Vec<u16>,
-    /// The offsets of the batches that have several records, ascending.
+    /// Has no effect: a response can end within a batch.
     pub batches: Vec<Range<Offset>>,
     /// The list is complete below this offset.
     pub upto: Offset,
@@ -147,8 +147,6 @@ struct Portion {
     taken: usize,
     limit: usize,
     members: usize,
-    /// Whether the last batch is completed beyond `limit`.
-    has_whole_batches: bool,
 }
 
 impl Portion {
@@ -174,7 +172,6 @@ impl Portion {
                 break;
             }
             self.limit = self.limit.min(limit);
-            self.has_whole_batches &= limit == usize::MAX;
             self.taken += 1;
             records.push(Delivery { offset, count });
         }
@@ -182,14 +179,7 @@ impl Portion {
             edit.lock(record.offset, holder);
         }
         let most = (locks - records.len()).min(self.limit.saturating_sub(self.taken));
-        let most_for_batch = if self.has_whole_batches {
-            // One batch must leave the other members a lock each, or a member that hangs would stop them.
-            let spared = settings.locks_max.saturating_sub(self.members - 1);
-            free_locks.min(spared).saturating_sub(records.len())
-        } else {
-            0
-        };
-        let bundle = edit.lock_bundle(holder, end, most, most_for_batch);
+        let bundle = edit.lock_bundle(holder, end, most);
         self.taken += bundle.len();
         records.extend(bundle.iter().map(|&offset| Delivery { offset, count: 1 }));
         records.sort_unstable_by_key(|record| record.offset);
@@ -237,7 +227,6 @@ impl Shares<'_> {
                 Order::None => records_max,
             },
             members: group.members.len(),
-            has_whole_batches: found.is_batch_optimized,
         };
         for &key in keys[first..].iter().chain(&keys[..first]) {
             let Some(log) = self.context.log(key) else {

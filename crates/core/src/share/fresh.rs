@@ -4,9 +4,6 @@
 //! Anything else that happens to such a *bundle* first turns its records into heads. In each slot, the head and its queue come
 //! before the fresh records.
 
-use std::collections::VecDeque;
-use std::ops::Range;
-
 use anabranch_wire::slot::SLOTS;
 
 use super::head::{Head, HeadState, Holder};
@@ -67,8 +64,6 @@ pub(super) struct Bundle {
 pub(super) struct Fresh {
     /// The scanned records that are not locked, ascending.
     waiting: Vec<Offset>,
-    /// The offsets of their batches that have several records, ascending.
-    batches: VecDeque<Range<Offset>>,
     bundles: Vec<Bundle>,
     /// The slots of the bundles.
     taken: SlotBits,
@@ -116,28 +111,7 @@ impl Fresh {
             .drain(..self.waiting.partition_point(|offset| *offset < end));
         if self.waiting.is_empty() {
             self.waiting = Vec::new();
-            self.batches = VecDeque::new();
         }
-        let first = self.first_waiting().unwrap_or(end);
-        self.batches
-            .drain(..self.batches.partition_point(|batch| batch.end <= first));
-    }
-
-    /// Notes the batches of a scan.
-    pub(super) fn add_batches(&mut self, batches: &[Range<Offset>]) {
-        let known = self.batches.back().map_or(0, |last| last.end);
-        self.batches
-            .extend(batches.iter().filter(|batch| batch.end > known).cloned());
-    }
-
-    /// Returns the offset after the batch of a record.
-    fn batch_end(&self, offset: Offset) -> Offset {
-        let batch = self
-            .batches
-            .get(self.batches.partition_point(|batch| batch.end <= offset));
-        batch
-            .filter(|batch| batch.contains(&offset))
-            .map_or(offset + 1, |batch| batch.end)
     }
 
     /// Removes up to `most` of the oldest records below `end` whose slots are free, and takes their slots.
@@ -171,24 +145,14 @@ impl Edit<'_> {
         }
     }
 
-    /// Locks up to `most` of the oldest records below `end` whose slots are free, and returns them. It completes the batch
-    /// of the last one, as far as that makes `most_for_batch` records.
-    pub(super) fn lock_bundle(
-        &mut self,
-        holder: &Holder,
-        end: Offset,
-        most: usize,
-        most_for_batch: usize,
-    ) -> &[Offset] {
+    /// Locks up to `most` of the oldest records below `end` whose slots are free, and returns them.
+    pub(super) fn lock_bundle(&mut self, holder: &Holder, end: Offset, most: usize) -> &[Offset] {
         let partition = &mut *self.partition;
         let until_ms = self.now_ms + self.settings.lock_ms;
-        let mut offsets = Vec::from_iter(partition.fresh.take(&partition.ahead, end, most));
-        let Some(&last) = offsets.last() else {
+        let offsets = Vec::from_iter(partition.fresh.take(&partition.ahead, end, most));
+        if offsets.is_empty() {
             return &[];
-        };
-        let batch_end = partition.fresh.batch_end(last).min(end);
-        let room = most_for_batch.saturating_sub(offsets.len());
-        offsets.extend(partition.fresh.take(&partition.ahead, batch_end, room));
+        }
         let Fresh { bundles, locked, .. } = &mut partition.fresh;
         *locked += offsets.len();
         partition.index.locks += offsets.len();

@@ -217,7 +217,6 @@ impl<'a> Edit<'a> {
         let unseen = found.records[seen..].iter();
         if self.settings.order == Order::None {
             self.partition.ahead.scanned = scanned.max(upto);
-            self.partition.fresh.add_batches(&found.batches);
             return self.add_fresh(unseen.map(|(offset, _)| *offset));
         }
         let tags = found.tags.iter().copied().chain(std::iter::repeat(0)).skip(seen);

@@ -64,7 +64,7 @@ pub struct SessionRequest {
     pub is_fetch: bool,
     /// Whether it declares that it renews locks.
     pub is_renewal: bool,
-    /// Whether it has the acquire mode `batch_optimized`, which gets whole batches unless the group keeps key order.
+    /// Has no effect: neither acquire mode gets more records than it asks for, since they could outlast their locks.
     pub is_batch_optimized: bool,
     /// The partitions that it names, with their acknowledgements.
     pub partitions: BTreeMap<PartitionKey, Vec<Acknowledgement>>,
@@ -97,7 +97,6 @@ pub(super) struct Session {
     partitions: BTreeSet<PartitionKey>,
     /// The partition that came first in the last response with records. The next begins after it.
     pub(super) served_first: Option<PartitionKey>,
-    pub(super) is_batch_optimized: bool,
     pub(super) poll_size: PollSize,
 }
 
@@ -178,7 +177,6 @@ impl Shares<'_> {
         };
         if request.is_fetch {
             session.connection = request.connection;
-            session.is_batch_optimized = request.is_batch_optimized;
             sessions.partitions -= session.partitions.len();
             session.partitions.extend(request.partitions.keys());
             for forgotten in &request.forgotten {
@@ -227,7 +225,6 @@ impl Shares<'_> {
             next_epoch: OPEN,
             partitions: BTreeSet::new(),
             served_first: None,
-            is_batch_optimized: false,
             poll_size: PollSize::default(),
         };
         sessions.open.insert(key.clone(), session);

@@ -90,20 +90,12 @@ impl<'a> ShareReader<'a> {
         let reached = self.visit(task.from..self.view.end, |batch| {
             let room = task.records_max - scanned.records.len();
             match &batch.content {
-                // A batch is cut only if it is the first, so that a response can have it whole.
-                Content::Records(index) if index.len() > room && !scanned.records.is_empty() => {
-                    left_out = Some(batch.header.base_offset);
-                }
                 Content::Records(index) => {
                     let mut unseen = index.slots(RULE).filter(|(offset, _)| *offset >= task.from);
                     scanned.records.extend(unseen.by_ref().take(room));
                     left_out = unseen.next().map(|(offset, _)| offset);
-                    match task.order {
-                        Order::Key => scanned.tags.extend(index.key_tags(task.from).take(room)),
-                        Order::None if index.len() > 1 => scanned
-                            .batches
-                            .push(batch.header.base_offset..batch.header.next_offset()),
-                        Order::None => {}
+                    if task.order == Order::Key {
+                        scanned.tags.extend(index.key_tags(task.from).take(room));
                     }
                 }
                 Content::Unreadable(_) if room == 0 => left_out = Some(unit(batch).0),

@@ -56,7 +56,6 @@ pub(crate) fn fetch(call: Call<'_>, request: ShareFetchRequest) -> Result<Pendin
         connection: call.peer.connection,
         epoch: request.share_session_epoch,
         is_fetch: true,
-        is_batch_optimized: request.share_acquire_mode == BATCH_OPTIMIZED,
         is_renewal: request.is_renew_ack,
         ..Default::default()
     };

@@ -1,4 +1,4 @@
-//! Whole batches, keys that wait for a retry, and the dead letters that a redrive can rely on.
+//! The size of a poll, keys that wait for a retry, and the dead letters that a redrive can rely on.
 
 use anabranch_wire::batch::{BatchBuilder, HeaderField};
 use anabranch_wire::slot::slot_of_key;
@@ -9,8 +9,8 @@ const LETTERS: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.t");
 const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
 #[tokio::test]
-async fn batch_optimized_gets_whole_batches_unless_the_group_keeps_key_order() {
-    for (configs, last) in [(&[][..], 4), (&[ORDERED], 0)] {
+async fn batch_optimized_gets_no_more_records_than_it_asks_for() {
+    for (configs, last) in [(&[][..], 2), (&[ORDERED], 0)] {
         on_both(async |address| {
             let mut admin = prepare(address, "ab", configs).await;
             admin.produce("t", 0, keyed("cde")).await;

@@ -205,7 +205,6 @@ impl<B: Backend> Run<B> {
             connection: Connection(id as u64),
             epoch,
             is_fetch: epoch == 0 || self.rng.percent(70),
-            is_batch_optimized: id % 2 == 1,
             is_renewal: acknowledged.iter().any(|(_, kind)| *kind == RENEW),
             ..SessionRequest::default()
         };
