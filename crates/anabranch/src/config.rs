@@ -88,10 +88,20 @@ fn list(args: &ListArgs, format: Format) -> Outcome {
         Format::Text => {
             let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
             for row in rows {
-                table.row(vec![row.name, row.value, row.origin]);
+                let origin = origin_text(&row.name, &row.origin, row.origin == "default");
+                table.row(vec![row.name, row.value, origin]);
             }
             table.print()
         }
+    }
+}
+
+/// Returns the origin of a setting for a table, with a mark if the value that is shown is not always in force.
+pub(crate) fn origin_text(name: &str, origin: &str, is_default: bool) -> String {
+    if is_default && anabranch_core::config::has_adaptive_default(name) {
+        format!("{origin}; adapts until it is set")
+    } else {
+        origin.to_owned()
     }
 }
 

@@ -35,6 +35,9 @@ struct Row {
     name: String,
     value: String,
     source: &'static str,
+    /// Whether it is set nowhere, also if it is inherited.
+    #[serde(skip)]
+    is_default: bool,
 }
 
 impl From<ConfigEntry> for Row {
@@ -53,6 +56,7 @@ impl From<ConfigEntry> for Row {
             name: entry.name,
             value: entry.value,
             source: source.map_or("unknown", |(_, name)| name),
+            is_default: entry.source == Source::Default as i32,
         }
     }
 }
@@ -90,7 +94,8 @@ pub(crate) fn run(admin: &Admin, owner: ConfigOwner<'_>, changes: &Changes, form
             let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
             let has_inherited = rows.iter().any(|row| row.source == INHERITED);
             for row in rows {
-                table.row(vec![row.name, row.value, row.source.to_owned()]);
+                let origin = crate::config::origin_text(&row.name, row.source, row.is_default);
+                table.row(vec![row.name, row.value, origin]);
             }
             table.print()?;
             if has_inherited {
@@ -117,6 +122,7 @@ fn inherit(admin: &Admin, rows: &mut [Row]) -> Outcome {
         if let Some(entry) = entries.iter().find(|entry| entry.name == row.name) {
             row.value.clone_from(&entry.value);
             row.source = INHERITED;
+            row.is_default = entry.source == Source::Default as i32;
         }
     }
     Ok(())

@@ -56,7 +56,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Default, clap::Args)]
 struct Options {
-    /// How long to watch. Without it, the command watches on for up to 4m while a member has not committed often enough [default: 20s].
+    /// Watch for exactly this long [default: 20s; up to 4m while a member has not committed often enough].
     #[arg(long, value_name = "DURATION", value_parser = watch_time)]
     watch: Option<Duration>,
     /// The budget for reading keys, for all groups together; 0 reads no record.

@@ -12,6 +12,7 @@ mod broker;
 mod care;
 #[cfg(test)]
 mod container;
+mod defaults;
 #[cfg(test)]
 mod demo;
 #[cfg(test)]

@@ -36,6 +36,21 @@ use crate::Refused;
 use crate::limits::reached;
 use anabranch_wire::ErrorCode;
 
+/// Returns whether the broker departs from a key's default where the key's text says so. Setting the key, even to its
+/// default, ends that.
+pub fn has_adaptive_default(name: &str) -> bool {
+    matches!(
+        name,
+        "consumer.heartbeat.interval.ms"
+            | "elastic.split.min.remaining"
+            | "elastic.split.transactional"
+            | "elastic.steal.min.ms"
+            | "elastic.steal.min.remaining"
+            | "group.consumer.heartbeat.interval.ms"
+            | "log.cleaner.enable"
+    )
+}
+
 /// The type of a value, with the numbers of DescribeConfigs v3+ (KIP-569).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]

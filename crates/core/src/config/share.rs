@@ -81,10 +81,9 @@ pub(super) const OUTAGE_LETTERS: ConfigKey = ConfigKey::new(
 );
 pub(super) const OUTAGE_REJECTIONS: ConfigKey = number(
     "elastic.share.outage.rejections.max",
-    "100",
-    "When a share group with a dead-letter topic has rejected so many records of a partition in a row, `group explain` \
-     says so. Only if the group sets this, the partition then delivers single records, with pauses of up to a minute, \
-     until a member accepts one.",
+    "2147483647",
+    "When a share group with a dead-letter topic has rejected so many records of a partition in a row, the partition \
+     delivers single records, with pauses of up to a minute, until a member accepts one. The default means no limit.",
 );
 pub(super) const OFFSET_RESET: ConfigKey = ConfigKey::new(
     "share.auto.offset.reset",

@@ -31,7 +31,8 @@ pub struct PartitionView {
     pub spared: usize,
     /// Whether it delivers single records, since its members reject all.
     pub is_slowed: bool,
-    /// The rejections since the last accepted record, once they have reached `elastic.share.outage.rejections.max`.
+    /// The rejections since the last accepted record, once they have reached `elastic.share.outage.rejections.max`,
+    /// or 100 without that limit.
     pub rejected_in_a_row: Option<u64>,
     /// The records that wait for their dead letter.
     pub parking: usize,

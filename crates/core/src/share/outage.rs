@@ -19,6 +19,9 @@ const PROBE_INTERVAL_MS: u64 = 1_000;
 /// Each pause of a slowed partition is one such interval longer, up to this.
 const PAUSE_MS_MAX: u64 = 60_000;
 
+/// So many rejections in a row are reported for a group that has no limit.
+const REJECTIONS_REPORTED: u64 = 100;
+
 /// A count of the records that have failed, which orders deliveries and failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(u64);
@@ -71,12 +74,13 @@ impl Outage {
 
     /// Returns the rejections since the last accepted record, if they have reached the group's threshold.
     pub(super) fn rejected_in_a_row(&self, settings: &ShareSettings) -> Option<u64> {
+        let threshold = settings.outage_rejections_max.unwrap_or(REJECTIONS_REPORTED);
         Some(self.rejections.count)
-            .filter(|count| settings.dead_letter_topic.is_some() && *count >= settings.outage_rejections_max)
+            .filter(|count| settings.dead_letter_topic.is_some() && *count >= threshold)
     }
 
     pub(super) fn is_slowed(&self, settings: &ShareSettings) -> bool {
-        settings.slows_rejections && self.rejected_in_a_row(settings).is_some()
+        settings.outage_rejections_max.is_some() && self.rejected_in_a_row(settings).is_some()
     }
 
     /// Returns the most records that may be locked now.

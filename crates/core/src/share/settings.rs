@@ -5,7 +5,6 @@ use crate::config::{Layers, Reader, Scope, Source, Values};
 use crate::limits::SHARE_BACKOFF_MS_MAX;
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-const OUTAGE_REJECTIONS: &str = "elastic.share.outage.rejections.max";
 
 /// The values of `elastic.share.order`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,9 +91,8 @@ pub struct ShareSettings {
     pub(super) session_timeout_ms: u64,
     pub(super) heartbeat_interval_ms: u64,
     pub(super) outage_letters_max: u64,
-    pub(super) outage_rejections_max: u64,
-    /// Whether the group has set [`Self::outage_rejections_max`] itself.
-    pub(super) slows_rejections: bool,
+    /// `None` if rejections never slow the group.
+    pub(super) outage_rejections_max: Option<u64>,
     backoff_ms: u64,
 }
 
@@ -120,8 +118,8 @@ impl ShareSettings {
             session_timeout_ms: read.count("share.session.timeout.ms"),
             heartbeat_interval_ms: read.count("share.heartbeat.interval.ms"),
             outage_letters_max: read.count("elastic.share.outage.letters.max"),
-            outage_rejections_max: read.count(OUTAGE_REJECTIONS),
-            slows_rejections: own.is_some_and(|own| own.contains_key(OUTAGE_REJECTIONS)),
+            outage_rejections_max: Some(read.count("elastic.share.outage.rejections.max"))
+                .filter(|max| *max < i32::MAX as u64),
             backoff_ms: read.count("elastic.share.retry.backoff.ms"),
         }
     }
