@@ -53,6 +53,42 @@ tests:
               description: "`anabranch group explain busy` says why nothing was split for them."
               runbook_url: docs/operate/alerts.md
 
+  - name: a first loss, and another one later
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_lost_records_total{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "_x5 40x90 70x10"
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: AnabranchGroupLostRecords
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: anabranch
+              instance: a:9099
+              consumergroup: g
+              topic: t
+            exp_annotations:
+              summary: "Group g has lost records of t"
+              description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 80m
+        alertname: AnabranchGroupLostRecords
+        exp_alerts: []
+      - eval_time: 100m
+        alertname: AnabranchGroupLostRecords
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: anabranch
+              instance: a:9099
+              consumergroup: g
+              topic: t
+            exp_annotations:
+              summary: "Group g has lost records of t"
+              description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
+              runbook_url: docs/operate/alerts.md
+
   - name: a group that was left alone with its records
     interval: 1m
     input_series:

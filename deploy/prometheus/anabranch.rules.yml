@@ -96,6 +96,16 @@ groups:
           description: "Records wait there, and the group has members. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
           runbook_url: docs/operate/alerts.md
 
+      # The series begins with the first loss, which is no increase.
+      - alert: AnabranchGroupLostRecords
+        expr: increase(anabranch_group_lost_records_total[1h]) > 0 or (increase(anabranch_group_lost_records_total[1h]) unless increase(anabranch_group_lost_records_total[1h] offset 1h))
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has lost records of {{ $labels.topic }}"
+          description: "They were deleted before the group had committed them. `anabranch group explain {{ $labels.consumergroup }}` says how many, and shows the slices that are behind."
+          runbook_url: docs/operate/alerts.md
+
       - alert: AnabranchGroupFallsBehind
         expr: anabranch_group_lag_seconds > 600 and deriv(kafka_consumergroup_lag_sum[15m]) > 0
         for: 15m

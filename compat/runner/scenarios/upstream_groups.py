@@ -20,6 +20,8 @@ from .registry import check, scenario
 RECORDS = 60_000
 # At 2 ms each, one member needs 20 s for these.
 CALM_RECORDS = 10_000
+# Enough for the merge delay, a merge and a rebalance.
+CALM_SECONDS = 25
 # How long a member that must be kept out is watched.
 KEPT_OUT_SECONDS = 3
 INCONSISTENT_GROUP_PROTOCOL = 23
@@ -159,7 +161,7 @@ def release_kip848(context: Context) -> None:
     "upstream-calm", needs=("shares",), settings={"elastic.order": "key", "elastic.merge.delay.ms": "5000"}
 )
 def calm(context: Context) -> None:
-    """A declared group goes back to Kafka when its backlog is gone, and is split again for the next."""
+    """A declared group stays at the node when its backlog is gone, until its members have left."""
     crew = direct.workers(context, record_us=2_000, **_family(context))
     cluster = context.broker.cluster
     crew.write(CALM_RECORDS)
@@ -169,8 +171,12 @@ def calm(context: Context) -> None:
             crew.write(more)
         crew.spread(2)
         crew.drain()
-        crew.until(FENCED_SECONDS, "Kafka has both members", lambda: len(cluster.members(crew.group)) == 2)
-        check(_mirrored(crew) == len(crew.written), "the offset in Kafka is not at the end")
+        time.sleep(CALM_SECONDS)
+        check(len(cluster.members(crew.group)) == 1, "Kafka has other members than the placeholder")
+    crew.leave("first")
+    crew.leave("second")
+    crew.until(FENCED_SECONDS, "Kafka has the group back", lambda: not cluster.members(crew.group))
+    check(_mirrored(crew) == len(crew.written), "the offset in Kafka is not at the end")
     check(crew.check().repeats() == 0, "records were delivered again")
 
 

@@ -166,7 +166,7 @@ export async function resetDialog(app, name) {
   async function rehearse() {
     try {
       const planned = await run(false);
-      const moved = planned.filter((step) => step.current !== step.new_offset).length;
+      const moved = planned.filter((step) => step.current !== step.new_offset || step.repeated_records > 0).length;
       act.disabled = moved === 0;
       put(act, moved === 0 ? "Nothing to reset" : `Reset ${text.plural(moved, "partition")}`);
     } catch (error) {
@@ -200,10 +200,10 @@ function target(kind, value) {
 
 function steps(all) {
   const rows = all.map((step) => {
-    const change = step.current == null ? "–" : text.count(step.new_offset - step.current);
-    const cells = [step.partition, step.current == null ? "–" : text.count(step.current), text.count(step.new_offset), change, text.count(step.log_end - step.new_offset)];
+    const counts = [step.skipped_records, step.repeated_records].map((records) => (step.is_estimate && records > 0 ? "about " : "") + text.count(records));
+    const cells = [step.partition, step.current == null ? "–" : text.count(step.current), text.count(step.new_offset), ...counts, text.count(step.log_end - step.new_offset)];
     return h("tr", {}, cells.map((cell) => h("td", { class: "number" }, String(cell))));
   });
-  const heads = ["Partition", "Current offset", "New offset", "Change", "New lag"].map((one) => h("th", { scope: "col", class: "number" }, one));
+  const heads = ["Partition", "Current offset", "New offset", "Skipped", "Repeated", "New lag"].map((one) => h("th", { scope: "col", class: "number" }, one));
   return h("table", {}, h("caption", { class: "hidden-label" }, "Dry run of the reset"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));
 }

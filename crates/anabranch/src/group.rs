@@ -15,6 +15,7 @@ mod reset;
 mod shares;
 mod signs;
 mod status;
+mod uncommitted;
 
 use anabranch_wire::ErrorCode;
 use clap::Subcommand;

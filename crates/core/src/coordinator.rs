@@ -146,6 +146,7 @@ impl Coordinator {
             .ownership
             .siblings_mut()
             .recover(model.view(group), step.topics, &subscriptions);
+        elastic.starts.recover(model.view(group), step.topics, step.now);
     }
 
     pub(crate) fn model(&self) -> &Model {

@@ -369,6 +369,10 @@ limits! {
             "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
         LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds",
             "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
+        START_LOOKUP_MS: u64 = 30_000, "start.lookup.ms", "milliseconds",
+            "How long the new owner of a partition without a commit is told its predecessor's start as the end, from its first lookup on. Its first Fetch ends that.";
+        RELEASE_PAUSE_MS_MAX: u64 = 7_000, "release.pause.ms.max", "milliseconds",
+            "How long a member of a released group waits for the others to revoke. It then gets partitions again until they have.";
         CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
             "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
         GAP_STALL_MS_MIN: u64 = 10_000, "gap.stall.ms.min", "milliseconds",

@@ -50,6 +50,7 @@ mod first_record;
 mod group_clock;
 pub mod isolation;
 pub mod journal;
+mod lookups;
 mod observed;
 mod outside_reader;
 mod portions;

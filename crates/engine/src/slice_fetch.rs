@@ -8,9 +8,7 @@ use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
 use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
-use anabranch_core::group::{
-    Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
-};
+use anabranch_core::group::{Caller, Connection, Effects, PartitionRequest, SliceFetch, SliceRead};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
@@ -361,16 +359,6 @@ impl<J: Appender> Engine<J> {
             }
         }
         (look, outcome)
-    }
-
-    /// Notes what a ListOffsets has asked for.
-    pub fn offset_listed(&mut self, caller: &Caller, key: (TopicId, i32), listed: OffsetLookup) {
-        self.node.groups_mut().0.offset_listed(caller, key, listed);
-    }
-
-    /// Notes the offset that is returned for a time.
-    pub fn time_found(&mut self, caller: &Caller, key: (TopicId, i32), offset: i64) {
-        self.node.groups_mut().0.time_found(caller, key, offset);
     }
 
     /// Notes which slices are fetched on a connection, by a request that waits so many milliseconds if it finds nothing; see

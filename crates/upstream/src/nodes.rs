@@ -25,7 +25,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The highest data format of the journals that this node reads.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 
 /// What a node announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,10 +86,10 @@ struct Assignment {
 }
 
 impl Assignment {
-    fn reads_current_format(&self, node: &Node) -> bool {
-        self.formats
-            .iter()
-            .any(|(id, format)| *id == node.id && *format >= FORMAT)
+    /// Returns the highest data format that a node reads; 0 if it has announced none.
+    fn format_of(&self, node: &Node) -> u32 {
+        let listed = self.formats.iter().find(|(id, _)| *id == node.id);
+        listed.map_or(0, |(_, format)| *format)
     }
 }
 
@@ -154,6 +154,8 @@ pub struct View {
     pub confirmed_at: Option<Instant>,
     /// Whether a node cannot read the entries of data format 5.
     pub has_older_node: bool,
+    /// Whether a node cannot read the entries of data format 6.
+    pub lacks_format_6: bool,
 }
 
 /// This node's membership.
@@ -219,9 +221,13 @@ impl Membership {
                     let has_missed = self.view.borrow().confirmed_at.is_some()
                         && assignment.is_some()
                         && !matches!(self.member.generation.checked_sub(generation), Some(0 | 1));
-                    let has_older_node = assignment.as_ref().map(|assignment| {
-                        let mut nodes = assignment.placement.nodes.iter();
-                        nodes.any(|node| !assignment.reads_current_format(node))
+                    let format = assignment.as_ref().and_then(|assignment| {
+                        assignment
+                            .placement
+                            .nodes
+                            .iter()
+                            .map(|node| assignment.format_of(node))
+                            .min()
                     });
                     let placement = assignment.map(
                         |Assignment {
@@ -236,7 +242,10 @@ impl Membership {
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);
                     self.view.send_modify(|view| {
                         view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
-                        view.has_older_node = has_older_node.unwrap_or(view.has_older_node);
+                        if let Some(format) = format {
+                            view.has_older_node = format < 5;
+                            view.lacks_format_6 = format < 6;
+                        }
                         view.confirmed_at = (!has_missed).then_some(sent_at);
                     });
                 }
@@ -284,7 +293,7 @@ impl Membership {
     /// Returns whether an assignment knows what this node can do.
     fn lists_abilities(&self, assignment: &Assignment) -> bool {
         assignment.spreading.contains(&self.node.id) == self.spreading.is_some()
-            && assignment.reads_current_format(&self.node)
+            && assignment.format_of(&self.node) == FORMAT
     }
 
     async fn join(&mut self, generation: i32) -> Result<Assignment, Failure> {

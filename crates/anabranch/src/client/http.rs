@@ -217,6 +217,40 @@ impl AdminApi {
         self.get(&format!("groups/{}/custody", escape(group)), Duration::ZERO)
     }
 
+    /// Returns the partitions that are split in a group; none if the broker does not assign its partitions.
+    pub(crate) fn split_partitions(&self, group: &str) -> Outcome<Vec<super::TopicPartition>> {
+        let all = match self.group(group) {
+            Err(failure) if failure.exit == crate::failure::Exit::NotFound => Vec::new(),
+            found => found?.partitions,
+        };
+        let split = all
+            .into_iter()
+            .filter(|one| one.form == anabranch_server::admin::model::Form::Divided);
+        Ok(Vec::from_iter(split.map(|one| super::TopicPartition {
+            topic: one.topic,
+            partition: one.partition,
+        })))
+    }
+
+    /// Returns what a reset of a partition to a log offset would do.
+    pub(crate) fn reset_plan(
+        &self,
+        group: &str,
+        at: &super::TopicPartition,
+        offset: i64,
+        by_time: bool,
+    ) -> Outcome<anabranch_server::admin::model::ResetStep> {
+        let query = format!(
+            "topic={}&partition={}&offset={offset}&by_time={by_time}",
+            escape(&at.topic),
+            at.partition
+        );
+        self.get(
+            &format!("groups/{}/reset-plan?{query}", escape(group)),
+            Duration::ZERO,
+        )
+    }
+
     /// Has the node give a group back to Kafka at once. Returns its custody just before.
     pub(crate) fn force_release(&self, group: &str) -> Outcome<anabranch_server::admin::model::Custody> {
         let path = format!("groups/{}/release", escape(group));

@@ -7,6 +7,7 @@ use anabranch_server::settings::parse_duration_ms;
 use anabranch_server::upstream::Unlocked;
 use serde_json::json;
 
+use super::uncommitted::{self, Uncommitted, WATCH_TIME};
 use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
@@ -18,6 +19,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the group is examined for a stalled member.
 const STALL_INTERVAL: Duration = Duration::from_secs(3);
+
+const FALL_WARNING: &str = "offsets will fall from slice offsets to log offsets: restart members that compare offsets, and check stores that use them as versions";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -53,6 +56,27 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     }
     let api = url.open()?;
     let before = api.custody(group)?;
+    let has_readers = before.split_partitions > 0 && before.state != "free";
+    let split = if has_readers {
+        api.split_partitions(group)?
+    } else {
+        Vec::new()
+    };
+    if has_readers {
+        output::note(FALL_WARNING, format);
+    }
+    let deadline = Instant::now().checked_add(Duration::from_millis(args.wait));
+    let uncommitted = || {
+        if split.is_empty() {
+            return Vec::new();
+        }
+        output::note("released; checking that the members commit again", format);
+        let left = deadline.map_or(WATCH_TIME, |at| at.saturating_duration_since(Instant::now()));
+        uncommitted::watch(&admin, group, &split, left.min(WATCH_TIME)).unwrap_or_else(|failure| {
+            output::note(&format!("cannot check that: {}", failure.message), format);
+            Vec::new()
+        })
+    };
     if args.force {
         let warning = format!(
             "forcing the release: about {} will be delivered again, and what the members have not committed",
@@ -61,7 +85,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         output::note(&warning, format);
         let repeated = api.force_release(group)?.repeated_records;
         await_release(&api, url, args, format)?;
-        return print_released(group, repeated, args, format);
+        return print_released(group, repeated, &uncommitted(), args, format);
     }
     let off = ConfigChange {
         name: "elastic.mode".to_owned(),
@@ -75,7 +99,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         output::note("resumed the group, since a paused one does not merge", format);
     }
     let after = await_release(&api, url, args, format)?;
-    print_released(group, after.repeated_records, args, format)
+    print_released(group, after.repeated_records, &uncommitted(), args, format)
 }
 
 /// Reports progress and stalls until Kafka coordinates the group. Returns its custody then.
@@ -189,7 +213,10 @@ fn progress(custody: &Custody) -> String {
             if count == 1 { "" } else { "s" },
             custody.repeated_records
         ),
-        _ => "waiting for the members to commit and revoke their partitions".to_owned(),
+        _ => match &custody.obstacle {
+            Some(why) => format!("waiting, while the others work: {why}"),
+            None => "waiting for the members to commit and revoke their partitions".to_owned(),
+        },
     }
 }
 
@@ -199,10 +226,18 @@ fn print_lines(lines: &[String]) -> Outcome {
         .try_for_each(|line| output::print(&output::line(line)))
 }
 
-fn print_released(group: &str, records: u64, args: &Args, format: Format) -> Outcome {
+fn print_released(
+    group: &str,
+    records: u64,
+    uncommitted: &[Uncommitted],
+    args: &Args,
+    format: Format,
+) -> Outcome {
     let id = output::argument(group);
     if format == Format::Json {
-        return output::print_json(&json!({"group": group, "repeated_records": records}));
+        return output::print_json(
+            &json!({"group": group, "repeated_records": records, "uncommitted_members": uncommitted}),
+        );
     }
     print_lines(&[
         format!("Kafka coordinates group {group}. Its members can move to Kafka's address in any order."),
@@ -217,7 +252,13 @@ fn print_released(group: &str, records: u64, args: &Args, format: Format) -> Out
             ),
         },
         format!("It has elastic.mode=off; `anabranch group enable {id}` lets the node take it again."),
-    ])
+    ])?;
+    print_lines(&Vec::from_iter(uncommitted.iter().map(|one| {
+        format!(
+            "Member {} on {} has not committed {}-{} since the release, and its lag is {}. If it reads on without committing, restart it: it may ignore offsets that have fallen.",
+            one.member, one.host, one.topic, one.partition, one.lag
+        )
+    })))
 }
 
 fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {

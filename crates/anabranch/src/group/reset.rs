@@ -1,15 +1,18 @@
 //! `anabranch group reset`: a plan of new offsets, shown; carried out only with `--execute`.
 
+mod splits;
+
 use std::collections::BTreeMap;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_server::admin::model::{Form, Skip};
+use anabranch_server::admin::model::Skip;
 use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
+use self::splits::{plan_splits, require_unsplit};
 use super::{find, group_failure};
 use crate::client::{Admin, AdminUrl, OffsetSpec, PartitionOffset, SHARE, TopicPartition};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Failure, Outcome};
 use crate::number::{number, slice_offset_note};
 use crate::output::{self, Format, Table};
 use crate::time::{format_time_ms, now_ms, parse_time_ms, understood};
@@ -51,7 +54,7 @@ struct TargetArgs {
     /// To this offset, or the nearest that exists. A slice offset counts as its log offset, and is rejected if that passes records of other slices.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     to_offset: Option<i64>,
-    /// To the first record at or after this time: 2026-01-31T12:00 (UTC unless it has an offset), seconds or milliseconds since 1970, now, or -1h30m.
+    /// To the first record at or after this time: 2026-01-31T12:00 (UTC unless it has an offset), seconds or milliseconds since 1970, now, or -1h30m. If that takes a slice back, a split partition resumes no later than its slowest slice.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_datetime: Option<String>,
     /// Forward by N offsets, or back if negative.
@@ -70,13 +73,18 @@ enum Target {
 }
 
 /// What is planned for one partition.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Step {
     group: String,
     topic: String,
     partition: i32,
     new_offset: i64,
     current_offset: Option<i64>,
+    /// Uncommitted records that the group will not get.
+    skipped_records: u64,
+    /// Committed records that it will get again.
+    repeated_records: u64,
+    is_estimate: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -124,7 +132,20 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
         require_unsplit(url, &args.group, passed, offset)?;
         target = Target::Offset(offset);
     }
-    let steps = plan(admin, &args.group, &scope, &current, target)?;
+    let mut steps = plan(admin, &args.group, &scope, &current, target)?;
+    if is_share {
+        // Its members may have finished any record after the start offset.
+        steps.iter_mut().for_each(|step| step.is_estimate = true);
+    } else if admin.instance()?.is_some()
+        && let Err(failure) = plan_splits(url, &args.group, &mut steps, target, format)
+    {
+        steps.iter_mut().for_each(|step| step.is_estimate = true);
+        let warning = format!(
+            "the plan holds for unsplit partitions only: {}. A split one repeats more, and a rewind to a time takes it back to its current offset or further",
+            failure.message
+        );
+        output::note(&warning, format);
+    }
     if args.execute {
         execute(admin, &args.group, is_share, &steps)?;
     }
@@ -159,35 +180,10 @@ pub(super) fn past_next_record(admin: &Admin, group: &str, record: Skip) -> Outc
         partition: record.partition,
         new_offset: offset + 1,
         current_offset: Some(offset),
+        ..Step::default()
     };
     execute(admin, group, false, &[step])?;
     Ok(Some(Skip { offset, ..record }))
-}
-
-/// Fails if one of the partitions that a slice offset moves forward may be split: it tells how far only one member has come.
-fn require_unsplit<'a>(
-    url: &AdminUrl,
-    group: &str,
-    passed: impl Iterator<Item = &'a TopicPartition>,
-    offset: i64,
-) -> Outcome {
-    let described = std::cell::LazyCell::new(|| url.open()?.group(group));
-    for TopicPartition { topic, partition } in passed {
-        let may_be_split = match &*described {
-            Ok(found) => found
-                .partitions
-                .iter()
-                .any(|one| (&one.topic, one.partition, one.form) == (topic, *partition, Form::Divided)),
-            Err(failure) => failure.exit != Exit::NotFound,
-        };
-        if may_be_split {
-            return Err(Failure::failed(format!(
-                "a reset of {topic}-{partition} to this slice offset could skip unprocessed records of other slices"
-            ))
-            .hint(format!("`anabranch group skip` skips one record; --to-offset {offset} skips all before that offset")));
-        }
-    }
-    Ok(())
 }
 
 fn target(args: &TargetArgs, now_ms: i64) -> Outcome<Target> {
@@ -335,12 +331,16 @@ fn plan(
         }
         let (topic, partition) = (at.topic.clone(), at.partition);
         let current_offset = current.get(at).copied();
+        let moved = current_offset.map_or(0, |from| new_offset - from.clamp(start, end.max(start)));
         steps.push(Step {
             group: group.to_owned(),
             topic,
             partition,
             new_offset,
             current_offset,
+            skipped_records: moved.max(0).unsigned_abs(),
+            repeated_records: moved.min(0).unsigned_abs(),
+            is_estimate: false,
         });
     }
     Ok(steps)
@@ -403,8 +403,22 @@ fn print_plan(steps: &[Step], args: &Args, target: Target, format: Format) -> Ou
             partitions: steps,
         });
     }
-    let mut table = Table::new(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET", "CURRENT-OFFSET"]);
+    let mut table = Table::new(&[
+        "GROUP",
+        "TOPIC",
+        "PARTITION",
+        "NEW-OFFSET",
+        "CURRENT-OFFSET",
+        "SKIPPED",
+        "REPEATED",
+    ]);
     for step in steps {
+        let count = |records: u64| {
+            format!(
+                "{}{records}",
+                if step.is_estimate && records > 0 { "~" } else { "" }
+            )
+        };
         table.row(vec![
             step.group.clone(),
             step.topic.clone(),
@@ -412,6 +426,8 @@ fn print_plan(steps: &[Step], args: &Args, target: Target, format: Format) -> Ou
             step.new_offset.to_string(),
             step.current_offset
                 .map_or("-".to_owned(), |offset| offset.to_string()),
+            count(step.skipped_records),
+            count(step.repeated_records),
         ]);
     }
     table.print()?;

@@ -106,6 +106,27 @@ fn commands_take_slice_offsets_and_say_so() {
 }
 
 #[test]
+fn a_reset_says_how_many_records_it_skips_and_repeats() {
+    let server = Server::start();
+    let counts = |target: &str| {
+        let plan = server
+            .run(&format!("group reset g --topic t {target} --format json"))
+            .expect(0)
+            .json();
+        let step = &plan["partitions"][0];
+        assert_eq!(step["is_estimate"], false);
+        ["skipped_records", "repeated_records"].map(|name| step[name].as_u64().unwrap())
+    };
+    assert_eq!([counts("--to-latest"), counts("--to-earliest")], [[4, 0], [0, 1]]);
+    // That splits the partition, so the broker counts.
+    server.run("group skip g t 4").expect(0);
+    assert_eq!(
+        [counts("--to-offset 3"), counts("--to-datetime=-1h")],
+        [[2, 0], [0, 1]]
+    );
+}
+
+#[test]
 fn a_record_is_skipped_in_a_group_that_only_kafka_knows() {
     let (kafka, data) = (Server::start(), TempDir::new().unwrap());
     let (_node, started) = serve(data.path(), &["--upstream", &kafka.kafka]);

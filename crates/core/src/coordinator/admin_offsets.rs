@@ -1,8 +1,8 @@
 //! Offsets that operators and tools name: to skip a record, to reset a group, to delete records.
 
 use super::Coordinator;
-use crate::cursor::{IdUse, Plain, SliceOffset};
-use crate::group::hooks::Rebalance;
+use crate::cursor::{IdUse, Pieces, Plain, SliceOffset};
+use crate::group::hooks::{Hooks, Rebalance};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::step::Step;
 use crate::group::{Effects, NotSkipped, Topics};
@@ -56,6 +56,44 @@ impl Coordinator {
         self.elastic()
             .ownership
             .reset_target(self.model().view(group), topics, key, value)
+    }
+
+    /// Returns the offset that is meant by one that a tool commits to a group without members.
+    pub fn offset_of_tool(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        sent: i64,
+    ) -> (Offset, Effects) {
+        self.edit(now, topics, group, |elastic, group| {
+            elastic.offset_of_tool(group, key, sent)
+        })
+    }
+
+    /// Returns where a reset to the offset of a time takes a group: no further than its slowest slice, if another slice goes back.
+    pub fn rewind_target(
+        &self,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        offset: Offset,
+    ) -> Offset {
+        self.elastic().ownership.rewind_target(
+            self.model().view(group),
+            key,
+            offset,
+            topics.log_start(key.0, key.1),
+        )
+    }
+
+    /// Returns the offset at which each slot of a partition resumes; none without a committed offset.
+    pub fn resume_points(&self, group: &str, key: TopicPartition) -> Pieces {
+        self.elastic()
+            .ownership
+            .positions(self.model().view(group))
+            .resume(key)
     }
 
     /// Returns the log offset up to which a slice offset deletes records. Returns `None` unless it names a slice of the

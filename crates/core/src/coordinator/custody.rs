@@ -4,7 +4,6 @@ use anabranch_wire::slot::SLOTS;
 
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
-use crate::elastic::inference::Inference;
 use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
@@ -27,7 +26,6 @@ impl Coordinator {
     /// Leaves a group without splits to Kafka's coordinator. From now on only [`Self::observe`] changes its members.
     pub fn pass_through(&mut self, group: &str) {
         self.inner.pass_through(group);
-        self.inner.parts_mut().1.control.passed(group);
     }
 
     /// Updates the copy of a group that is passed through.
@@ -44,7 +42,8 @@ impl Coordinator {
         step.effects
     }
 
-    /// Makes the members of a group without splits revoke all partitions, or assigns those again.
+    /// Makes the members of a group without splits revoke all partitions, or assigns those again. Call it at least every
+    /// second during a release, which gives partitions back while a member is slow to revoke.
     pub fn set_returning(
         &mut self,
         now: Now,
@@ -55,6 +54,14 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         self.inner.set_returning(&mut step, group, is_returning);
         step.effects
+    }
+
+    /// Iterates over the ids of the members that have held up a release, and for which it waits or rests.
+    pub fn slow_to_revoke<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a str> {
+        let release = self.model().view(group).release();
+        release
+            .into_iter()
+            .flat_map(|release| release.slow().iter().map(String::as_str))
     }
 
     /// Sets why a group that is passed through cannot be taken now. Its status and its refusals show the sentence.
@@ -164,8 +171,7 @@ impl Coordinator {
             })
     }
 
-    /// Returns whether a group is to be Kafka's: it commits in transactions, its mode is `off` in all its topics, or it is
-    /// declared and its splits have ended for want of a backlog.
+    /// Returns whether a group is to be Kafka's: it commits in transactions, or its mode is `off` in all its topics.
     pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
         let names = view.members().flat_map(|state| &state.member.topics);
@@ -175,15 +181,7 @@ impl Coordinator {
             .chain(names.filter_map(|name| Some(topics.by_name(name)?.id)));
         // No topic has the default id, so that gives the mode of the group or the broker.
         let first = read.next().unwrap_or_default();
-        let is_done = || {
-            // The search for a failing record and its dead letter are not to be cut short.
-            self.elastic().control.is_calm(group)
-                && Inference::of(view, topics).is_none()
-                && topics.dead_letter_topic(group).is_none()
-                && !self.has_own_state(group)
-        };
         self.is_transactional(group)
-            || is_done()
             || [first]
                 .into_iter()
                 .chain(read)

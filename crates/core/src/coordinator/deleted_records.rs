@@ -7,7 +7,7 @@ use crate::group::elastic::{DeletedRecords, SliceRead};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};
-use crate::ids::{Now, Offset};
+use crate::ids::{Now, Offset, TopicId};
 
 impl Coordinator {
     /// Finds what deleted records mean for a Fetch of a slice. `read` is from [`Coordinator::locate_slice`].
@@ -51,6 +51,12 @@ impl Coordinator {
             delivery::pass_deleted(group, &mut elastic.ownership, key, chain)
         });
         debug_assert!(effects.changes.is_empty(), "what was skipped is volatile");
+    }
+
+    /// Iterates over the groups that have lost records of a split partition since the start of the process, each with the
+    /// topic and an estimate of the records.
+    pub fn lost_records(&self) -> impl Iterator<Item = (&str, TopicId, u64)> {
+        self.elastic().ownership.losses()
     }
 
     /// Prepares the groups that split a partition for the deletion of its records below `log_start`. Journal the

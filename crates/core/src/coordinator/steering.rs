@@ -8,7 +8,7 @@ use crate::group::elastic::{ClientFacts, recognise};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, Offset};
 
 impl Coordinator {
     /// Returns the Fetch with which a member started at the beginning or the end of a partition, if that is known.
@@ -33,6 +33,9 @@ impl Coordinator {
         );
         if request.offset <= log.0 {
             self.inner.new_readers.old_records_requested(request.key);
+        }
+        if request.offset >= log.0 {
+            self.inner.parts_mut().1.starts.fetched(caller, request.key);
         }
         let mut step = Step::new(now, topics);
         // After a seek is carried out the request is either in its slice, or has none.
@@ -129,6 +132,32 @@ impl Coordinator {
         ration
     }
 
+    /// Notes a ListOffsets for the end of a partition, which is the log offset `end`. Returns the offset to respond with.
+    ///
+    /// That is an earlier one if `auto.offset.reset=latest` would otherwise skip records because of a split.
+    pub fn list_end(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        key: TopicPartition,
+        end: Offset,
+    ) -> Offset {
+        let log_start = topics.log_start(key.0, key.1);
+        let numbering = self.numbering(caller, key).unwrap_or_default();
+        let (model, elastic) = self.inner.parts_mut();
+        if let Some(at) = elastic.reset_in_slice(model, caller, key, log_start) {
+            return at.to_wire();
+        }
+        let start = elastic
+            .starts
+            .start_for(caller, key, now.mono_ms)
+            .filter(|_| numbering.is_plain());
+        let end = start.map_or(end, |start| start.max(log_start).min(end));
+        self.offset_listed(caller, key, OffsetLookup::End(end));
+        numbering.last(end)
+    }
+
     /// Notes what a ListOffsets has asked for.
     pub fn offset_listed(&mut self, caller: &Caller, key: TopicPartition, listed: OffsetLookup) {
         match listed {
@@ -137,6 +166,7 @@ impl Coordinator {
             OffsetLookup::Start(_) => {}
         }
         let (model, elastic) = self.inner.parts_mut();
+        elastic.starts.listed(caller, key);
         elastic
             .steering
             .listed((model, &elastic.ownership, &elastic.clients), caller, key, listed);

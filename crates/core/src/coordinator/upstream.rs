@@ -1,7 +1,10 @@
 //! The calls that only a node in front of Kafka makes.
 
+use std::collections::BTreeSet;
+
 use super::Coordinator;
 use crate::cursor::Cursor;
+use crate::elastic::starts::keep_starts;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -17,11 +20,43 @@ impl Coordinator {
             .lowest(key)
     }
 
+    /// Notes that the node may make a group rebalance, which must not skip records of partitions without a commit.
+    pub fn keep_starts(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
+        self.edit(now, topics, group, |_, group| keep_starts(group)).1
+    }
+
+    /// Returns the topics in which a group has begun a partition without a commit. Its node must serve their lookups.
+    pub fn topics_without_commit(&self, topics: &dyn Topics, group: &str) -> BTreeSet<TopicId> {
+        self.model()
+            .view(group)
+            .needed_starts(topics)
+            .map(|(tp, _)| tp.0)
+            .collect()
+    }
+
+    /// Sets whether a node of the deployment cannot read the entries of data format 6. None are written meanwhile.
+    pub fn keep_format_5(&mut self, has_older_node: bool) {
+        self.model_mut().reach.keeps_format_5 = has_older_node;
+    }
+
+    /// Ends those splits of a group without members that one offset can replace without a repeat.
+    pub fn end_level_splits(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
+        self.edit(now, topics, group, |elastic, group| {
+            elastic.ownership.end_level_splits(group);
+            elastic.forget_ended_splits();
+        })
+        .1
+    }
+
     /// Removes all members of a group. They must join again.
     pub fn remove_members(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         let mut step = Step::new(now, topics);
         if self.has_members(group) {
+            self.inner
+                .with_hooks(&mut step, group, |_, group| keep_starts(group));
+            self.inner.parts_mut().1.starts.is_evicting = true;
             self.inner.remove_members_of(&mut step, group);
+            self.inner.parts_mut().1.starts.is_evicting = false;
         }
         step.effects
     }

@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::Elastic;
 use super::clients::{Certain, Family, Identity};
+use super::starts;
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
@@ -37,7 +38,10 @@ impl Hooks for Elastic {
                     .gaps
                     .member_seen(group.now().mono_ms, group.id, member_id);
             }
-            Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
+            Event::MemberUpdating(member) => {
+                super::clients::log_client_profile(group, member);
+                self.starts.member_joining(group);
+            }
             Event::AssignmentChanged { member_id, before } => {
                 self.ownership.assignment_changed(group, member_id, before);
                 self.delivery.assignment_changed(group, member_id);
@@ -52,6 +56,7 @@ impl Hooks for Elastic {
                 self.ownership
                     .member_removed(group, member_id, held, session_expired);
                 self.steering.member_removed(group, member_id, held);
+                self.starts.forget_if_empty(group);
             }
             Event::MemberReplaced { old, new } => {
                 self.delivery.member_replaced(group.id, old);
@@ -87,6 +92,15 @@ impl Hooks for Elastic {
     }
 
     fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
+        let view = group.view();
+        let differs_from_kafka = view.split_topics().next().is_some()
+            || self.ownership.has_placements(view.id)
+            || view.is_adopted()
+            || view.is_returning()
+            || problem.topics.iter().any(|topic| topic.is_queued);
+        if differs_from_kafka {
+            starts::keep_starts(group);
+        }
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
@@ -150,6 +164,19 @@ impl Hooks for Elastic {
     }
 
     fn offset_of_tool(&self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, sent: i64) -> i64 {
+        // Kafka's tool looks a time up, and commits its offset. Taking another commit for that one only repeats records.
+        if group.view().is_split(tp) && self.steering.was_found_by_time(tp, sent) {
+            let offset =
+                self.ownership
+                    .rewind_target(group.view(), tp, sent, group.topics().log_start(tp.0, tp.1));
+            if offset < sent {
+                group.warn(format!(
+                    "partition {} is rewound to offset {offset} instead of {sent}, so that its slowest slice skips no record",
+                    tp.1
+                ));
+            }
+            return offset;
+        }
         let Some(offset) = self
             .ownership
             .reset_target(group.view(), group.topics(), tp, sent)
@@ -291,10 +318,17 @@ impl Hooks for Elastic {
             .filter_map(|(topic, all)| Some((find(group.topics(), topic)?.id, all)));
         let asked = known.flat_map(|(topic, all)| all.iter().map(move |one| (topic, one.partition)));
         let likely = asker.likely_member_id(&asked.collect::<Vec<_>>());
+        let mut told = Vec::new();
         for (topic, partitions) in response {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
+            for fetched in partitions.iter().filter(|one| one.error.is_ok()) {
+                let tp = (topic.id, fetched.partition);
+                if starts::is_new_owner(view, &self.clients, caller, tp, fetched.offset) {
+                    told.push((tp, fetched.offset));
+                }
+            }
             // Whether the member starts where it is told shows only at the node that serves its fetches.
             if let Some(member_id) = likely.filter(|_| view.model.reach.leads(topic.name)) {
                 for fetched in partitions.iter() {
@@ -334,6 +368,7 @@ impl Hooks for Elastic {
         if let Some(member_id) = likely.map(str::to_owned) {
             self.clients.offsets_fetched(group, caller, &member_id, request);
         }
+        self.starts.told(group, &told);
     }
 }
 

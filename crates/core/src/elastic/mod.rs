@@ -9,6 +9,7 @@
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
 //! | `delivery` | flow control, slow records | how much a Fetch may return |
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
+//! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //!
@@ -36,6 +37,7 @@ mod partition_map;
 mod planner;
 mod sibling_view;
 pub(crate) mod skip;
+pub(crate) mod starts;
 pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
@@ -57,6 +59,7 @@ pub(crate) struct Elastic {
     pub(crate) ownership: Ownership,
     pub(crate) delivery: Delivery,
     pub(crate) steering: Steering,
+    pub(crate) starts: starts::StartLookups,
     pub(crate) control: Control,
     pub(crate) dead_letters: dead_letters::DeadLetters,
 }
@@ -67,11 +70,12 @@ impl Elastic {
         self.ownership.forget_group(group);
         self.delivery.forget_group(group);
         self.steering.forget_group(group);
+        self.starts.forget_group(group);
         self.control.forget_group(group);
     }
 
     /// Drops what `delivery` and `control` keep about the splits that `ownership` has ended.
-    fn forget_ended_splits(&mut self) {
+    pub(crate) fn forget_ended_splits(&mut self) {
         for (group, tp) in self.ownership.take_ended_splits() {
             self.delivery.forget_split(&group, tp);
             self.control.forget_split(&group, tp);

@@ -16,6 +16,7 @@ use super::hooks::{Event, Hooks};
 use super::join::CONSUMER;
 use super::model::change::{GroupChange, header};
 use super::model::custody::{Custody, Passed};
+use super::model::release::Release;
 use super::protocol::{Subscription, decode_assignment};
 use super::state::{
     ConsumerGroup, Current, Generation, GenerationMember, Held, Kind, Member, Partitions, Progress,
@@ -100,15 +101,23 @@ impl<H: Hooks> GroupCoordinator<H> {
         let is_unassigned = view
             .consumer()
             .is_some_and(|consumer| consumer.topics_hash == 0 && consumer.led.is_none());
-        let is_due = view.is_returning() != is_returning || (is_unassigned && !is_returning);
+        let mut is_due = view.is_returning() != is_returning || (is_unassigned && !is_returning);
         let has_members = view.members().next().is_some();
-        if is_due || !has_members {
-            let custody = if is_returning {
-                Some(Custody::Returning)
-            } else {
-                has_members.then_some(Custody::Adopted)
-            };
-            self.model.set_custody(group, custody);
+        if is_returning {
+            let owners = view
+                .consumer()
+                .into_iter()
+                .flat_map(|consumer| consumer.owners.values());
+            let owners = BTreeSet::from_iter(owners.flatten().cloned());
+            let mut release = view
+                .release()
+                .cloned()
+                .unwrap_or_else(|| Release::new(owners.clone()));
+            is_due |= release.advance(owners, step.now.mono_ms);
+            self.model.set_custody(group, Some(Custody::Returning(release)));
+        } else if is_due || !has_members {
+            self.model
+                .set_custody(group, has_members.then_some(Custody::Adopted));
         }
         if is_due && has_members {
             self.rebalance(step, group);

@@ -131,7 +131,12 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         }
         ["cluster", "nodes", _, "drain" | "undrain"] => vec![(Alter, ResourceType::Cluster, CLUSTER_NAME)],
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
-        ["groups", _] | ["groups", _, "offsets" | "plan" | "custody" | "health" | "lag"] => {
+        ["groups", _]
+        | [
+            "groups",
+            _,
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag",
+        ] => {
             vec![group(Describe)]
         }
         [

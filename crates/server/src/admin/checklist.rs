@@ -23,8 +23,8 @@ pub const CHECKLIST: [ChecklistItem; 11] = [
         violation: "still has queued or uncommitted records after a revocation",
     },
     ChecklistItem {
-        requirement: "does not identify records by their offsets",
-        violation: "uses offsets as a record's identity",
+        requirement: "does not identify records by their offsets, or use offsets as versions",
+        violation: "uses offsets as a record's identity or version",
     },
     ChecklistItem {
         requirement: "does not skip a record because it has seen a higher offset",

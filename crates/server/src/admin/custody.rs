@@ -133,6 +133,7 @@ pub(super) fn sentence(custody: &Custody) -> String {
     };
     match (&custody.obstacle, custody.state.as_str()) {
         (Some(why), "held") => format!("{words}. It cannot be released while it has members: {why}."),
+        (Some(why), "returning") => format!("{words}, but {why}."),
         _ => format!("{words}."),
     }
 }

@@ -57,6 +57,7 @@ mod overview;
 mod queues;
 mod rates;
 mod records;
+mod reset_plan;
 pub(crate) mod routes;
 mod search;
 pub(crate) mod sessions;

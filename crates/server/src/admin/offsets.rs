@@ -18,6 +18,7 @@ use super::access::Identity;
 use super::durably::{durable, unavailable};
 use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
+use super::reset_plan::{Proposal, plan};
 use super::routes::{Live, Rejection, refused};
 use super::topics::{no_partition, no_topic};
 use super::visibility::Visibility;
@@ -117,8 +118,18 @@ pub(super) async fn reset(
     let targets = broker.with(|core| targets(core, &group, &order))?;
     let (reader, to, executed) = (Arc::clone(&broker), order.to, order.execute);
     // Lookups by time may have to read.
-    let steps = tokio::task::spawn_blocking(move || steps(&reader, targets, to)).await;
-    let steps = steps.map_err(|_| unavailable("unavailable", "the broker is shutting down"))??;
+    let offsets = tokio::task::spawn_blocking(move || wanted_offsets(&reader, targets, to)).await;
+    let offsets = offsets.map_err(|_| unavailable("unavailable", "the broker is shutting down"))??;
+    let mut steps = Vec::new();
+    for (partition, offset) in offsets {
+        let proposal = Proposal {
+            topic: order.topic.clone(),
+            partition,
+            offset,
+            by_time: matches!(to, ResetTo::TimeMs(_)),
+        };
+        steps.push(plan(&broker, &group, &proposal).await?);
+    }
     if executed {
         execute(&broker, &group, &order.topic, &steps).await?;
     }
@@ -175,11 +186,11 @@ fn has_members(group: &str) -> Response {
     refused(StatusCode::CONFLICT, "has-members", &text)
 }
 
-fn steps(
+fn wanted_offsets(
     broker: &Broker,
     targets: BTreeMap<i32, Target>,
     to: ResetTo,
-) -> Result<Vec<ResetStep>, Box<Response>> {
+) -> Result<Vec<(i32, Offset)>, Box<Response>> {
     let step = |(partition, target): (i32, Target)| {
         let wanted = match to {
             ResetTo::Earliest => target.start,
@@ -201,12 +212,7 @@ fn steps(
                 current.saturating_add(by)
             }
         };
-        Ok(ResetStep {
-            partition,
-            current: target.current,
-            new_offset: wanted.clamp(target.start, target.end.max(target.start)),
-            log_end: target.end,
-        })
+        Ok((partition, wanted))
     };
     targets.into_iter().map(step).collect()
 }

@@ -82,6 +82,8 @@ fn operations() -> Vec<Operation> {
             .query::<groups::How>(),
         get::<model::Offsets>("/api/v1/groups/{group}/offsets", "List a group's committed offsets and lag"),
         get::<Decisions>("/api/v1/groups/{group}/plan", "Show what the planner would decide now (a dry run)"),
+        get::<model::ResetStep>("/api/v1/groups/{group}/reset-plan", "Count the records that a reset of one partition would skip and repeat")
+            .query::<super::reset_plan::Proposal>(),
         get::<model::Custody>("/api/v1/groups/{group}/custody", "Show whether Kafka or the node coordinates a group (upstream mode)"),
         get::<model::Health>("/api/v1/groups/{group}/health", "Diagnose a group: its state in a sentence, stalls and hot keys"),
         get::<model::LagHistory>("/api/v1/groups/{group}/lag", "List a group's lag in the last hour, with joins and splits"),

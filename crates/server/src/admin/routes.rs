@@ -58,6 +58,10 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}", get(groups::group)),
         ("/api/v1/groups/{group}/offsets", get(offsets::offsets)),
         ("/api/v1/groups/{group}/plan", get(plan)),
+        (
+            "/api/v1/groups/{group}/reset-plan",
+            get(super::reset_plan::reset_plan),
+        ),
         ("/api/v1/groups/{group}/custody", get(super::custody::custody)),
         ("/api/v1/groups/{group}/health", get(health::health)),
         ("/api/v1/groups/{group}/lag", get(health::lag)),

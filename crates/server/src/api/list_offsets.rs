@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{Caller, Numbering, OffsetLookup};
-use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::log::{LeaderEpochs, Log};
 use anabranch_engine::fetch::check_leader_epoch;
 use anabranch_wire::ErrorCode;
@@ -99,6 +99,7 @@ pub(crate) fn serve(
     let caller = caller(&call);
     let read_committed = request.isolation_level == super::fetch::READ_COMMITTED;
     let places: Vec<Vec<(i32, Place)>> = call.broker.with(|core| {
+        let now = core.group_clock.now(call.broker.clock.now());
         let partitions = |topic: &ListOffsetsTopic| {
             topic
                 .partitions
@@ -107,7 +108,7 @@ pub(crate) fn serve(
                     let found = listed.and_then(|all| all.get(&(topic.name.clone(), one.partition_index)));
                     let place = match found {
                         Some(Err(error)) => Place::Known(Err(*error)),
-                        _ => place(core, &caller, &topic.name, one, (version, read_committed)),
+                        _ => place(core, now, &caller, &topic.name, one, (version, read_committed)),
                     };
                     let place = match (place, found) {
                         (Place::Time(_, range) | Place::Newest(range), Some(&Ok((offset, timestamp)))) => {
@@ -167,6 +168,7 @@ fn log_of<'a>(core: &'a Core, topic: &str, partition: i32) -> Result<(&'a Log, (
 
 fn place(
     core: &mut Core,
+    now: Now,
     caller: &Caller,
     topic: &str,
     one: &ListOffsetsPartition,
@@ -175,7 +177,7 @@ fn place(
     match range(core, caller, topic, one, read_committed) {
         Ok(range) => {
             let lookup = match one.timestamp {
-                LATEST => OffsetLookup::End(range.end),
+                LATEST => return range.known(core.engine.list_end(now, caller, range.key, range.end)),
                 EARLIEST | EARLIEST_LOCAL => OffsetLookup::Start(range.numbering.first(range.start)),
                 _ => OffsetLookup::Time(range.end),
             };
@@ -216,19 +218,20 @@ fn range(
 }
 
 impl Range {
+    fn known(&self, offset: Offset) -> Place {
+        Place::Known(Ok(Spot {
+            offset,
+            timestamp: -1,
+            leader_epoch: self.epochs.at(offset),
+        }))
+    }
+
+    /// Finds any place but the end.
     fn place(self, timestamp: i64, version: i16) -> Place {
-        let known = |offset| {
-            Place::Known(Ok(Spot {
-                offset,
-                timestamp: -1,
-                leader_epoch: self.epochs.at(offset),
-            }))
-        };
         match timestamp {
-            LATEST => known(self.numbering.last(self.end)),
-            EARLIEST => known(self.numbering.first(self.start)),
+            EARLIEST => self.known(self.numbering.first(self.start)),
             MAX_TIMESTAMP if version >= 7 => Place::Newest(self),
-            EARLIEST_LOCAL if version >= 8 => known(self.numbering.first(self.start)),
+            EARLIEST_LOCAL if version >= 8 => self.known(self.numbering.first(self.start)),
             LATEST_TIERED if version >= 9 => Place::Known(Ok(NOWHERE)),
             EARLIEST_PENDING_UPLOAD if version >= 11 => Place::Known(Ok(NOWHERE)),
             ..0 => Place::Known(Err(ErrorCode::UnsupportedVersion)),

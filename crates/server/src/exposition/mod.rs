@@ -26,6 +26,7 @@ mod elastic;
 mod groups;
 mod insight;
 mod lock;
+mod losses;
 mod process;
 mod reference;
 mod row;
@@ -62,7 +63,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 13] = [
+const ROWS: [&[Row]; 14] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -74,6 +75,7 @@ const ROWS: [&[Row]; 13] = [
     elastic::ROWS,
     share_groups::ROWS,
     dead_letters::ROWS,
+    losses::ROWS,
     transactions::ROWS,
     shard::ROWS,
 ];
@@ -160,6 +162,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(elastic::families(scrape));
     families.extend(share_groups::families(broker));
     families.extend(dead_letters::families(broker));
+    families.extend(losses::families(broker));
     families.extend_from_slice(&scrape.transactions);
     families
 }

@@ -27,6 +27,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Elastic groups",
     "Share groups",
     "Dead letters of consumer groups",
+    "Lost records",
     "Transactions",
     "Upstream mode",
 ];

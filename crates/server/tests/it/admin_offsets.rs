@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::common::group::*;
 use crate::common::*;
-use crate::divided::{divided, wire};
+use crate::divided::{divided, divided_unevenly, wire};
 use crate::upstream::{kafka, node};
 
 async fn post(http: SocketAddr, route: &str, body: Value) -> (u16, Value) {
@@ -101,7 +101,7 @@ async fn tools_commit_and_delete_by_slice_offsets_that_lose_nothing() {
     let (server, kafka) = (TestServer::with_http().await, kafka().await);
     let node = node(&kafka).await;
     for address in [server.address(), node.endpoint()] {
-        let [(first, at), (second, _)] = divided(&address, LIBRDKAFKA).await;
+        let [(first, at), (second, _)] = divided_unevenly(&address).await;
         leave(first).await;
         leave(second).await;
         let mut tool = Client::connect(address).await;

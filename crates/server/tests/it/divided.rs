@@ -14,7 +14,17 @@ pub(crate) async fn divided(server: &impl Endpoint, library: Library) -> [(Membe
     divided_with(server, library, &[]).await
 }
 
-/// The same with other settings of the topic.
+/// Splits a backlog, and has the second member commit a record: no single offset can replace the two slices.
+pub(crate) async fn divided_unevenly(server: &impl Endpoint) -> [(Member, SliceOffset); 2] {
+    let [slow, (mut fast, at)] = divided(server, LIBRDKAFKA).await;
+    let first: i64 = values_at(&mut fast.client, at.to_wire(), 20_000).await[0]
+        .parse()
+        .unwrap();
+    fast.commit(wire(at.slice(), first + 1)).await;
+    [slow, (fast, at)]
+}
+
+/// Does what [`divided`] does, with other settings of the topic.
 pub(crate) async fn divided_with(
     server: &impl Endpoint,
     library: Library,

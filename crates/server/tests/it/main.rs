@@ -27,6 +27,7 @@ mod http_health;
 mod http_search;
 mod http_topics;
 mod like_kafka;
+mod losses;
 mod metrics;
 mod other_codec;
 mod peer;

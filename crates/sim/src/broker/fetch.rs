@@ -404,7 +404,10 @@ impl Process {
         let (first, end) = (numbering.first(log.start()), log.high_watermark());
         let (offset, lookup) = match edge {
             Edge::Earliest => (first, OffsetLookup::Start(first)),
-            Edge::Latest => (numbering.last(end), OffsetLookup::End(end)),
+            Edge::Latest => {
+                let offset = self.engine.list_end(self.group_now(ctx), caller, tp, end);
+                return Answer::Offset { offset };
+            }
             Edge::Time(ms) => (
                 ctx.oracle.first_sent_since(tp, log.start()..end, ms),
                 OffsetLookup::Time(end),

@@ -238,12 +238,13 @@ impl Broker {
         let numbering = numbering.map_err(|error| anyhow!("ListOffsets has failed with {error:?}"))?;
         let first = numbering.first(log.start());
         let end = log.high_watermark();
-        let (offset, lookup) = match reset {
-            OffsetReset::Earliest => (first, OffsetLookup::Start(first)),
-            OffsetReset::Latest => (numbering.last(end), OffsetLookup::End(end)),
-        };
-        self.engine.offset_listed(caller, key, lookup);
-        Ok(offset)
+        Ok(match reset {
+            OffsetReset::Earliest => {
+                self.engine.offset_listed(caller, key, OffsetLookup::Start(first));
+                first
+            }
+            OffsetReset::Latest => self.engine.list_end(clocks_at(self.now), caller, key, end),
+        })
     }
 
     /// Appends a batch. Members can read it after [`Self::sync`].

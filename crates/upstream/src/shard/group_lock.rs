@@ -38,7 +38,7 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 const JOIN_TIME: Duration = Duration::from_secs(3);
 
 /// The longest that a group's first member waits for the bounds of its logs. Then it joins without them.
-const REFRESH_TIME: Duration = Duration::from_millis(500);
+pub(super) const REFRESH_TIME: Duration = Duration::from_millis(500);
 
 /// After a refusal Kafka is asked again no sooner than this.
 pub(super) const REFUSAL_TIME: Duration = Duration::from_millis(500);

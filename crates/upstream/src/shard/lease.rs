@@ -150,12 +150,13 @@ pub(super) async fn write(
     let (watcher, mut views) = (shard.clone(), view.clone());
     views.mark_changed();
     shard.spawn(async move {
-        let mut had_older_node = None;
+        let mut known = None;
         while views.changed().await.is_ok() {
             watcher.lease.note_confirmation(views.borrow().confirmed_at);
-            let has_older_node = views.borrow().has_older_node;
-            if had_older_node.replace(has_older_node) != Some(has_older_node) {
-                watcher.share(|shares| shares.keep_format_4(has_older_node));
+            let view = views.borrow().clone();
+            let formats = (view.has_older_node, view.lacks_format_6);
+            if known.replace(formats) != Some(formats) {
+                keep_formats(&watcher, &view);
             }
         }
     });
@@ -250,6 +251,17 @@ async fn append(
             WRITE_TIME_MAX.as_secs()
         )),
     }
+}
+
+/// Has a shard write only what all nodes can read.
+pub(super) fn keep_formats(shard: &Shard<impl Host>, view: &crate::nodes::View) {
+    shard.host.with(|core| {
+        core.share(|shares| shares.keep_format_4(view.has_older_node));
+        core.group(|groups, _, _| {
+            groups.keep_format_5(view.lacks_format_6);
+            anabranch_core::group::Effects::default()
+        });
+    });
 }
 
 #[cfg(test)]

@@ -324,6 +324,7 @@ impl<H: Host> Mirror<H> {
                     let mut is_held = self.lock.is_held.write().await;
                     *is_held = false;
                     passage::begin(&self.shard, &self.group, &self.lock);
+                    self.keep_starts();
                     // Direct members see leader epochs, and find a loss themselves.
                     let is_own = |id: &str| self.shard.read(|node| node.groups().is_member(&self.group, id));
                     if found.members.iter().all(|member| is_own(&member.id))
@@ -415,6 +416,7 @@ impl<H: Host> Mirror<H> {
         } else if self.lock.is_in_use(&self.shard, &self.group) {
             return Ok(State::Held);
         }
+        self.end_level_splits();
         if let Ok(Some(failure)) | Err(failure) = self.mirror().await {
             let failing_for = self.shard.now() - *self.failing_since.get_or_insert(self.shard.now());
             if !abandons_commit(&failure, failing_for) || self.shard.runtime.breaks(Mutant::LockNeverEnds) {

@@ -53,7 +53,26 @@ pub async fn look_up(
     }
     let offsets = passage::copy_offsets(shard, (group, &entered.lock), partitions, require_stable).await;
     let offsets = offsets.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
+    refresh_uncommitted(shard, group, &offsets).await;
     Ok((entered, offsets))
+}
+
+/// Updates the ends of the unread logs in which members find no offset. An old end would be stored as their start.
+async fn refresh_uncommitted(shard: &Shard<impl Host>, group: &str, offsets: &InheritedOffsets) {
+    let logs = shard.read(|node| {
+        let topics = offsets.iter().filter(|_| node.groups().has_members(group));
+        Vec::from_iter(topics.flat_map(|(name, partitions)| {
+            let uncommitted = partitions.values().filter(|one| one.offset < 0);
+            uncommitted.filter_map(|one| node.topic_by_name(name)?.log(one.partition))
+        }))
+    });
+    let logs = shard.logs.unread(logs);
+    if !logs.is_empty() {
+        shard
+            .runtime
+            .within(group_lock::REFRESH_TIME, shard.logs.refresh(&logs))
+            .await;
+    }
 }
 
 /// Checks that no other node holds a group, since its offsets in Kafka would lag. That is certain only for a group that

@@ -30,12 +30,13 @@ pub const NO_CONSUMER_PROTOCOL: &str = "its members use the consumer protocol (K
 /// How long the placeholder waits for released members. They hear of their removal within a heartbeat interval, 3 s by default.
 const REJOIN_TIME: Duration = Duration::from_millis(3_500);
 
-/// Has the members of a held group revoke if it is released and has merged, and otherwise not. Returns which.
+/// Has the members of a held group revoke if it is released and has merged, and otherwise not. Returns whether all
+/// of them are revoking.
 pub(super) fn update_returning(shard: &Shard<impl Host>, group: &str, entry: &Lock) -> bool {
     shard.host.with(|core| {
         let is_due = entry.is_released.load(Ordering::Relaxed) && !core.node().groups().has_own_state(group);
         core.group(|groups, topics, now| groups.set_returning(now, topics, group, is_due));
-        is_due
+        is_due && core.node().groups().slow_to_revoke(group).next().is_none()
     })
 }
 
@@ -167,6 +168,13 @@ impl<H: Host> Mirror<H> {
                 }))
     }
 
+    /// Ends the splits whose slices are level, so that the group's next members stay with Kafka.
+    pub(super) fn end_level_splits(&self) {
+        self.shard
+            .host
+            .with(|core| core.group(|groups, topics, now| groups.end_level_splits(now, topics, &self.group)));
+    }
+
     /// Drops the cursors of a group that is given back. A forced release ends its splits too.
     pub(super) fn drop_returned_cursors(&self) -> Lsn {
         if self.lock.is_forced.swap(false, Ordering::Relaxed) {
@@ -185,7 +193,8 @@ pub struct Status {
     pub state: &'static str,
     /// The members of a passed group that do not connect through this shard.
     pub direct_members: usize,
-    /// Why a passed group cannot be taken, or a held one cannot be given back while it has members.
+    /// Why a passed group cannot be taken, why a held one cannot be given back while it has members, or what a returning
+    /// one waits for.
     pub obstacle: Option<String>,
     /// The number of split partitions.
     pub split_partitions: usize,
@@ -220,6 +229,8 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
     shard.read(|node| {
         let groups = node.groups();
         let stays = why_held(node, group, pinned);
+        let slow = Vec::from_iter(groups.slow_to_revoke(group));
+        let slow = (!slow.is_empty()).then(|| format!("members are slow to revoke: {}", slow.join(", ")));
         let (state, obstacle) = match is_held {
             Some(false) if entry.awaits_members.load(Ordering::Relaxed) => ("returning", None),
             Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
@@ -228,7 +239,7 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
             _ if !groups.is_released(&node.partitions(), group) => ("held", stays),
             _ if groups.has_own_state(group) && !entry.is_forced.load(Ordering::Relaxed) => ("merging", None),
             _ if stays.is_some() => ("held", stays),
-            _ => ("returning", None),
+            _ => ("returning", slow.as_deref()),
         };
         Status {
             state,

@@ -284,9 +284,9 @@ impl<D: Driver> Supervisor<'_, D> {
         let unknown_bounds = runtime
             .breaks(Mutant::UnknownEndIsZero)
             .then(ObservedBounds::default);
-        let has_older_node = self.view.borrow().has_older_node;
+        let view = self.view.borrow().clone();
+        super::lease::keep_formats(&shard, &view);
         shard.host.with(|core| {
-            core.share(|shares| shares.keep_format_4(has_older_node));
             for log in logs.list(false) {
                 let bounds = logs.bounds(log).or(unknown_bounds);
                 core.engine

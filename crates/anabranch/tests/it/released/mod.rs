@@ -6,6 +6,7 @@ mod compaction;
 mod fixture;
 mod format_2;
 mod format_3;
+mod format_6;
 mod interface;
 mod no_order;
 mod share_groups;

@@ -183,6 +183,11 @@ impl Clients {
         matches!(pending, Pending::Partitions(_)) && pending.may_include(&tp)
     }
 
+    /// Returns whether a member may have yet to send its first OffsetFetch for a partition since it was assigned.
+    pub(super) fn may_still_ask(&self, group: &str, member_id: &str, tp: TopicPartition) -> bool {
+        self.pending_fetches.of_member(group, member_id).may_include(&tp)
+    }
+
     /// Notes a change that is about to be made to a group.
     pub(super) fn observe(&mut self, model: &Model, change: &GroupChange) {
         self.pending_fetches.observe(model, change);
@@ -392,7 +397,7 @@ pub(super) fn log_client_profile(group: &mut GroupEdit<'_, '_>, member: &Member)
     }
 }
 
-fn is_same_client(member: &Member, caller: &Caller) -> bool {
+pub(super) fn is_same_client(member: &Member, caller: &Caller) -> bool {
     member.client_id == caller.client_id && member.client_host == caller.host
 }
 
@@ -415,9 +420,5 @@ impl Clients {
         self.connections
             .get(&connection)
             .map_or(0, |state| state.bound.len())
-    }
-
-    pub(super) fn may_still_ask(&self, group: &str, member_id: &str, tp: TopicPartition) -> bool {
-        self.pending_fetches.of_member(group, member_id).may_include(&tp)
     }
 }

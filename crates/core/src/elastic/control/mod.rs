@@ -36,7 +36,7 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::{Caller, Effects, GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
-use crate::limits::{SIBLING_LINGER_MS, SPLIT_FIRST_WORK_MS};
+use crate::limits::SIBLING_LINGER_MS;
 use revocations::Revocations;
 
 /// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
@@ -74,9 +74,6 @@ struct GroupPlanning {
     balanced_ms: Option<u64>,
     /// How often each refusal in the decision log was repeated, by its id.
     repeats: BTreeMap<u64, u64>,
-    /// Since when no member of a group that was taken from Kafka has been behind, and whether that is long enough to give it back.
-    calm_since_ms: Option<u64>,
-    is_calm: bool,
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
     revocations: Revocations,
@@ -164,7 +161,6 @@ impl Control {
     /// topics and about entries that have left the decision log.
     pub(crate) fn observe(&mut self, group: GroupView<'_>, ownership: &Ownership, snapshot: &Snapshot) {
         let since = |before: Option<u64>, is_so: bool| is_so.then(|| before.unwrap_or(snapshot.now.mono_ms));
-        let mut is_all_quiet = true;
         for (id, topic) in &snapshot.topics {
             for (partition, view) in &topic.partitions {
                 if let Reading::Divided(split) = &view.reading {
@@ -173,7 +169,6 @@ impl Control {
                     let is_alone = || ownership.siblings().of(group.id, tp).len() == 1;
                     let is_quiet = view.remaining() == 0
                         || (is_alone() && snapshot.one_member_suffices(tp, &topic.settings, split));
-                    is_all_quiet &= is_quiet;
                     let times = self.splits.get_or_default(group.id, tp);
                     times.quiet_since_ms = since(times.quiet_since_ms, is_quiet);
                     times.unowned_since_ms = since(times.unowned_since_ms, split.has_loose());
@@ -185,37 +180,12 @@ impl Control {
         let state = self.group_mut(group.id);
         state.revocations.observe(snapshot);
         state.throughput.observe(snapshot);
-        let is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
-        state.calm_since_ms = since(
-            state.calm_since_ms,
-            group.is_adopted() && !is_behind && is_all_quiet,
-        );
-        let delay_ms = snapshot
-            .topics
-            .values()
-            .map(|topic| topic.settings.merge_delay_ms)
-            .fold(SPLIT_FIRST_WORK_MS, u64::max);
-        state.is_calm = state
-            .calm_since_ms
-            .is_some_and(|since_ms| snapshot.now.mono_ms.saturating_sub(since_ms) >= delay_ms);
         state
             .split_ms
             .retain(|topic, _| snapshot.topics.contains_key(topic));
         state
             .repeats
             .retain(|number, _| oldest.is_some_and(|oldest| *number >= oldest));
-    }
-
-    /// Returns whether a group that was taken from Kafka has needed no split for `elastic.merge.delay.ms`.
-    pub(crate) fn is_calm(&self, group: &str) -> bool {
-        self.groups.get(group).is_some_and(|state| state.is_calm)
-    }
-
-    /// Notes that a group is Kafka's.
-    pub(crate) fn passed(&mut self, group: &str) {
-        if let Some(state) = self.groups.get_mut(group) {
-            (state.calm_since_ms, state.is_calm) = (None, false);
-        }
     }
 
     /// Returns the number of members beyond which a group has not become faster, while that holds.

@@ -5,7 +5,7 @@
 //! | value | the client | the broker |
 //! |---|---|---|
 //! | `earliest` | fetches at the log start under the oldest id of its chain | goes on there, in all slices of the chain |
-//! | `latest` | fetches at the log end under the newest id | treats that as any other forward seek |
+//! | `latest` | looks up the end | responds with the log start, unless all slices were overtaken (`steering::overtaken`) |
 //! | `none`, `error` | reports the error | keeps the cursor, so that the next member fails too |
 
 use super::SliceRead;
@@ -38,7 +38,7 @@ pub(crate) fn deleted_records(
     log_start: Offset,
 ) -> DeletedRecords {
     let plan = &read.plan;
-    if at.slice() == Some(plan.chain) && at.offset() == log_start {
+    if at.offset() == log_start {
         return DeletedRecords::Skipped;
     }
     match ownership.split(group, tp) {
@@ -89,13 +89,15 @@ pub(in crate::elastic) fn reset_by_commit(
         return false;
     };
     let is_reset = matches!(offset, EARLIEST | LATEST) && pass_deleted(group, ownership, tp, chain);
-    if is_reset && offset == LATEST {
+    if is_reset && offset == LATEST && !ownership.resumes_at_log_start(group.id, tp) {
+        ownership.count_reset(group, tp, member_id, group.topics().log_end(tp.0, tp.1));
         ownership.edit_cursor(group, tp, |edit| edit.reset_to_end(chain));
     }
     is_reset
 }
 
-/// Makes durable that slices whose positions are below `log_start` have lost nothing, where that is so.
+/// Makes durable that slices whose positions are below `log_start` have lost nothing, where that is so. Counts what
+/// the others have lost.
 pub(crate) fn save_searched(
     group: &mut GroupEdit<'_, '_>,
     ownership: &mut Ownership,
@@ -114,6 +116,7 @@ pub(crate) fn save_searched(
     for chain in passed {
         ownership.edit_cursor(group, tp, |edit| edit.save_searched(chain, log_start));
     }
+    ownership.count_deleted(group, tp, log_start);
 }
 
 /// Calls [`save_searched`] for all split partitions of a group: a commit may have come since the log start moved.

@@ -114,12 +114,13 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
     let returning = group.consumer().filter(|_| group.is_returning()).into_iter();
     let owned = returning.flat_map(|consumer| &consumer.owners);
     let all = owned.flat_map(|(tp, owners)| owners.iter().map(|id| (*tp, id.as_str())));
-    all.chain(shared.flat_map(move |(tp, sharers)| {
-        let yielding = sharers
-            .iter()
-            .filter(move |(id, sharing)| **sharing == Sharing::Yields && group.is_owner(*tp, id));
-        yielding.map(|(id, _)| (*tp, id.as_str()))
-    }))
+    all.filter(move |(_, id)| group.must_revoke_all(id))
+        .chain(shared.flat_map(move |(tp, sharers)| {
+            let yielding = sharers
+                .iter()
+                .filter(move |(id, sharing)| **sharing == Sharing::Yields && group.is_owner(*tp, id));
+            yielding.map(|(id, _)| (*tp, id.as_str()))
+        }))
 }
 
 impl Draining {

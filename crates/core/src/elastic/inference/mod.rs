@@ -98,6 +98,16 @@ pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicI
     if is_elsewhere(group, topics, topic) {
         return Some("it is on its way to the node of the group".to_owned());
     }
+    if group.model.reach.led_topics.is_some()
+        && !group.split_topics().any(|split| split == topic)
+        && group
+            .needed_starts(topics)
+            .any(|(tp, _)| is_elsewhere(group, topics, tp.0))
+    {
+        return Some(
+            "a topic with a partition without a commit is on its way to the node of the group".to_owned(),
+        );
+    }
     lasting_exclusion(group, topics, topic)
 }
 

@@ -10,7 +10,7 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
-use crate::elastic::inference::{Inference, has_outdated_slots, lasting_exclusion};
+use crate::elastic::inference::{has_outdated_slots, lasting_exclusion};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 
@@ -82,9 +82,7 @@ impl Ownership {
         tp: TopicPartition,
     ) -> bool {
         let split = self.splits.get(group.id, tp);
-        // Kafka needs log offsets to take a group back. Those of a declared group may fall.
-        let may_fall = group.is_adopted() && Inference::of(group, topics).is_none();
-        ((may_fall || split.is_none_or(|split| split.floors.is_empty())) && !self.has_skip_ahead(group, tp))
+        (split.is_none_or(|split| split.floors.is_empty()) && !self.has_skip_ahead(group, tp))
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices

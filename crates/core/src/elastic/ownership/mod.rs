@@ -11,6 +11,7 @@
 //! - `siblings`: which topics of a group are co-partitioned;
 //! - `last_records`: the records that members may still be processing although they have committed them;
 //! - `small_ids`: who has had the few slice ids that JavaScript can represent;
+//! - `losses`: how many records were deleted before a split group had committed them;
 //! - `handovers`: decisions whose slots have not all arrived.
 //!
 //! Operations:
@@ -29,6 +30,7 @@ mod id_exhaustion;
 mod id_floors;
 mod last_records;
 mod leavers;
+mod losses;
 mod moves;
 mod pending_grants;
 mod placements;
@@ -74,6 +76,7 @@ pub(crate) struct Ownership {
     siblings: Siblings,
     last_records: PartitionMap<last_records::LastRecords>,
     small_ids: small_ids::SmallIds,
+    losses: losses::Losses,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
 }
@@ -86,6 +89,7 @@ struct Split {
     /// When slots last returned to each member because their fence did not open, in monotonic milliseconds.
     returned_ms: BTreeMap<String, u64>,
     floors: IdFloors,
+    deletions: losses::Deletions,
     /// The chains from before the start of the broker.
     recovered: Vec<SliceId>,
     /// Whether the broker has revoked the partition for a move since its last reader left.
@@ -268,6 +272,7 @@ impl Ownership {
         self.siblings.forget_group(group);
         self.last_records.remove_group(group);
         self.small_ids.forget_group(group);
+        self.losses.remove(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

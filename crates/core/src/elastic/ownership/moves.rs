@@ -191,6 +191,16 @@ impl Ownership {
         }
     }
 
+    /// Ends the splits that no living member has read, where that repeats no record.
+    pub(crate) fn end_level_splits(&mut self, group: &mut GroupEdit<'_, '_>) {
+        let split = Vec::from_iter(group.view().split_cursors().map(|(tp, _)| tp));
+        for tp in split {
+            if self.may_unsplit(group.view(), group.topics(), tp) {
+                self.unsplit_if_exact(group, tp);
+            }
+        }
+    }
+
     /// Ends a split at an offset that a tool has committed.
     pub(in crate::elastic) fn reset_offset(
         &mut self,

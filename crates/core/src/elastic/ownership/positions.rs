@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeBounds};
 
 use super::Ownership;
-use crate::cursor::{ChainView, Cursor, Live, Position, SliceId, SliceOffset};
+use crate::cursor::{ChainView, Cursor, Live, Pieces, Position, SliceId, SliceOffset};
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::{QueueReader, Topics};
 use crate::ids::{Offset, TopicId};
 use crate::queues::Blocked;
+use crate::slots::SlotSet;
 
 /// The cursors of one group, to read.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +71,15 @@ impl<'a> Positions<'a> {
     /// Returns `None` if it has no cursor in the partition.
     pub(crate) fn lowest(self, tp: TopicPartition) -> Option<Offset> {
         Some(self.lowest_of(tp, self.group.cursor(tp)?))
+    }
+
+    /// Returns the offset at which each slot resumes; none without a committed offset.
+    pub(crate) fn resume(self, tp: TopicPartition) -> Pieces {
+        match self.group.cursor(tp) {
+            Some(Cursor::Divided(split)) => self.with_live(tp, |live| split.resume(live)),
+            Some(Cursor::Plain(plain)) if plain.offset >= 0 => Pieces::of(plain.offset, &SlotSet::all()),
+            Some(Cursor::Plain(_)) | None => Pieces::new(),
+        }
     }
 
     /// Returns the committed offset as clients outside the group see it. It may be above [`Self::lowest`].

@@ -25,6 +25,23 @@ impl Ownership {
         lowest.is_none_or(|lowest| offset - 1 <= lowest).then_some(offset)
     }
 
+    /// Returns where a reset to the offset of a time takes a group. If a slice has passed that offset, the reset is a rewind,
+    /// and must not skip what slower slices have yet to process.
+    pub(crate) fn rewind_target(
+        &self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        offset: Offset,
+        log_start: Offset,
+    ) -> Offset {
+        let positions = self.positions(group);
+        let is_rewind = positions.resume(tp).highest() > Some(offset);
+        positions
+            .lowest(tp)
+            .filter(|_| is_rewind)
+            .map_or(offset, |lowest| lowest.max(log_start).min(offset))
+    }
+
     /// Stores a negative offset of a group's only member, if that has read nothing of its slice. kafkajs joins a group to
     /// reset it in this way. Returns `None` for any other commit.
     pub(in crate::elastic) fn reset_by_only_member(

@@ -302,7 +302,7 @@ impl Steering {
     }
 
     /// Returns whether a client like a member was lately told that a partition ends at this offset.
-    fn is_listed_end(&self, member: &Member, tp: TopicPartition, offset: Offset) -> bool {
+    pub(super) fn is_listed_end(&self, member: &Member, tp: TopicPartition, offset: Offset) -> bool {
         self.readers
             .like(member, tp)
             .any(|(_, watched)| watched.last_end == Some(offset) || watched.is_end(offset))

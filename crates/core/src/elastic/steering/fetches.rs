@@ -257,12 +257,16 @@ impl Steering {
         let overtaken = fetch.overtaken_slice(fetch.request.offset);
         let progress = self.progress.get_or_default(group.id, tp, by.member_id());
         progress.log_read_from.take_if(|_| history.is_new);
+        let was_out_of_range = progress
+            .fetched
+            .as_ref()
+            .is_some_and(|last| last.chain == name && last.overtaken.is_some());
         progress.fetched = Some(SliceRequest {
             chain: name,
             connection: fetch.caller.connection,
             client_id: fetch.caller.client_id.clone(),
             request: fetch.request,
-            is_out_of_range: overtaken.is_some(),
+            overtaken,
         });
         if let Some(watched) = self.readers.get_mut(fetch.caller.connection, tp) {
             (watched.chain, watched.wait, watched.reassigned) = (Some(name), None, None);
@@ -289,10 +293,22 @@ impl Steering {
         }
         let slice = chain.slices().iter().find(|slice| Some(slice.id) == at.slice());
         let is_below = slice.is_some_and(|slice| at.offset() < slice.start);
+        let is_listed_end = self
+            .readers
+            .get(fetch.caller.connection, tp)
+            .is_some_and(|watched| watched.last_end == Some(at.offset()));
         let kind = match (is_fresh, is_below || (history.went_to_start && !is_fresh)) {
             (true, true) => SteerKind::OnAssignment,
             (false, true) => SteerKind::Seek,
             (true, false) if skips(fetch.ownership, group, tp, chain, at, fetch.log_start) => SteerKind::Skip,
+            (_, false)
+                if was_out_of_range
+                    && is_listed_end
+                    && at.offset() > fetch.log_start
+                    && overtaken.is_none() =>
+            {
+                SteerKind::Reset
+            }
             (_, false) => return Screened::Serve,
         };
         self.steer(by, fetch, kind).unwrap_or(Screened::Serve)
@@ -326,9 +342,16 @@ impl Steering {
         {
             return self.steer(by, fetch, SteerKind::Seek).unwrap_or(Screened::Serve);
         }
+        // It may have looked the end up on a connection that is not known to be its own.
+        let is_needless_skip = || {
+            fetch.ownership.resumes_at_log_start(group.id, tp)
+                && group
+                    .member(by.member_id())
+                    .is_some_and(|state| self.is_listed_end(&state.member, tp, offset))
+        };
         if history.is_reset
-            && offset == fetch.log_start
-            && let Some(start) = SliceOffset::new(Some(name), offset)
+            && (offset == fetch.log_start || is_needless_skip())
+            && let Some(start) = SliceOffset::new(Some(name), fetch.log_start)
         {
             // A reset that has got this slice offset does not lead to a log offset.
             if watched.is_some_and(|watched| watched.start == Some(start.to_wire())) {

@@ -360,7 +360,7 @@ impl Steering {
             is_unconfirmed: self.is_unconfirmed(group.id, tp, name, chain),
             may_reset: fetch.request.offset == fetch.log_start
                 && last.map_or(lowest_offset(chain) < fetch.log_start, |last| {
-                    last.is_out_of_range
+                    last.overtaken.is_some()
                 }),
         }
     }

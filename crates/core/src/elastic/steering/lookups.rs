@@ -54,6 +54,13 @@ impl Steering {
         }
     }
 
+    /// Returns whether a lookup by time has returned an offset on any open connection.
+    pub(in crate::elastic) fn was_found_by_time(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.readers
+            .all(tp)
+            .any(|watched| watched.found_times.contains(offset))
+    }
+
     /// Returns whether a lookup by time has returned an offset to a client like a member.
     pub(super) fn is_found_time(
         &self,

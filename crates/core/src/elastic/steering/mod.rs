@@ -9,6 +9,7 @@
 //! - `signs`: a member's latest requests, for `inference`.
 //! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
 //! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
+//! - `overtaken`: the offset reset of a member whose position is deleted.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
 //!
 //! All state is volatile and bounded.
@@ -18,6 +19,7 @@ mod commits;
 mod fetches;
 mod lookalikes;
 mod lookups;
+mod overtaken;
 mod progress;
 mod readers;
 mod seeks;
@@ -141,7 +143,7 @@ impl Steering {
     ) -> bool {
         self.progress
             .fetched(group, tp, member_id, chain)
-            .is_some_and(|last| !last.is_out_of_range)
+            .is_some_and(|last| last.overtaken.is_none())
     }
 
     /// Returns when a member's latest Fetch of a chain ends, in monotonic milliseconds, if its connection is open.

@@ -62,7 +62,8 @@ pub(super) struct SliceRequest {
     pub(super) connection: Connection,
     pub(super) client_id: String,
     pub(super) request: PartitionRequest,
-    pub(super) is_out_of_range: bool,
+    /// The slice in which it would pass over deleted records.
+    pub(super) overtaken: Option<SliceId>,
 }
 
 /// A commit of a log offset beyond the position of a chain that its member has not read.

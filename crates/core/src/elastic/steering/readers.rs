@@ -226,6 +226,13 @@ impl Readers {
         Some((&mut reader.ramp, &mut reader.partitions.get_mut(&tp)?.ramp))
     }
 
+    /// Iterates over what all connections have asked of a partition.
+    pub(super) fn all(&self, tp: TopicPartition) -> impl Iterator<Item = &Watched> {
+        self.connections
+            .values()
+            .filter_map(move |reader| reader.partitions.get(&tp))
+    }
+
     /// Iterates over the waits of all connections for a partition.
     pub(super) fn waits_mut(&mut self, tp: TopicPartition) -> impl Iterator<Item = &mut Wait> {
         let readers = self.connections.values_mut();

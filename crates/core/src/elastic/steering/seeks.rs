@@ -30,6 +30,8 @@ pub(super) enum SteerKind {
     Skip,
     /// Forward in an unsplit partition, after a revocation that was about another one.
     SkipUnsplit,
+    /// To the end of its slice, after OFFSET_OUT_OF_RANGE.
+    Reset,
     /// In the middle of reading, to an offset that the broker gave it.
     Seek,
     /// In the middle of reading, to a log offset of its own.
@@ -53,7 +55,9 @@ impl Steering {
             .zip(group.held_chain(tp, by.member_id()))
             .and_then(|(watched, (name, _))| SliceOffset::new(None, *watched.log_read_from.get(&name)?));
         let to = read_from.map_or(fetch.at, |from| from.min(fetch.at));
-        if matches!(kind, SteerKind::Skip | SteerKind::SkipUnsplit) || by.may_end_splits(group) {
+        if matches!(kind, SteerKind::Skip | SteerKind::SkipUnsplit | SteerKind::Reset)
+            || by.may_end_splits(group)
+        {
             return Some(Screened::Steer(Steer { by, tp, to, kind }));
         }
         let pending = &mut self
@@ -133,6 +137,10 @@ impl Steering {
             }
             SteerKind::SkipUnsplit => {
                 keep_unread(group, ownership, tp, by);
+                return rebalance;
+            }
+            SteerKind::Reset => {
+                ownership.count_reset(group, tp, member_id, offset);
                 return rebalance;
             }
             SteerKind::Seek => {}

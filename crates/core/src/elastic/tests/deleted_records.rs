@@ -2,6 +2,7 @@
 
 use super::moves::{World, moved};
 use super::sharers::half;
+use super::steering::fetcher;
 use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
 use crate::group::OffsetLookup;
@@ -258,4 +259,63 @@ fn a_reset_is_no_seek_if_the_slice_passes_the_deleted_records_meanwhile() {
     world.look_up("a", OffsetLookup::Start(start.to_wire()));
     assert!(world.fetch_at("a", start.to_wire()));
     assert!(world.position("a").slice().is_some(), "the split goes on");
+}
+
+fn lost(world: &World) -> u64 {
+    world
+        .bench
+        .coordinator
+        .lost_records()
+        .map(|(_, _, lost)| lost)
+        .sum()
+}
+
+#[test]
+fn the_heir_of_overtaken_slots_resets_to_their_first_record_and_repeats_none_of_its_own() {
+    for handover in [Handover::Revoke, Handover::Seamless] {
+        let (mut world, a) = split();
+        world.bench.topics.elastic.handover = handover;
+        world.read(a, &[(700, 5)], 701);
+        world.commit("a", moved(a, 701));
+        world.delete_below(500);
+        world.leave("b");
+        world.live(3);
+        let inherited = world.position("a");
+        world.fetch_at("a", inherited.to_wire());
+        assert_eq!(world.deleted(inherited), DeletedRecords::Unread);
+        let reset = moved(inherited, 500);
+        assert_eq!(world.list_end(&fetcher("a")), reset.to_wire(), "{handover:?}");
+        assert!(world.fetch_at("a", reset.to_wire()));
+        assert_eq!(world.deleted(reset), DeletedRecords::Skipped);
+        assert_eq!(world.read(reset, &[(500, 3_000), (701, 5)], 702), reset);
+        assert_eq!(lost(&world), 200, "half of the slots, from 100 to 500");
+    }
+}
+
+#[test]
+fn latest_skips_to_the_end_once_all_slices_are_overtaken_and_that_is_counted() {
+    let (mut world, a) = split();
+    world.delete_below(500);
+    assert_eq!(lost(&world), 400);
+    world.fetch_at("a", a.to_wire());
+    let end = world.list_end(&fetcher("a"));
+    assert_eq!(end, moved(a, 1_000).to_wire());
+    assert!(world.fetch_at("a", end) && world.fetch_at("a", end));
+    assert_eq!(lost(&world), 650);
+}
+
+#[test]
+fn a_commit_of_minus_one_skips_nothing_beside_a_slice_that_is_ahead() {
+    let (mut world, a) = split();
+    let b = world.position("b");
+    world.search(b, 900);
+    world.delete_below(500);
+    assert!(
+        world
+            .bench
+            .commit("a", world.members["a"].member_epoch, "t", 0, -1)
+            .is_ok()
+    );
+    world.plan();
+    assert_eq!((world.position("a"), lost(&world)), (moved(a, 500), 200));
 }

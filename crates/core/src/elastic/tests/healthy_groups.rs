@@ -53,30 +53,6 @@ fn a_burst_is_split_only_if_its_owner_needs_long() {
 }
 
 #[test]
-fn a_declared_group_is_due_back_to_kafka_once_it_has_needed_no_split_for_the_merge_delay() {
-    for is_declared in [false, true] {
-        let mut world = World::revoking(&["a", "b"], 100);
-        world.bench.topics.elastic.merge_delay_ms = 20_000;
-        if is_declared {
-            world.declare();
-        }
-        // It marks the group as one that was taken from Kafka.
-        for is_returning in [true, false] {
-            let bench = &mut world.bench;
-            let effects = bench
-                .coordinator
-                .set_returning(bench.now, &bench.topics, "g", is_returning);
-            bench.take(effects);
-        }
-        let due = [15, 10].map(|seconds| {
-            world.live(seconds);
-            world.bench.coordinator.is_released(&world.bench.topics, "g")
-        });
-        assert_eq!(due, [false, is_declared]);
-    }
-}
-
-#[test]
 fn members_that_commit_at_different_moments_keep_their_partitions() {
     let mut world = World::on(Bench::new(&[("t", 6)]), &["a", "b"]);
     let topic = world.key().0;

@@ -344,6 +344,9 @@ fn that_a_member_asks_where_to_begin_is_written_once_and_only_for_its_own_partit
     let mut room = Room::new();
     let client = Client::new("librdkafka 2.16.0", "rdkafka", 10);
     let id = room.enter(&client.on(0), range());
+    // Without a commit the partition's start would be written too.
+    let epoch = room.state(&id).current.epoch;
+    assert!(room.bench.commit(&id, epoch, "t", 0, 0).is_ok());
     let ask = |room: &mut Room, caller: &Caller, partition: i32| -> Vec<GroupChange> {
         let request = OffsetFetch {
             group_id: "g".to_owned(),
@@ -362,7 +365,6 @@ fn that_a_member_asks_where_to_begin_is_written_once_and_only_for_its_own_partit
     assert!(ask(&mut room, &client.on(5), 0).is_empty(), "an outsider");
     assert!(ask(&mut room, &client.on(0), 9).is_empty(), "not its partition");
     assert!(!room.member(&id).client.asks_position);
-    let epoch = room.state(&id).current.epoch;
     assert!(matches!(
         ask(&mut room, &client.on(0), 0).as_slice(),
         [GroupChange::Member { .. }]

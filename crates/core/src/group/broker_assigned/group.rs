@@ -79,6 +79,15 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn next_epoch(&mut self, step: &mut Step<'_>, group: &str, modern: bool) {
         let mut problem = self.problem(step, group);
         self.note_new_reader(step.topics, group, &problem.topics);
+        let view = self.model.view(group);
+        for (_, member) in problem
+            .members
+            .iter_mut()
+            .filter(|(id, _)| view.must_revoke_all(id))
+        {
+            member.topics.clear();
+            member.previous.clear();
+        }
         let mut plan = self.with_hooks(step, group, |hooks, group| hooks.assign(group, &mut problem));
         if self.model.view(group).passed().is_some() {
             return self.copy_header(step, group);
@@ -87,8 +96,22 @@ impl<H: Hooks> GroupCoordinator<H> {
             return;
         };
         let mut topics_hash = hash_topics(&problem.topics, &consumer.shared);
-        if self.model.view(group).is_returning() {
-            plan.values_mut().for_each(Partitions::clear);
+        let view = self.model.view(group);
+        if view.is_returning() {
+            // No member waits for a partition of one that is slow to revoke.
+            let is_free = |tp| {
+                !view
+                    .owners(tp)
+                    .into_iter()
+                    .flatten()
+                    .any(|id| view.must_revoke_all(id))
+            };
+            for (id, target) in &mut plan {
+                target.retain(|topic, partitions| {
+                    partitions.retain(|partition| is_free((*topic, *partition)));
+                    !partitions.is_empty() && !view.must_revoke_all(id)
+                });
+            }
             topics_hash = 0;
         }
         let epoch = consumer.epoch.saturating_add(1);

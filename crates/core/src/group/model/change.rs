@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use super::rebuild::rebuild;
 use crate::cursor::{Cursor, CursorChange, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::state::{
     ConsumerGroup, Current, Generation, Group, Kind, Member, MemberState, Partitions, PendingOffset, Sharers,
+    StartsChange,
 };
 use crate::ids::TopicId;
 
@@ -190,6 +192,13 @@ pub enum GroupChange {
         /// All its skipped offsets.
         offsets: BTreeSet<i64>,
     },
+    /// Changes [`Group::starts`].
+    Starts {
+        /// Group id.
+        group: String,
+        /// The change.
+        change: StartsChange,
+    },
 }
 
 impl GroupChange {
@@ -216,6 +225,7 @@ impl GroupChange {
             | Self::Pending { group, .. }
             | Self::TransactionalSlices { group, .. }
             | Self::Skipped { group, .. }
+            | Self::Starts { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -284,6 +294,7 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
             let group = groups.entry(group.clone()).or_default();
             for (topic, partition, cursor) in cursors {
                 group.cursors.insert((*topic, *partition), cursor.clone());
+                group.starts.committed((*topic, *partition), cursor);
             }
         }
         GroupChange::CursorsGone { group, partitions } => {
@@ -349,6 +360,11 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
                 group.skipped.retain(|_, offsets| !offsets.is_empty());
             }
         }
+        GroupChange::Starts { group, change } => {
+            if let Some(group) = groups.get_mut(group) {
+                group.starts.apply(change);
+            }
+        }
         GroupChange::SliceIds { .. }
         | GroupChange::Decided { .. }
         | GroupChange::Refused { .. }
@@ -367,93 +383,6 @@ fn edit_cursor(cursors: &mut BTreeMap<(TopicId, i32), Cursor>, key: (TopicId, i3
         }
         None => cursors.extend(change.start().map(|cursor| (key, cursor))),
     }
-}
-
-/// The changes that build these groups from nothing.
-pub(crate) fn rebuild<'a>(groups: impl IntoIterator<Item = (&'a String, &'a Group)>) -> Vec<GroupChange> {
-    let mut changes = Vec::new();
-    for (id, group) in groups {
-        match &group.kind {
-            Kind::Simple => {}
-            Kind::Consumer(consumer) => {
-                changes.push(header(id, consumer, group.empty_since_ms));
-                if consumer.led.is_some() {
-                    changes.push(GroupChange::Led {
-                        group: id.clone(),
-                        generation: consumer.led.clone(),
-                    });
-                }
-                for (member_id, state) in &consumer.members {
-                    let (group, member_id) = (id.clone(), member_id.clone());
-                    changes.push(GroupChange::Member {
-                        group: group.clone(),
-                        member: state.member.clone(),
-                    });
-                    changes.push(GroupChange::Target {
-                        group: group.clone(),
-                        member_id: member_id.clone(),
-                        partitions: state.target.clone(),
-                    });
-                    changes.push(GroupChange::Current {
-                        group,
-                        member_id,
-                        current: state.current.clone(),
-                    });
-                }
-                changes.extend(consumer.shared.iter().map(|((topic, partition), sharers)| {
-                    GroupChange::Shared {
-                        group: id.clone(),
-                        topic: *topic,
-                        partition: *partition,
-                        sharers: sharers.clone(),
-                    }
-                }));
-            }
-            Kind::Classic(generation) => changes.push(GroupChange::Generation {
-                group: id.clone(),
-                generation: generation.clone(),
-                empty_since_ms: group.empty_since_ms,
-            }),
-        }
-        let cursors: Vec<_> = group
-            .cursors
-            .iter()
-            .map(|((t, p), c)| (*t, *p, c.clone()))
-            .collect();
-        if !cursors.is_empty() || group.kind == Kind::Simple {
-            changes.push(GroupChange::Cursors {
-                group: id.clone(),
-                cursors,
-            });
-        }
-        if !group.pending.is_empty() {
-            changes.push(GroupChange::Pending {
-                group: id.clone(),
-                partitions: group.pending.clone().into_iter().collect(),
-            });
-        }
-        if group.has_transactional_slices {
-            let group = id.clone();
-            changes.push(GroupChange::TransactionalSlices { group, is_set: true });
-        }
-        for (key, offsets) in group.skipped.clone() {
-            let group = id.clone();
-            changes.push(GroupChange::Skipped { group, key, offsets });
-        }
-        if group.paused {
-            changes.push(GroupChange::Paused {
-                group: id.clone(),
-                paused: true,
-            });
-        }
-        if group.never_split.is_some() {
-            changes.push(GroupChange::NeverSplit {
-                group: id.clone(),
-                reason: group.never_split.clone(),
-            });
-        }
-    }
-    changes
 }
 
 /// The change that sets what concerns a consumer group as a whole to what it is.

@@ -14,7 +14,7 @@ use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::model::change::{GroupChange, Groups, apply};
 use crate::group::model::decisions::Decisions;
 use crate::group::state::{
-    ClassicMember, Current, Held, Member, Partitions, PendingOffset, Progress, Sharers, Sharing,
+    ClassicMember, Current, Held, Member, Partitions, PendingOffset, Progress, Sharers, Sharing, StartsChange,
 };
 use crate::ids::TopicId;
 
@@ -182,6 +182,10 @@ impl GroupChange {
                 e.ivar(i64::from(key.1));
                 e.list(offsets, |e, offset| e.ivar(*offset));
             }
+            Self::Starts { group, change } => {
+                start(e, 41, group);
+                change.put(e);
+            }
             Self::Pending { group, partitions } => {
                 start(e, 32, group);
                 e.list(partitions, |e, ((topic, partition), list)| {
@@ -302,6 +306,10 @@ impl GroupChange {
                 group,
                 key: (TopicId(d.id()?), d.ivar32()?),
                 offsets: get_map(d, |d| Ok((d.ivar()?, ())))?.into_keys().collect(),
+            },
+            41 => Self::Starts {
+                group,
+                change: StartsChange::get(d)?,
             },
             tag => {
                 return Err(CodecError::UnknownTag {

@@ -1,5 +1,6 @@
 //! Which groups of a node in upstream mode are Kafka's, or on their way back to it. Volatile: a new owner asks Kafka.
 
+use super::release::Release;
 use super::{GroupView, Model};
 
 /// The state of a group that this coordinator does not simply serve.
@@ -10,7 +11,7 @@ pub(crate) enum Custody {
     /// It was taken from Kafka with its members. The broker assigns, since a client leader would cost them a rebalance.
     Adopted,
     /// Its members revoke all partitions, so that it can be given back to Kafka.
-    Returning,
+    Returning(Release),
 }
 
 /// What decides whether a group is taken from Kafka.
@@ -35,7 +36,7 @@ impl Model {
     pub(crate) fn passed_mut(&mut self, group: &str) -> Option<&mut Passed> {
         match self.custody.get_mut(group)? {
             Custody::Kafka(passed) => Some(passed),
-            Custody::Adopted | Custody::Returning => None,
+            Custody::Adopted | Custody::Returning(_) => None,
         }
     }
 }
@@ -45,7 +46,7 @@ impl<'a> GroupView<'a> {
     pub(crate) fn passed(self) -> Option<&'a Passed> {
         match self.model.custody.get(self.id)? {
             Custody::Kafka(passed) => Some(passed),
-            Custody::Adopted | Custody::Returning => None,
+            Custody::Adopted | Custody::Returning(_) => None,
         }
     }
 
@@ -59,6 +60,20 @@ impl<'a> GroupView<'a> {
     }
 
     pub(crate) fn is_returning(self) -> bool {
-        matches!(self.model.custody.get(self.id), Some(Custody::Returning))
+        self.release().is_some()
+    }
+
+    /// Returns `None` unless the group is being given back to Kafka.
+    pub(crate) fn release(self) -> Option<&'a Release> {
+        match self.model.custody.get(self.id)? {
+            Custody::Returning(release) => Some(release),
+            Custody::Kafka(_) | Custody::Adopted => None,
+        }
+    }
+
+    /// Returns whether a member has to revoke all partitions for a release.
+    pub(crate) fn must_revoke_all(self, member_id: &str) -> bool {
+        self.release()
+            .is_some_and(|release| release.revokes_from(member_id))
     }
 }

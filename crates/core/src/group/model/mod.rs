@@ -1,8 +1,9 @@
 //! The durable state of all groups. It changes only through [`GroupChange`]s, so the journal rebuilds it.
 //!
 //! - `state`: groups, members and assignments; `client`: what is stored of a member's client.
+//! - `starts`: where a group began the partitions without a commit.
 //! - `change`: the changes, and the function that applies them; `codec`: their bytes, and those of snapshots.
-//! - `decisions`: the decision log of each group; `draft`: a snapshot in progress.
+//! - `decisions`: the decision log of each group; `draft`: a snapshot in progress; `rebuild`: its changes.
 //! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
 mod access;
@@ -15,6 +16,9 @@ mod draft;
 mod generation_codec;
 mod indexes;
 mod parts;
+mod rebuild;
+pub(crate) mod release;
+mod starts;
 pub mod state;
 
 pub(crate) use access::{GroupEdit, GroupView};

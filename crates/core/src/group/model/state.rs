@@ -12,6 +12,8 @@ use crate::cursor::{Cursor, Plain};
 use crate::group::assign::{Assignor, is_eager};
 use crate::ids::TopicId;
 
+pub use super::starts::{Starts, StartsChange};
+
 /// A set of partitions, by topic.
 pub type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
 
@@ -39,6 +41,8 @@ pub struct Group {
     pub has_transactional_slices: bool,
     /// The log offsets of the records that an operator has skipped, by partition. No set is empty.
     pub skipped: BTreeMap<(TopicId, i32), BTreeSet<i64>>,
+    /// Where it began the partitions in which it has no committed offset.
+    pub starts: Starts,
 }
 
 /// An offset that is committed if its transaction is.

@@ -285,11 +285,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             if !expired.is_empty() {
                 self.drop_cursors(&mut step, &id, expired);
             }
-            let is_bare = self
-                .model
-                .groups()
-                .get(&id)
-                .is_some_and(|group| group.cursors.is_empty() && group.pending.is_empty());
+            let is_bare = self.model.groups().get(&id).is_some_and(|group| {
+                group.cursors.is_empty() && group.pending.is_empty() && !group.starts.are_kept(now.wall_ms)
+            });
             if is_bare && !self.has_members(&id) {
                 self.timers.cancel_group(&id);
                 self.record(&mut step, GroupChange::Gone { group: id });

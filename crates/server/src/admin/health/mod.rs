@@ -141,8 +141,31 @@ pub(super) async fn take(
     let mut health = facts.into_health();
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
-    broker.with(|core| failing_records::describe(&mut health, core.node(), &visible));
+    broker.with(|core| {
+        failing_records::describe(&mut health, core.node(), &visible);
+        add_losses(&mut health, core, &visible);
+    });
     Ok(health)
+}
+
+/// Adds the records that a group has lost, which no lag shows.
+fn add_losses(health: &mut Health, core: &Core, visible: &Visibility) {
+    let node = core.node();
+    for (_, topic, lost) in node
+        .groups()
+        .lost_records()
+        .filter(|(group, ..)| *group == health.group)
+    {
+        if let Some(topic) = node.topic_by_id(topic).filter(|topic| visible.topic(&topic.name)) {
+            health.lost_records += lost;
+            health.summary = format!(
+                "{} It has lost about {} of {}, since retention or a deletion overtook it; the broker's log has the offsets.",
+                health.summary,
+                plural(lost, "record"),
+                topic.name
+            );
+        }
+    }
 }
 
 /// Starts the facts of a group with its members; `None` if there is no such group.

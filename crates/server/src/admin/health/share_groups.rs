@@ -60,6 +60,7 @@ pub(super) async fn examine(
     let unread: u64 = group.partitions.iter().map(|(_, one)| one.lag).sum();
     let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
     Health {
+        lost_records: 0,
         custody: None,
         custody_text: None,
         summary: format!("Share group {} {predicate}.", group.id),

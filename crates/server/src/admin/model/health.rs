@@ -20,6 +20,9 @@ pub struct Health {
     pub action: Option<String>,
     /// Records that are not yet processed.
     pub unread: u64,
+    /// An estimate of the records of split partitions that deletions have cost the group since this process began to serve it.
+    #[serde(default)]
+    pub lost_records: u64,
     /// Up to 20 records at which the group does not advance, the longest wait first.
     pub stalls: Vec<Stall>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.

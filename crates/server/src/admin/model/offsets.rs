@@ -64,6 +64,7 @@ pub enum ResetTo {
     /// To this offset. A slice offset counts as its log offset, and is rejected if that passes records of other slices.
     Offset(i64),
     /// To the first record that is not older than this, milliseconds since 1970; to the end offset if all are older.
+    /// If that takes a slice back, the partition resumes no later than its slowest slice.
     TimeMs(i64),
     /// Forward by so many offsets from the committed one, or back if negative.
     ShiftBy(i64),
@@ -91,4 +92,13 @@ pub struct ResetStep {
     pub new_offset: i64,
     /// The end offset.
     pub log_end: i64,
+    /// Records before the new offset that the group has not committed, and will not get.
+    #[serde(default)]
+    pub skipped_records: u64,
+    /// Committed records that it will get again.
+    #[serde(default)]
+    pub repeated_records: u64,
+    /// Whether those two numbers are estimates, as they are for a large split partition.
+    #[serde(default)]
+    pub is_estimate: bool,
 }

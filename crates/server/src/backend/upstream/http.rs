@@ -20,9 +20,11 @@ fn is_served(method: &Method, route: &str) -> bool {
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
         | ["topics", _, "record"]
-        | ["groups", _, "offsets" | "plan" | "custody" | "health" | "lag"] => {
-            method == Method::GET || method == Method::HEAD
-        }
+        | [
+            "groups",
+            _,
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag",
+        ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }
 }

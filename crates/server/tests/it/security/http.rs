@@ -33,6 +33,7 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/groups/{group}", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/offsets", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/plan", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/reset-plan", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/custody", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/health", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/lag", &[(Group, Describe)]),

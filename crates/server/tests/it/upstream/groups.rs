@@ -8,7 +8,7 @@ use anabranch_wire::msg::*;
 use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
-use crate::divided::{RECORDS, divided, split_backlog_of};
+use crate::divided::{RECORDS, divided, divided_unevenly, split_backlog_of};
 
 /// Returns the offset and metadata that group `g` has in `t-0`, for a tool.
 pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
@@ -140,7 +140,7 @@ async fn a_node_learns_of_a_new_partition_before_a_leader_assigns_it() {
 async fn a_split_outlives_its_members_unless_an_offset_is_committed_in_kafka() {
     let kafka = kafka().await;
     let node = node(&kafka).await;
-    for (member, _) in divided(&node, LIBRDKAFKA).await {
+    for (member, _) in divided_unevenly(&node).await {
         leave(member).await;
     }
     assert_eq!(committed(&node).await, (0, "anabranch:default:0:0".to_owned()));

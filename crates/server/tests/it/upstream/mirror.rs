@@ -8,7 +8,7 @@ use super::link::Link;
 use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
-use crate::divided::divided;
+use crate::divided::divided_unevenly;
 
 /// Commits in `t-0` as a member, or as a tool.
 async fn commit(at: &impl Endpoint, member: Option<&Member>, offset: i64, metadata: &str) {
@@ -94,7 +94,7 @@ async fn a_reset_that_keeps_the_metadata_ends_the_split() {
     for (offset, metadata) in [(700, None), (700, bare), (0, bare)] {
         let kafka = kafka().await;
         let node = node(&kafka).await;
-        for (member, _) in divided(&node, LIBRDKAFKA).await {
+        for (member, _) in divided_unevenly(&node).await {
             leave(member).await;
         }
         let (_, mark) = committed(&node).await;

@@ -233,6 +233,27 @@ async fn a_forced_release_waits_for_no_member_and_resumes_at_the_slowest_slice()
     until(async || custody(&node).await.state == "passed").await;
 }
 
+#[tokio::test]
+async fn a_leftover_slice_offset_neither_fails_a_commit_nor_reaches_kafka() {
+    let (link, node) = start().await;
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    member.commit(10).await;
+    member.commit((3 << 46) + 5).await;
+    assert_eq!(committed(&link.kafka).await.0, 10);
+}
+
+#[tokio::test]
+async fn a_group_whose_slices_are_level_stays_with_kafka_once_its_members_have_left() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    for (mut member, _) in divided(&node, LIBRDKAFKA).await {
+        member.client.call(1, &request::leave(&member.joined)).await;
+    }
+    until(async || members_in(&kafka).await.is_empty()).await;
+    assert_eq!(Member::enter(&node, LIBRDKAFKA).await.position().await, Some(0));
+    assert_eq!(custody(&node).await.state, "passed");
+}
+
 /// A member of the consumer protocol that sends only what has changed.
 #[derive(Default)]
 struct Consumer {

@@ -13,6 +13,7 @@ use anabranch_wire::msg::offset_commit::{
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 use tokio::sync::{oneshot, watch};
 
+use super::commits::is_slice_offset;
 use super::{Forwarder, UNAVAILABLE};
 use crate::lock;
 use crate::shard::{Host, Shard};
@@ -37,11 +38,21 @@ fn sender(request: &OffsetCommitRequest) -> impl PartialEq {
 }
 
 /// Returns one commit that leaves the same offsets as these in a row. `batch` is not empty.
+///
+/// Slice offsets are left out. They are from before the group's release, and change nothing, as in a held group.
 fn merge(batch: &[Waiting]) -> OffsetCommitRequest {
     let mut latest = BTreeMap::<_, BTreeMap<_, _>>::new();
     for topic in batch.iter().flat_map(|(request, _)| &request.topics) {
-        let partitions = topic.partitions.iter().map(|one| (one.partition_index, one));
-        latest.entry(&topic.name).or_default().extend(partitions);
+        for one in topic
+            .partitions
+            .iter()
+            .filter(|one| !is_slice_offset(one.committed_offset))
+        {
+            latest
+                .entry(&topic.name)
+                .or_default()
+                .insert(one.partition_index, one);
+        }
     }
     let topics = latest
         .into_iter()
@@ -68,15 +79,19 @@ fn respond(batch: Vec<Waiting>, result: &Result<OffsetCommitResponse, ErrorCode>
         );
     }
     let otherwise = result.as_ref().err().unwrap_or(&UNAVAILABLE).code();
+    // An error of all other partitions concerns the member.
+    let of_leftovers = match result {
+        Ok(_) => codes.values().copied().min_by_key(|code| *code != 0).unwrap_or(0),
+        Err(error) => error.code(),
+    };
     for (request, reply) in batch {
         let topics = request.topics.into_iter().map(|topic| OffsetCommitResponseTopic {
-            partitions: Vec::from_iter(topic.partitions.iter().map(|one| {
-                OffsetCommitResponsePartition {
-                    partition_index: one.partition_index,
-                    error_code: *codes
-                        .get(&(topic.name.as_str(), one.partition_index))
-                        .unwrap_or(&otherwise),
-                }
+            partitions: Vec::from_iter(topic.partitions.iter().map(|one| OffsetCommitResponsePartition {
+                partition_index: one.partition_index,
+                error_code: match codes.get(&(topic.name.as_str(), one.partition_index)) {
+                    _ if is_slice_offset(one.committed_offset) => of_leftovers,
+                    code => *code.unwrap_or(&otherwise),
+                },
             })),
             name: topic.name,
             topic_id: topic.topic_id,

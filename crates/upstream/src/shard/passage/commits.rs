@@ -20,6 +20,10 @@ use crate::shard::group_lock::{self, Lock};
 use crate::shard::{Host, Shard, truncation};
 use crate::{Failure, lock};
 
+pub(super) fn is_slice_offset(offset: i64) -> bool {
+    SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some())
+}
+
 /// Returns the leader epoch to commit with an offset, since a node's clients see none. Rejects a slice offset: Kafka
 /// would store it, and a consumer would then reset its position.
 fn leader_epoch(
@@ -28,7 +32,7 @@ fn leader_epoch(
     (topic, index): (&str, i32),
     offset: i64,
 ) -> Result<i32, ErrorCode> {
-    if SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some()) {
+    if is_slice_offset(offset) {
         return Err(ErrorCode::InvalidRequest);
     }
     let log = node.topic_by_name(topic).and_then(|topic| topic.log(index));
@@ -43,6 +47,12 @@ impl<H: Host> Forwarder<H> {
         &self,
         request: &mut OffsetCommitRequest,
     ) -> Result<OffsetCommitResponse, ErrorCode> {
+        if request.topics.is_empty() {
+            return match self.is_member(&request.group_id, &request.member_id) {
+                true => Ok(OffsetCommitResponse::default()),
+                false => Err(ErrorCode::UnknownMemberId),
+            };
+        }
         self.shard.read(|node| {
             if !node.groups().is_member(&request.group_id, &request.member_id) {
                 request.generation_id_or_member_epoch = NO_GENERATION;

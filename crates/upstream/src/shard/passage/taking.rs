@@ -68,6 +68,7 @@ impl<H: Host> Mirror<H> {
     /// Takes the group. Members that must revoke get `patience` for that.
     pub(super) async fn take_members(&mut self, patience: Duration) -> Result<State, NotTaken> {
         let is_classic = self.check_members().await?.iter().all(Member::is_classic);
+        self.keep_starts();
         let taken = async {
             if !is_classic && !self.shard.runtime.breaks(Mutant::TakenUnrevoked) {
                 self.drain(patience).await?;
@@ -82,6 +83,13 @@ impl<H: Host> Mirror<H> {
             }
             taken => taken,
         }
+    }
+
+    /// Notes that the members may have to rebalance because of the node.
+    pub(in crate::shard) fn keep_starts(&self) {
+        self.shard
+            .host
+            .with(|core| core.group(|groups, topics, now| groups.keep_starts(now, topics, &self.group)));
     }
 
     /// Returns the members if they are all of Kafka's group, and the broker could assign their partitions.

@@ -2,7 +2,8 @@
 //!
 //! A share group needs all its topics. A consumer group needs those that it has split or that a split would help, and those
 //! in which it has a record to skip or to [find](super::suspects). Signs against a split can show in any topic, so a
-//! group that is not declared needs all topics while it needs one for a split.
+//! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
+//! needs the topics in which it has a partition without a commit, whose next owner looks up where to begin.
 
 use anabranch_core::elastic::{self, MemberState, RecordOrder, SlotCounts};
 use anabranch_core::group::{Counts, Effects, Topics};
@@ -103,6 +104,12 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
         }
         wish.is_tied = !wish.ties.is_empty() && !is_declared(core.node(), id, &(&wish.topics | &wish.ties));
         wish.ties.extend(with_failing_records(core.node(), id));
+        let node = core.node();
+        if is_held || node.groups().is_wanted(id) || !wish.ties.is_empty() {
+            let topics = node.groups().topics_without_commit(&node.partitions(), id);
+            let found = topics.into_iter().filter_map(|topic| node.topic_by_id(topic));
+            wish.ties.extend(found.map(|topic| topic.name.clone()));
+        }
         wish.ties.extend(lock(&tenure.local).suspects.topics_of(id));
         wish.topics.extend(wish.ties.iter().cloned());
         Some(wish)

@@ -1,0 +1,60 @@
+//! What a reset asks the broker about split partitions.
+
+use super::{Step, Target};
+use crate::client::{AdminUrl, TopicPartition};
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Format};
+
+/// Fails if one of the partitions that a slice offset moves forward may be split: it tells how far only one member has come.
+pub(super) fn require_unsplit<'a>(
+    url: &AdminUrl,
+    group: &str,
+    passed: impl Iterator<Item = &'a TopicPartition>,
+    offset: i64,
+) -> Outcome {
+    let split = std::cell::LazyCell::new(|| url.open()?.split_partitions(group));
+    for at @ TopicPartition { topic, partition } in passed {
+        if split.as_ref().ok().is_none_or(|split| split.contains(at)) {
+            return Err(Failure::failed(format!(
+                "a reset of {topic}-{partition} to this slice offset could skip unprocessed records of other slices"
+            ))
+            .hint(format!("`anabranch group skip` skips one record; --to-offset {offset} skips all before that offset")));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the steps of split partitions by those of the broker, which knows where each slice stands.
+pub(super) fn plan_splits(
+    url: &AdminUrl,
+    group: &str,
+    steps: &mut [Step],
+    target: Target,
+    format: Format,
+) -> Outcome {
+    let api = url.open_if_found()?;
+    let api = api
+        .ok_or_else(|| Failure::failed("the broker's HTTP listener is out of reach; name it with --admin"))?;
+    for at in api.split_partitions(group)? {
+        let Some(step) = steps
+            .iter_mut()
+            .find(|step| step.topic == at.topic && step.partition == at.partition)
+        else {
+            continue;
+        };
+        let wanted = step.new_offset;
+        let planned = api.reset_plan(group, &at, wanted, matches!(target, Target::Time(_)))?;
+        if planned.new_offset < wanted {
+            let note = format!(
+                "{}-{} is split, and its slowest slice has not reached that time. It resumes at that slice, whose earlier records --to-offset {wanted} would skip",
+                at.topic, at.partition
+            );
+            output::note(&note, format);
+        }
+        step.new_offset = planned.new_offset;
+        step.skipped_records = planned.skipped_records;
+        step.repeated_records = planned.repeated_records;
+        step.is_estimate = planned.is_estimate;
+    }
+    Ok(())
+}

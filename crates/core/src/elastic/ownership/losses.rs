@@ -1,0 +1,123 @@
+//! Records that a split group has lost, because they were deleted before it had committed them.
+//!
+//! The slots of deleted records are not known, so the counts take all slots to have equally many.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anabranch_wire::slot::SLOTS;
+
+use super::Ownership;
+use crate::cursor::Pieces;
+use crate::group::Topics;
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::{Offset, TopicId};
+
+/// The lost records of each group and topic, since the start of the process.
+pub(super) type Losses = BTreeMap<String, BTreeMap<TopicId, u64>>;
+
+/// What deletions have done to one split.
+#[derive(Debug, Default)]
+pub(super) struct Deletions {
+    /// The log start up to which losses are counted.
+    counted: Offset,
+    /// Whether the last one has passed every slice, as it would have passed a single consumer.
+    has_passed_all: bool,
+}
+
+/// Estimates the records in a range of the log that slots have yet to process.
+fn unprocessed(topics: &dyn Topics, tp: TopicPartition, resume: &Pieces, range: Range<Offset>) -> u64 {
+    let behind = resume.iter().filter(|(from, _)| *from < range.end);
+    let each = behind.map(|(from, slots)| {
+        let from = from.max(range.start);
+        // Of a part that is deleted already only the offsets are known.
+        let kept = topics.log_start(tp.0, tp.1).max(from).min(range.end);
+        let records = kept.abs_diff(from) + topics.records_between(tp.0, tp.1, kept, range.end);
+        records.saturating_mul(slots.len() as u64)
+    });
+    each.fold(0, u64::saturating_add).div_ceil(SLOTS as u64)
+}
+
+impl Ownership {
+    /// Counts and logs what a split loses when its log begins at `log_start`.
+    pub(in crate::elastic) fn count_deleted(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        log_start: Offset,
+    ) {
+        let Some((cursor, split)) = group
+            .view()
+            .split_cursor(tp)
+            .zip(self.splits.get_mut(group.id, tp))
+        else {
+            return;
+        };
+        let deleted = split.deletions.counted..log_start;
+        if deleted.is_empty() {
+            return;
+        }
+        let resume = cursor.resume(&split.live);
+        // Nothing is known of a deletion from before the split, or from before a restart.
+        let is_new = group.topics().log_start(tp.0, tp.1) < log_start;
+        split.deletions = Deletions {
+            counted: log_start,
+            has_passed_all: is_new
+                && resume.highest().max(cursor.furthest_read(&split.live)) < Some(log_start),
+        };
+        let records = unprocessed(group.topics(), tp, &resume, deleted);
+        let why =
+            format!("the log is deleted up to offset {log_start}, and the group had not committed them");
+        self.add_loss(group, tp, records, &why);
+    }
+
+    /// Counts and logs what a member skips by resetting its offset from a deleted position to `to`.
+    pub(in crate::elastic) fn count_reset(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        to: Offset,
+    ) {
+        let view = group.view();
+        let Some(((name, chain), (_, live))) = view.held_chain(tp, member_id).zip(self.split(view, tp))
+        else {
+            return;
+        };
+        let skipped = group.topics().log_start(tp.0, tp.1)..to;
+        let records = unprocessed(group.topics(), tp, &chain.resume(name, live), skipped);
+        let why =
+            format!("the position of member {member_id} was deleted, and it has reset its offset to {to}");
+        self.add_loss(group, tp, records, &why);
+    }
+
+    fn add_loss(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, records: u64, why: &str) {
+        if let Some(topic) = group.topics().by_id(tp.0).filter(|_| records > 0) {
+            let total = self
+                .losses
+                .entry(group.id.to_owned())
+                .or_default()
+                .entry(tp.0)
+                .or_default();
+            *total = total.saturating_add(records);
+            group.warn(format!(
+                "about {records} records of {}-{} are lost: {why}",
+                topic.name, tp.1
+            ));
+        }
+    }
+
+    /// Returns whether an overtaken slice resumes at the log start even with `auto.offset.reset=latest`.
+    pub(in crate::elastic) fn resumes_at_log_start(&self, group: &str, tp: TopicPartition) -> bool {
+        self.splits
+            .get(group, tp)
+            .is_some_and(|split| !split.deletions.has_passed_all)
+    }
+
+    /// Iterates over the groups and topics with lost records.
+    pub(crate) fn losses(&self) -> impl Iterator<Item = (&str, TopicId, u64)> {
+        self.losses
+            .iter()
+            .flat_map(|(group, topics)| topics.iter().map(|(topic, lost)| (group.as_str(), *topic, *lost)))
+    }
+}

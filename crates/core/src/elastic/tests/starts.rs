@@ -1,0 +1,164 @@
+//! Where `auto.offset.reset=latest` begins a partition without a commit.
+
+use super::moves::World;
+use super::steering::fetcher;
+use crate::group::tests::fixture::Bench;
+use crate::group::{Caller, GroupChange, OffsetLookup};
+use crate::ids::Offset;
+use crate::limits::START_LOOKUP_MS;
+
+impl World {
+    pub(super) fn list_end(&mut self, caller: &Caller) -> Offset {
+        let key = self.key();
+        let bench = &mut self.bench;
+        bench
+            .coordinator
+            .list_end(bench.now, &bench.topics, caller, key, bench.topics.ends[&key])
+    }
+
+    /// Sends the OffsetFetch of a new owner of partition 0.
+    fn ask_offset(&mut self, member: &str) {
+        use crate::group::tests::fixture::{fetch, t};
+        let asked = fetch(
+            Some(member),
+            self.members[member].member_epoch,
+            Some(vec![(t(), vec![0])]),
+        );
+        let bench = &mut self.bench;
+        let (_, effects) =
+            bench
+                .coordinator
+                .fetch(bench.now, &bench.topics, &Bench::caller_of(member), &asked);
+        bench.take(effects);
+        bench.check_fold();
+    }
+
+    /// Has the broker revoke all partitions of "a", and assign them again.
+    fn revoke_all(&mut self) {
+        for is_returning in [true, false] {
+            let bench = &mut self.bench;
+            let effects = bench
+                .coordinator
+                .set_returning(bench.now, &bench.topics, "g", is_returning);
+            bench.take(effects);
+            self.calm();
+        }
+        self.ask_offset("a");
+    }
+}
+
+/// Returns a member that began partition 0 at offset 1,000, and has committed only partition 1. The log ends at 1,005.
+fn quiet_on(bench: Bench) -> World {
+    let mut world = World::on(bench, &["a"]);
+    assert!(
+        world
+            .bench
+            .commit("a", world.members["a"].member_epoch, "t", 1, 0)
+            .is_ok()
+    );
+    world.bench.topics.ends.insert(world.key(), 1_005);
+    world
+}
+
+fn quiet() -> World {
+    quiet_on(Bench::new(&[("t", 2)]))
+}
+
+#[test]
+fn only_the_new_owner_gets_the_start_and_only_until_it_fetches() {
+    let mut world = quiet();
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+    world.revoke_all();
+    let monitor = Caller {
+        client_id: "monitor".to_owned(),
+        ..fetcher("monitor")
+    };
+    assert_eq!(world.list_end(&monitor), 1_005);
+    world.fetch_at("a lookalike in another group", 1_005);
+    for _ in 0..2 {
+        assert_eq!(world.list_end(&fetcher("a")), 1_000);
+    }
+    world.fetch_at("a", 1_000);
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+    assert_eq!(world.bench.committed("t", 0), -1);
+}
+
+#[test]
+fn an_owner_that_begins_at_the_log_start_or_has_paused_gets_the_true_end_afterwards() {
+    let mut world = quiet();
+    world.revoke_all();
+    world.look_up("a", OffsetLookup::Start(0));
+    world.fetch_at("a", 0);
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+    world.revoke_all();
+    assert_eq!(world.list_end(&fetcher("a")), 1_000);
+    world.bench.now.mono_ms += START_LOOKUP_MS;
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+}
+
+#[test]
+fn the_start_outlasts_a_restart_before_and_during_the_rebalance() {
+    let mut world = quiet();
+    world.restart();
+    world.revoke_all();
+    world.restart();
+    assert_eq!(world.list_end(&fetcher("a")), 1_000);
+}
+
+#[test]
+fn an_owner_that_first_asks_after_a_restart_gets_a_start_too() {
+    let mut world = quiet();
+    world.leave("a");
+    world.join("a");
+    world.calm();
+    world.restart();
+    world.calm();
+    world.ask_offset("a");
+    world.bench.topics.ends.insert(world.key(), 1_009);
+    world.revoke_all();
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+}
+
+#[test]
+fn a_rebalance_that_kafka_has_too_begins_at_the_end() {
+    let mut rolled = quiet();
+    rolled.join("b");
+    rolled.leave("a");
+    let mut restarted = quiet();
+    restarted.revoke_all();
+    restarted.leave("a");
+    restarted.join("b");
+    for mut world in [rolled, restarted] {
+        world.calm();
+        world.ask_offset("b");
+        assert_eq!(world.list_end(&fetcher("b")), 1_005);
+    }
+}
+
+#[test]
+fn a_committed_offset_that_is_deleted_leads_to_the_log_start() {
+    let mut world = World::new(&["a"]);
+    world.revoke_all();
+    world.bench.topics.start = 500;
+    world.revoke_all();
+    assert_eq!(world.list_end(&fetcher("a")), 500);
+}
+
+#[test]
+fn no_start_is_stored_beside_an_older_node() {
+    let mut bench = Bench::new(&[("t", 2)]);
+    bench.coordinator.keep_format_5(true);
+    let mut world = quiet_on(bench);
+    world.revoke_all();
+    assert!(
+        !world
+            .bench
+            .journal
+            .iter()
+            .any(|change| matches!(change, GroupChange::Starts { .. }))
+    );
+    world.bench.coordinator.keep_format_5(false);
+    world.revoke_all();
+    world.bench.topics.ends.insert(world.key(), 1_009);
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
+}
