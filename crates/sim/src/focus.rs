@@ -35,6 +35,10 @@ pub enum Focus {
     Deletions,
     /// A backlog becomes worth a split while its owner has paused.
     Pauses,
+    /// Members with `auto.offset.reset=latest` read a second topic, in which they have not committed yet.
+    Uncommitted,
+    /// Members commit a map with the last offset that they have processed in each partition.
+    OffsetMap,
 }
 
 /// Keeps the draw of a focus apart from others that start at the same state.
@@ -61,12 +65,18 @@ impl Focus {
 
     /// Returns how many runs of a hundred have this focus.
     fn percent(self) -> u64 {
-        if self.is_narrow() { 1 } else { 3 }
+        match self {
+            Self::Replay | Self::Job | Self::Uncommitted => 3,
+            _ => 1,
+        }
     }
 
     /// Returns whether such a run has only two members, on one partition, and few faults.
     pub fn is_narrow(self) -> bool {
-        !matches!(self, Self::Replay | Self::Job)
+        !matches!(
+            self,
+            Self::Replay | Self::Job | Self::Uncommitted | Self::OffsetMap
+        )
     }
 
     /// Returns whether it is about a rule of the cursor, which needs releases and fences.
@@ -90,7 +100,9 @@ impl Focus {
         }
         if !self.is_on_cursor() {
             // `group split` heeds neither a noted end offset nor a pause.
-            broker.operator_ms_max.take_if(|_| self != Self::Replay);
+            broker
+                .operator_ms_max
+                .take_if(|_| matches!(self, Self::Job | Self::Pauses));
             return;
         }
         let evidence = match self {
@@ -139,6 +151,6 @@ mod tests {
     fn each_focus_is_drawn_and_most_runs_have_none() {
         let drawn: Vec<Focus> = (1..=2_000).filter_map(Focus::of).collect();
         assert!(Focus::value_variants().iter().all(|focus| drawn.contains(focus)));
-        assert!(drawn.len() < 400, "{}", drawn.len());
+        assert!(drawn.len() < 480, "{}", drawn.len());
     }
 }

@@ -98,6 +98,9 @@ impl Plan {
         } else if is_narrow {
             groups.truncate(1);
             groups[0].topics.truncate(1);
+        } else if focus == Some(Focus::Uncommitted) {
+            groups.truncate(1);
+            groups[0].topics = JOINED.map(str::to_owned).to_vec();
         }
         let mut of_operator = Rng::new(of_queues.clone().bits());
         if is_elastic && !has_backlog && of_operator.percent(OPERATOR_PERCENT) {
@@ -106,7 +109,8 @@ impl Plan {
         if let Some(focus) = focus {
             focus.arrange(rng, &mut broker);
         }
-        if is_embedded && !has_backlog && !joins && !is_narrow && of_queues.percent(40) {
+        let may_queue = !is_narrow && focus != Some(Focus::Uncommitted);
+        if is_embedded && !has_backlog && !joins && may_queue && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
@@ -235,7 +239,8 @@ fn draw_producers(rng: &mut Rng, scope: Scope, backend: Backend, clients: &mut V
     if scope.keeps_records {
         clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 20)));
     }
-    for topic in JOINED.into_iter().filter(|_| scope.partitions.is_some()) {
+    let writes_both = scope.partitions.is_some() || scope.focus == Some(Focus::Uncommitted);
+    for topic in JOINED.into_iter().filter(|_| writes_both) {
         clients.push(Box::new(Producer::new(
             Seat::new(clients.len()),
             topic,

@@ -150,6 +150,7 @@ sights! {
     RefusedWithoutCommits: "a share was not divided, since its owner takes records and does not commit",
     StoredElsewhere: "a record was stored in another partition than the one it was sent to",
     QueuesReadAhead: "the read queue count of a topic went up",
+    BegunAgainWithoutCommit: "a member began a partition without a commit, after a revocation by the broker",
     QueuesWritten: "the write queue count followed",
     QueuesDraining: "the write queue count of a topic went down",
     QueueBegunByPolicy: "a member passed the old records of a queue by its reset policy",

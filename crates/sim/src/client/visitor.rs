@@ -1,7 +1,8 @@
 //! A member of the group that moves between Kafka and a node, in upstream mode.
 //!
 //! It speaks either group protocol, one request at a time. After a few records it commits the offset of the record
-//! that it will process next, so it can revoke at any heartbeat.
+//! that it will process next, so it can revoke at any heartbeat. After an assignment it commits its last slice offset
+//! once more, as an application with a map of offsets does.
 
 mod classic;
 
@@ -17,6 +18,7 @@ use super::member::REBALANCE_MS;
 use super::{Client, Seat};
 use crate::message::{Answer, Edge, Got, Request, Want};
 use crate::net::{CallId, Introduction, Line};
+use crate::oracle::commits::check_map_commit;
 use crate::oracle::moves::{GROUP, HEARTBEAT_MS, PARTITION, Side, TOPIC};
 use crate::oracle::slice_of;
 use crate::record::RecordId;
@@ -54,6 +56,8 @@ pub struct Visitor {
     member: Membership,
     /// The request in flight, with its step and its time.
     call: Option<(CallId, u64, u64)>,
+    /// The slice offset that it has committed last. It outlasts the membership.
+    leftover: Option<i64>,
 }
 
 impl Visitor {
@@ -63,6 +67,7 @@ impl Visitor {
             seat: Seat::new(index),
             member: Membership::default(),
             call: None,
+            leftover: None,
         }
     }
 }
@@ -94,7 +99,12 @@ impl Membership {
         })
     }
 
-    fn next_request(&mut self, ctx: &mut Ctx<'_>, client: usize) -> Option<Request> {
+    fn next_request(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        client: usize,
+        leftover: &mut Option<i64>,
+    ) -> Option<Request> {
         let protocol = ctx.oracle.moves.protocol;
         if !ctx.oracle.moves.is_visiting {
             self.fetched.clear();
@@ -112,6 +122,10 @@ impl Membership {
                 return Some(self.classic_request(protocol, instance));
             }
             return Some(self.heartbeat(self.epoch));
+        }
+        let is_unsplit = matches!(self.position, Position::At(offset) if slice_of(offset).is_none());
+        if let Some(offset) = leftover.take_if(|_| is_unsplit) {
+            return Some(self.commit(offset));
         }
         Some(match self.position {
             Position::Unassigned => return None,
@@ -139,22 +153,27 @@ impl Membership {
                     ctx.oracle.moves.processed(id, Side::Node);
                 }
                 let offset = self.fetched.front().map_or(end, |next| next.0);
-                let partition = CommitPartition {
-                    partition: PARTITION.1,
-                    offset,
-                    leader_epoch: -1,
-                    metadata: None,
-                };
-                Request::OffsetCommit(OffsetCommit {
-                    version: 10,
-                    group_id: GROUP.to_owned(),
-                    generation_or_epoch: self.epoch,
-                    member_id: self.id.clone(),
-                    instance_id: None,
-                    retention_ms: -1,
-                    topics: vec![(TopicRef::Id(PARTITION.0), vec![partition])],
-                })
+                *leftover = slice_of(offset).map(|_| offset);
+                self.commit(offset)
             }
+        })
+    }
+
+    fn commit(&self, offset: i64) -> Request {
+        let partition = CommitPartition {
+            partition: PARTITION.1,
+            offset,
+            leader_epoch: -1,
+            metadata: None,
+        };
+        Request::OffsetCommit(OffsetCommit {
+            version: 10,
+            group_id: GROUP.to_owned(),
+            generation_or_epoch: self.epoch,
+            member_id: self.id.clone(),
+            instance_id: None,
+            retention_ms: -1,
+            topics: vec![(TopicRef::Id(PARTITION.0), vec![partition])],
         })
     }
 
@@ -202,7 +221,7 @@ impl Client for Visitor {
     }
 
     fn wake(&mut self, ctx: &mut Ctx<'_>, _what: u32) {
-        let Some(request) = self.member.next_request(ctx, self.seat.index) else {
+        let Some(request) = self.member.next_request(ctx, self.seat.index, &mut self.leftover) else {
             return self.seat.wake_in(ctx, HEARTBEAT_MS, 0);
         };
         let call = self.seat.send(ctx, Line::Group, request);
@@ -247,7 +266,14 @@ impl Client for Visitor {
             },
             Some(Answer::Offset { offset }) => member.position = Position::At(offset),
             Some(Answer::Fetched(all)) => member.take_records(ctx, &all[0], sent_ms),
-            // The time that its next records take, or a pause after an error.
+            Some(Answer::Committed(topics)) => {
+                for (_, error) in topics.iter().flat_map(|(_, partitions)| partitions) {
+                    ctx.oracle.judge(check_map_commit(&member.id, *error));
+                }
+                // The time that its next records take.
+                pause_ms_max = 300;
+            }
+            // A pause after an error.
             _ => pause_ms_max = 300,
         }
         let readers = &mut ctx.oracle.moves.reads_until_ms;

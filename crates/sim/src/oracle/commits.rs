@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::rewinds::{Rewinds, Scope};
 use super::{Verdict, Violation};
 use crate::message::Tp;
+use anabranch_wire::ErrorCode;
 
 /// The sentence about what is read.
 pub const READ: &str = "an acknowledged commit is found by every later read, until it is replaced";
@@ -133,6 +134,18 @@ impl Commits {
             format!("{key:?}: from {before} back to {after}"),
         ))
     }
+}
+
+/// Checks the error of a commit that may repeat a slice offset from an earlier assignment.
+pub(crate) fn check_map_commit(member: &str, error: ErrorCode) -> Verdict {
+    if error != ErrorCode::InvalidRequest {
+        return Ok(());
+    }
+    let detail = format!("the commit of {member} got {error:?}");
+    Err(Violation::new(
+        "a leftover slice offset does not fail a commit",
+        detail,
+    ))
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ impl Oracles {
         self.replays.assigned(client, tp, self.step);
         self.callbacks.assigned(&key, client, member, self.step);
         self.steering.assigned(&key, member);
+        self.starts.assigned(&key);
         let replay = &self.replay;
         // Of a topic that was deleted while the answer was under way there is nothing to own: those who shared a partition of
         // it give it up one by one, as the broker's own state shows (`Ownership::durable`).

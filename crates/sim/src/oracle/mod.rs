@@ -85,6 +85,7 @@ pub mod rising;
 pub mod scripts;
 pub mod slices;
 pub mod slots;
+pub mod starts;
 pub mod steering;
 pub mod story;
 pub mod strangers;
@@ -189,6 +190,7 @@ pub struct Oracles {
     pub marks: marks::Marks,
     pub exemptions: exemptions::Exemptions,
     pub rising: rising::Rising,
+    pub starts: starts::Starts,
     pub steering: steering::Steering,
     pub replays: replays::Replays,
     pub moves: moves::Moves,
@@ -253,6 +255,7 @@ impl Oracles {
             marks: marks::Marks::default(),
             exemptions: exemptions::Exemptions::default(),
             rising: rising::Rising::default(),
+            starts: starts::Starts::default(),
             steering: steering::Steering::default(),
             replays: replays::Replays::default(),
             jobs: jobs::Jobs::default(),

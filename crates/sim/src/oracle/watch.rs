@@ -23,6 +23,7 @@ use super::removals::Removals;
 use super::rewinds::Scope;
 use super::rising::Rising;
 use super::slices::Slices;
+use super::starts::Starts;
 use super::steering::Steering;
 use super::story::{self, Story};
 use super::strangers::Strangers;
@@ -51,6 +52,7 @@ pub struct Watch<'a> {
     pub batches: &'a Batches,
     pub callbacks: &'a mut Callbacks,
     pub rising: &'a mut Rising,
+    pub starts: &'a mut Starts,
     pub steering: &'a mut Steering,
     pub commits: &'a mut Commits,
     pub chains: &'a mut Chains,
@@ -81,6 +83,7 @@ impl Oracles {
             sights: &mut self.sights,
             callbacks: &mut self.callbacks,
             rising: &mut self.rising,
+            starts: &mut self.starts,
             steering: &mut self.steering,
             commits: &mut self.commits,
             chains: &mut self.chains,
@@ -134,6 +137,7 @@ impl Watch<'_> {
     /// A change of a group is durable and made.
     pub(super) fn changed(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
         self.story.group_changed(self.step, change);
+        self.starts.changed(node, change);
         match change {
             GroupChange::CursorEdits {
                 group,

@@ -32,6 +32,10 @@ pub enum Application {
     CommitsUnbrokenRun,
     /// Commits the offset of the last record instead of the next one.
     CommitsLastOffset,
+    /// Commits only in its first topic until the faults are over, as a sink does that collects the records of a quiet one.
+    DefersCommits,
+    /// Commits the last offset that it has processed in each partition that it owns, also one from an earlier assignment.
+    CommitsMap,
     /// Joins the records of its topics by key, and so uses the range assignor.
     Joins,
     /// Notes the end offsets when it starts, and exits when it has come that far.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use anabranch_core::group::{CommitPartition, OffsetCommit, TopicRef};
 
-use super::{Call, Member, Phase, Then};
+use super::{Application, Call, Member, Phase, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
+use crate::oracle::commits::check_map_commit;
+use crate::oracle::slice_of;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -31,12 +33,32 @@ impl Member {
         }
     }
 
+    /// Returns whether the application commits nothing in a partition for now.
+    pub(super) fn defers_commits(&self, ctx: &Ctx<'_>, tp: Tp) -> bool {
+        let name = || {
+            ctx.oracle
+                .replay
+                .node()
+                .topic_by_id(tp.0)
+                .map(|topic| &topic.name)
+        };
+        matches!(self.habits.application, Application::DefersCommits)
+            && !self.settled
+            && name() != self.habits.topics.first()
+    }
+
     /// Commits what is done: of these partitions, or of all. Does what follows at once if there is nothing.
     pub(super) fn commit(&mut self, ctx: &mut Ctx<'_>, only: Option<&BTreeSet<Tp>>, then: Then) {
         if self.pipeline.is_some() {
             return self.transact(ctx, then);
         }
-        let chosen = |tp: &Tp| only.is_none_or(|only| only.contains(tp));
+        let deferred = Vec::from_iter(
+            self.owned
+                .keys()
+                .copied()
+                .filter(|tp| self.defers_commits(ctx, *tp)),
+        );
+        let chosen = |tp: &Tp| only.is_none_or(|only| only.contains(tp)) && !deferred.contains(tp);
         let mut offsets = Vec::new();
         for (tp, part) in self.owned.iter_mut().filter(|(tp, _)| chosen(tp)) {
             if part.done > part.committed {
@@ -48,6 +70,14 @@ impl Member {
             return self.after_commit(ctx, then);
         }
         self.note_ahead(ctx, &offsets.iter().copied().collect());
+        if matches!(self.habits.application, Application::CommitsMap) {
+            self.offset_map.retain(|tp, _| self.owned.contains_key(tp));
+            // An old log offset would take the group back, as on Kafka, if another member has read on meanwhile.
+            self.offset_map
+                .retain(|tp, offset| slice_of(*offset).is_some() || self.owned[tp].done == *offset);
+            self.offset_map.extend(offsets);
+            offsets = Vec::from_iter(self.offset_map.clone());
+        }
         self.see_zombie(ctx, Sight::ZombieCommitted);
         self.sent.push_back((self.epoch, offsets.clone()));
         self.sent.drain(..self.sent.len().saturating_sub(SENT_MAX));
@@ -61,7 +91,7 @@ impl Member {
         let Some((epoch, mut offsets)) = self.given_up.take_if(|(epoch, _)| *epoch < now) else {
             return;
         };
-        offsets.retain(|(tp, _)| !self.owned.contains_key(tp));
+        offsets.retain(|(tp, _)| !self.owned.contains_key(tp) && !self.defers_commits(ctx, *tp));
         if !offsets.is_empty() && ctx.world.rng.between(0, 3) == 0 {
             self.send_commit(ctx, epoch, offsets, Then::Nothing);
         }
@@ -126,6 +156,9 @@ impl Member {
                     ctx.oracle.committed_by(&key, &self.member_id, *offset, step);
                     ctx.oracle.commits.ended(&key, *offset, step, ctx.world.step());
                 } else {
+                    if matches!(self.habits.application, Application::CommitsMap) {
+                        ctx.oracle.judge(check_map_commit(&self.member_id, error));
+                    }
                     ctx.oracle.commits.refused(&key, *offset, step);
                     self.forget_commit(*tp);
                 }

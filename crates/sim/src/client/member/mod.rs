@@ -251,6 +251,8 @@ pub struct Member {
     kept: BTreeMap<Tp, Part>,
     /// The commits that were sent last: at which epoch, and what.
     sent: VecDeque<(i32, Vec<(Tp, i64)>)>,
+    /// The map of [`Application::CommitsMap`].
+    offset_map: BTreeMap<Tp, i64>,
     ends: job::Ends,
     pipeline: Option<pipeline::Pipeline>,
     work: VecDeque<Work>,
@@ -305,6 +307,7 @@ impl Member {
             kept: BTreeMap::new(),
             names: BTreeMap::new(),
             sent: VecDeque::new(),
+            offset_map: BTreeMap::new(),
             ends: job::Ends::new(),
             work: VecDeque::new(),
             taken: 0,
@@ -447,6 +450,7 @@ impl Member {
         self.epoch = 0;
         self.given_up = None;
         self.sent.clear();
+        self.offset_map.clear();
         self.kept.clear();
         self.drop_work(ctx, |_| true, |_| false);
         self.waits = false;

@@ -51,6 +51,10 @@ impl Member {
         if offset < 0 {
             return self.find_edge(ctx, (tp, serial), Why::Policy(Edge::Latest));
         }
+        if self.defers_commits(ctx, tp) {
+            ctx.oracle
+                .check_start(&(self.habits.group.clone(), tp), &self.member_id, offset);
+        }
         ctx.oracle
             .began_by_policy(&(self.habits.group.clone(), tp), offset);
         if self.habits.reset_policy == ResetPolicy::Latest {

@@ -2,7 +2,7 @@
 
 use super::cast::Scene;
 use super::library::{Ahead, KNOWN, Library};
-use super::{Application, Habits, Style, Whim};
+use super::{Application, Habits, ResetPolicy, Style, Whim};
 use crate::focus::Focus;
 use crate::rng::Rng;
 
@@ -31,7 +31,7 @@ pub(super) fn assign(rng: &mut Rng, focus: Focus, scene: Scene<'_>, members: &mu
 /// Returns whether a library can have the habits of a focus.
 fn fits(focus: Focus, library: &Library) -> bool {
     match focus {
-        Focus::Pauses => true,
+        Focus::Pauses | Focus::Uncommitted | Focus::OffsetMap => true,
         Focus::Replay => library.seeks,
         // The broker cannot tell a job's lookup from the one that these libraries make at every assignment.
         Focus::Job => !library.checks_start,
@@ -50,6 +50,11 @@ fn run_application(rng: &mut Rng, focus: Focus, habits: &mut Habits) {
     if focus == Focus::Pauses {
         habits.work_us = rng.between(500, 3_000);
         habits.obsess(Whim::Pause, rng.between(1_000, 3_000));
+    } else if focus == Focus::Uncommitted {
+        habits.application = Application::DefersCommits;
+        habits.reset_policy = ResetPolicy::Latest;
+    } else if focus == Focus::OffsetMap {
+        habits.application = Application::CommitsMap;
     } else if focus == Focus::Replay {
         habits.whims.push(Whim::SeekToTime);
         habits.commits_seeks = habits.library.repeats_commits;
@@ -103,6 +108,11 @@ fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
             (habits.work_us, habits.buffer_min) = (slow_us, 1);
             habits.obsess(Whim::SkipBacklog, whim_ms / 2);
         }
-        Focus::Deletions | Focus::Pauses | Focus::Replay | Focus::Job => {}
+        Focus::Deletions
+        | Focus::Pauses
+        | Focus::Replay
+        | Focus::Job
+        | Focus::Uncommitted
+        | Focus::OffsetMap => {}
     }
 }
