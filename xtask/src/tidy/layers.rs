@@ -9,6 +9,7 @@ const ELASTIC_STATE: &[&str] = &[
     "clients",
     "control",
     "delivery",
+    "estimator",
     "ownership",
     "steering",
 ];

@@ -7,6 +7,7 @@
 //! | `planner` | nothing; it is a pure function | which slots move, and why ([`plan`]) |
 //! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
+//! | `estimator` | each member's speed, commit interval and lag; `delivery` holds and feeds it | whether a member is behind or stalled |
 //! | `delivery` | flow control, slow records | how much a Fetch may return |
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
@@ -28,6 +29,7 @@ pub(crate) mod clients;
 pub(crate) mod control;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
+mod estimator;
 mod gain;
 mod hooks;
 pub(crate) mod inference;

@@ -48,7 +48,8 @@ struct OfPlace {
 struct Speed {
     before: Option<Sample>,
     arrivals_per_s: f64,
-    /// Records that a member works off while there is work; `None` until that was seen.
+    /// Records a second for each member, used only while the core's estimator has no speed: for a lone member or a
+    /// group with an assignor of its own, which the planner does not watch. `None` until a backlog was seen.
     member_per_s: Option<f64>,
 }
 

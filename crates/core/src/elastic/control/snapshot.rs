@@ -9,7 +9,8 @@ use super::traffic::Traffic;
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound, SliceId};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
-use crate::elastic::delivery::{Delivery, Work};
+use crate::elastic::delivery::Delivery;
+use crate::elastic::estimator::Work;
 use crate::elastic::inference::{
     Inference, exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode,
 };
@@ -76,6 +77,7 @@ impl Control {
         let inference = Inference::of(view, group.topics());
         let indistinct = clients.indistinct(view);
         let mut loads = Load::of_members(view, &snapshot, (ownership, &self.traffic));
+        let batch_records = delivery.estimators.batch_records(view.id);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
                 continue;
@@ -89,25 +91,31 @@ impl Control {
                 }
                 state => state,
             };
-            let activity = delivery.observe_member(now.mono_ms, view.id, &id, state, load.work);
-            let (host, client_id) = (&member.member.client_host, &member.member.client_id);
-            let has_unsplit_work =
-                load.has_unsplit_work && !clients.throttled.includes(now.mono_ms, host, client_id);
+            let host = &member.member.client_host;
+            let work = Work {
+                has_unsplit_records: load.work.has_unsplit_records
+                    && !clients
+                        .throttled
+                        .includes(now.mono_ms, host, &member.member.client_id),
+                batch_records,
+                ..load.work
+            };
+            let estimator = delivery.observe_member(now.mono_ms, view.id, &id, state, work);
             let member = MemberView {
-                state: activity.state,
-                since_ms: activity.since_ms,
+                state,
+                since_ms: estimator.state_since_ms(),
                 is_static: member.member.instance_id.is_some(),
                 eligibility: match member_eligibility(view, member, &indistinct, inference) {
                     Ok(()) => Eligibility::Yes,
                     Err(why) => Eligibility::No(why.text),
                 },
                 topics,
-                rate: activity.rate,
-                commits: activity.commits,
-                uncommitted_ms: activity.uncommitted_ms,
+                rate: estimator.latest_speed().map(|speed| speed.records_in(1_000)),
+                commits: estimator.commits(),
+                uncommitted_ms: estimator.uncommitted_since_ms(),
                 progress: Progress {
-                    unwatched_records: Some(load.unwatched.min(activity.left)),
-                    ..activity.progress(now.mono_ms, has_unsplit_work)
+                    unwatched_records: Some(load.unwatched.min(estimator.unprocessed_max())),
+                    ..estimator.progress(now.mono_ms, work)
                 },
             };
             snapshot.members.insert(id, member);
@@ -357,8 +365,6 @@ struct Load {
     unwatched: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
-    /// It has records to process in an unsplit partition.
-    has_unsplit_work: bool,
     /// It is stalled at a slow record.
     is_stuck: bool,
 }
@@ -380,6 +386,8 @@ impl Load {
                     let work = &mut load.work;
                     work.arrivals_per_min = work.arrivals_per_min.saturating_add(per_min);
                     work.remaining = work.remaining.saturating_add(remaining);
+                    work.has_stream |= rates.steady_per_min > 0;
+                    work.has_slice |= share < 1.0;
                     if remaining > 0 {
                         let arrived_ms = traffic.arrived_ms(group.id, tp, position);
                         work.oldest_ms = work.oldest_ms.into_iter().chain(arrived_ms).min();
@@ -394,7 +402,7 @@ impl Load {
                         for id in group.owners(tp).into_iter().flatten() {
                             let load = loads.entry(id.clone()).or_default();
                             load.holdings += 1;
-                            load.has_unsplit_work |= unsplit.remaining > 0;
+                            load.work.has_unsplit_records |= unsplit.remaining > 0;
                             load.is_unknown |= unsplit.without_position;
                             add(load, position, unsplit.remaining, 1.0);
                         }

@@ -108,7 +108,10 @@ impl Conduct {
     }
 
     /// Returns for how many milliseconds a member with records has committed none, if that is its `max.poll.interval.ms`.
-    pub(super) fn stalled_ms(&self, now_ms: u64) -> Option<u64> {
+    ///
+    /// This is the client's own limit, not the estimator's stall. A consumer that hangs at its first record of an
+    /// unsplit partition leaves the group by it, without ever having shown a commit interval.
+    pub(super) fn timed_out_ms(&self, now_ms: u64) -> Option<u64> {
         let held_ms = now_ms.saturating_sub(self.served_ms.or(self.committed_ms)?);
         // A timer may have committed once more after the last poll.
         let is_over = (1..=held_ms + COMMIT_INTERVAL_ASSUMED_MS).contains(&self.poll_interval_ms);

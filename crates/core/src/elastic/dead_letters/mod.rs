@@ -249,7 +249,7 @@ impl Elastic {
             .iter()
             .any(|tp| deliveries.conduct.has_paused(now_ms, *tp, session_expired));
         let has_put_off = has_paused || partitions.iter().any(|tp| deliveries.has_gone_back(*tp));
-        let timed_out_ms = deliveries.conduct.stalled_ms(now_ms).filter(|_| !has_paused);
+        let timed_out_ms = deliveries.conduct.timed_out_ms(now_ms).filter(|_| !has_paused);
         let held = deliveries.conduct.blame(now_ms, uncommitted, session_expired);
         // The two failures that prove a record must follow each other, or enough restarts would prove any.
         for search in self.delivery.suspects.of_mut(group.id) {

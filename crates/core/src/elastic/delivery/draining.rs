@@ -8,14 +8,14 @@
 
 use std::collections::BTreeMap;
 
-use super::activity::{Activities, Activity};
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::Family;
+use crate::elastic::estimator::{Estimator, Estimators};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Elastic, Snapshot};
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
-use crate::group::{Caller, Connection};
+use crate::group::{Caller, Connection, Topics};
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
 /// The members that are waited for, by group and member id.
@@ -31,8 +31,8 @@ struct Wait {
     epoch: i32,
     since_ms: u64,
     until_ms: u64,
-    /// [`committed_sum`] at the start.
-    committed: u64,
+    /// [`records_per_offset`] at the start.
+    records_per_offset: f64,
     /// How long a member that has nothing left to do is given for its next commit.
     patience_ms: u64,
     held: BTreeMap<TopicPartition, Held>,
@@ -70,21 +70,31 @@ impl Wait {
         idle_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= self.patience_ms)
     }
 
-    /// Returns whether `left` more offsets take half as long again as the wait has left, at the pace up to a commit.
-    fn is_futile(&self, (commit_ms, committed): (u64, u64), left: u64) -> bool {
-        let spent_ms = commit_ms.saturating_sub(self.since_ms);
-        let needed_ms = left
-            .saturating_mul(spent_ms)
-            .checked_div(committed.saturating_sub(self.committed));
-        needed_ms > Some(self.until_ms.saturating_sub(commit_ms) * 3 / 2)
+    /// Returns whether the `left` offsets after a commit during the wait take half as long again as the wait
+    /// had left then.
+    fn is_futile(&self, estimator: &Estimator, left: u64) -> bool {
+        let commit_ms = estimator.commits().last_ms.filter(|at_ms| *at_ms > self.since_ms);
+        let records = (left as f64 * self.records_per_offset) as u64;
+        let needed_ms = estimator.pace().speed.map(|speed| speed.ms_for(records));
+        commit_ms.is_some_and(|at_ms| needed_ms > Some(self.until_ms.saturating_sub(at_ms) * 3 / 2))
     }
 }
 
-/// Adds up the committed offsets of the unsplit partitions that a member has to yield.
-fn committed_sum(group: GroupView<'_>, member_id: &str) -> u64 {
-    let own = yields(group).filter(|(tp, id)| *id == member_id && !group.is_split(*tp));
-    own.filter_map(|(tp, _)| u64::try_from(group.cursor(tp)?.outside_view(None).offset).ok())
-        .fold(0, u64::saturating_add)
+/// Returns the least fraction of the uncommitted offsets that are records, in the partitions that a member has to
+/// yield. The others are transaction markers and aborted records.
+fn records_per_offset(
+    group: GroupView<'_>,
+    ownership: &Ownership,
+    topics: &dyn Topics,
+    member_id: &str,
+) -> f64 {
+    let own = yields(group).filter(|(_, id)| *id == member_id);
+    own.filter_map(|(tp, _)| {
+        let from = ownership.positions(group).lowest(tp)?;
+        let offsets = topics.log_end(tp.0, tp.1).saturating_sub(from);
+        (offsets > 0).then(|| topics.records_from(tp.0, tp.1, from) as f64 / offsets as f64)
+    })
+    .fold(1.0, f64::min)
 }
 
 /// Counts a member's uncommitted records in the slices that it has to yield.
@@ -127,8 +137,9 @@ impl Draining {
     pub(super) fn review(
         &mut self,
         group: GroupView<'_>,
+        topics: &dyn Topics,
         now_ms: u64,
-        activities: &Activities,
+        estimators: &Estimators,
         ownership: &Ownership,
     ) {
         let before = self.groups.remove(group.id).unwrap_or_default();
@@ -141,13 +152,13 @@ impl Draining {
             if !member.is_cooperative() || member.habits().family != Family::JavaClassic {
                 continue;
             }
-            let activity = activities.get(group.id, &member.member_id);
-            let measured_ms = activity.and_then(|activity| activity.commits.interval_ms);
+            let estimator = estimators.get(group.id, &member.member_id);
+            let measured_ms = estimator.and_then(|estimator| estimator.commits().interval_ms);
             let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
             let wait = running.cloned().unwrap_or_else(|| Wait {
-                committed: committed_sum(group, &member.member_id),
                 epoch,
+                records_per_offset: records_per_offset(group, ownership, topics, &member.member_id),
                 since_ms: now_ms,
                 patience_ms: match measured_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS) {
                     ms if ms > 2 * COMMIT_INTERVAL_ASSUMED_MS => 0,
@@ -159,9 +170,8 @@ impl Draining {
                     2 * LOOKALIKE_WAIT_MS_MAX
                 } else {
                     let records = uncommitted_sum(group, ownership, &member.member_id);
-                    let rate = activity.and_then(Activity::expected_rate);
-                    let work_ms = rate.and_then(|rate| records.saturating_mul(1_000).checked_div(rate));
-                    wait_ms(interval_ms, work_ms)
+                    let speed = estimator.and_then(Estimator::latest_speed);
+                    wait_ms(interval_ms, speed.map(|speed| speed.ms_for(records)))
                 }),
             });
             self.groups
@@ -237,9 +247,8 @@ impl Elastic {
             return false;
         };
         let positions = self.ownership.positions(group);
-        let activity = self.delivery.activities.get(group.id, member_id);
-        let commit_ms = activity.and_then(|activity| activity.commits.last_ms);
-        let commit = (commit_ms.unwrap_or(0), committed_sum(group, member_id));
+        let estimator = self.delivery.estimators.get(group.id, member_id);
+        let is_futile = |left| estimator.is_some_and(|estimator| wait.is_futile(estimator, left));
         let mut own = yields(group).filter(|(tp, id)| *id == member_id && !wait.has_idled(*tp, now_ms));
         own.any(|(tp, _)| {
             if group.is_split(tp) {
@@ -255,8 +264,7 @@ impl Elastic {
                 .lowest(tp)
                 .zip(signs.waits_at)
                 .is_none_or(|(lowest, fetched)| {
-                    lowest < fetched
-                        && (group.is_returning() || !wait.is_futile(commit, fetched.abs_diff(lowest)))
+                    lowest < fetched && (group.is_returning() || !is_futile(fetched.abs_diff(lowest)))
                 })
         })
     }

@@ -120,12 +120,16 @@ impl Delivery {
             .and_then(|split| split.chain(plan.chain))
         {
             let delivered = records.partition_point(|record| record.offset < reserved.end);
-            let activity = self.activities.get_or_start(now_ms, group.id, chain.member());
-            activity.delivered(now_ms, delivered);
+            if delivered > 0 {
+                self.estimators
+                    .get_or_start(now_ms, group.id, chain.member())
+                    .delivered(now_ms);
+            }
+            let pace = self.estimators.pace(group.id, chain.member());
             let flow = self
                 .flows
-                .get_or_start(now_ms, group.id, tp, chain.member(), &self.activities);
-            flow.delivered(now_ms, before);
+                .get_or_start(now_ms, group.id, tp, chain.member(), pace);
+            flow.delivered(now_ms, before, pace);
             flow.response_records = delivered as u64;
             if before == 0 {
                 self.gaps.started(now_ms, group.id, (tp, plan.chain));
@@ -149,7 +153,8 @@ impl Delivery {
         // The limit keeps short what a stall at a gap repeats, and that ends no split with transactions.
         let (may_stall, group) = (!group.has_transactional_slices(), group.id);
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
-        let flow = self.flows.get_or_initial(group, tp, member_id, &self.activities);
+        let pace = self.estimators.pace(group, member_id);
+        let flow = self.flows.get_or_initial(group, tp, member_id, pace);
         let is_repeated = split.is_repeated(live, plan);
         let outstanding = match is_repeated {
             true => 0,
@@ -160,8 +165,8 @@ impl Delivery {
         let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
         let portion = self
             .suspects
-            .portion((group, tp), plan, flow.steady_interval_ms(), is_uncommitted);
-        let interval_ms = flow.pace().interval_ms.filter(|_| may_stall && !is_repeated);
+            .portion((group, tp), plan, pace.steady_interval_ms(), is_uncommitted);
+        let interval_ms = pace.interval_ms.filter(|_| may_stall && !is_repeated);
         let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);
         match portion {
             _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, gap_limit),

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::activity::{Activities, Activity};
-use super::flow_window::{Flow, Pace};
+use super::flow_window::Flow;
 use crate::cursor::{ChainState, Divided, Live};
+use crate::elastic::estimator::{Estimators, Pace};
 use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::{Handover, Snapshot};
 use crate::group::model::TopicPartition;
@@ -53,10 +53,10 @@ impl FlowControl {
         group: &str,
         tp: TopicPartition,
         member_id: &str,
-        activities: &Activities,
+        pace: Pace,
     ) -> Flow {
         let known = self.get(group, tp, member_id).cloned();
-        known.unwrap_or_else(|| Flow::new(0, self.expected_pace(group, tp, member_id, activities)))
+        known.unwrap_or_else(|| Flow::new(0, pace))
     }
 
     /// Returns a member's window, which starts now if it has none.
@@ -66,12 +66,8 @@ impl FlowControl {
         group: &str,
         tp: TopicPartition,
         member_id: &str,
-        activities: &Activities,
+        pace: Pace,
     ) -> &mut Flow {
-        let pace = match self.get(group, tp, member_id) {
-            Some(flow) => flow.pace(),
-            None => self.expected_pace(group, tp, member_id, activities),
-        };
         let windows = self.windows.get_or_default(group, tp);
         windows
             .entry(member_id.to_owned())
@@ -86,7 +82,7 @@ impl FlowControl {
         group: &str,
         tp: TopicPartition,
         (split, live): (&Divided, &Live),
-        activities: &Activities,
+        estimators: &Estimators,
     ) -> bool {
         let held = split
             .chains()
@@ -96,12 +92,13 @@ impl FlowControl {
             .collect();
         // After a restart a member's window may be full before the broker has seen a request of it.
         for (member_id, _) in uncommitted.iter().filter(|(_, records)| **records > 0) {
-            self.get_or_start(now_ms, group, tp, member_id, activities);
+            self.get_or_start(now_ms, group, tp, member_id, estimators.pace(group, member_id));
         }
         let mut has_room = false;
         self.windows.get_or_default(group, tp).retain(|member_id, flow| {
             let records = uncommitted.get(member_id.as_str());
-            has_room |= records.is_some_and(|records| flow.review(now_ms, *records));
+            has_room |= records
+                .is_some_and(|records| flow.review(now_ms, *records, estimators.pace(group, member_id)));
             records.is_some()
         });
         has_room
@@ -116,40 +113,6 @@ impl FlowControl {
         self.revoking.remove(group);
     }
 
-    /// Estimates the pace of a member that has committed nothing of the partition yet: its own from before the
-    /// split, else the mean of the partition's other readers, else that of the group.
-    fn expected_pace(
-        &self,
-        group: &str,
-        tp: TopicPartition,
-        member_id: &str,
-        activities: &Activities,
-    ) -> Pace {
-        let measured = |activity: &Activity| Pace {
-            rate: activity
-                .expected_rate()
-                .map(|rate| rate.saturating_mul(1_000))
-                .or_else(|| {
-                    // Known one commit earlier than the rate.
-                    1_000_000_000_u64.checked_div(activity.lag.record_us?)
-                }),
-            interval_ms: activity.commits.interval_ms,
-        };
-        let own = activities.get(group, member_id).map(measured).unwrap_or_default();
-        let windows = self.windows.get(group, tp).into_iter().flatten();
-        let of_partition: Vec<Pace> = windows.map(|(_, flow)| flow.pace()).collect();
-        let of_group: Vec<Pace> = activities.of_group(group).map(measured).collect();
-        let estimate = |field: fn(&Pace) -> Option<u64>| {
-            field(&own)
-                .or_else(|| mean(&of_partition, field))
-                .or_else(|| mean(&of_group, field))
-        };
-        Pace {
-            rate: estimate(|pace| pace.rate),
-            interval_ms: estimate(|pace| pace.interval_ms),
-        }
-    }
-
     #[cfg(test)]
     pub(in crate::elastic) fn windows_mut(
         &mut self,
@@ -158,10 +121,4 @@ impl FlowControl {
     ) -> &mut BTreeMap<String, Flow> {
         self.windows.get_or_default(group, tp)
     }
-}
-
-fn mean(paces: &[Pace], field: fn(&Pace) -> Option<u64>) -> Option<u64> {
-    let known: Vec<u64> = paces.iter().filter_map(field).collect();
-    let sum = known.iter().fold(0, |sum: u64, one| sum.saturating_add(*one));
-    sum.checked_div(known.len() as u64)
 }

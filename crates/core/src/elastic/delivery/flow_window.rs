@@ -7,77 +7,73 @@
 //!
 //! A revocation needs no fence, so under `revoke` a far larger window applies as well (`flow_control`).
 //!
-//! A member's rate is measured at its commits, with two exceptions:
+//! The window follows the member's [`Pace`], of which each partition gets its fraction, with two exceptions:
 //!
 //! - A member that fills its window and has processed all of it at its next commit could have done more. Its
 //!   window doubles.
 //! - A member that does not commit may be slow, stuck, or collecting records for one large commit. It gets what it
-//!   would have processed since its last commit, and the longer that lasts, the less its measured rate counts. A
+//!   would have processed since its last commit, and the longer that lasts, the less its measured speed counts. A
 //!   client that never commits is held back at first, but not for good.
 
-use super::average::mixed;
+use crate::elastic::estimator::Pace;
 use crate::limits::{
-    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START,
-    MEASURED_OVER_MS_MIN, SLOW_SEARCH_MS, SLOW_STILL_MS_MIN, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN,
+    HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START, MEASURED_OVER_MS_MIN,
+    SLOW_SEARCH_MS,
 };
 
 /// A part of the window that is not worth an answer of its own, as one in so many.
 const GRAIN: u64 = 8;
 
-/// A member is stalled when so many of its commits are overdue.
-const COMMITS_MISSED: u64 = 3;
-
-/// How fast a member works, and how often it commits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::elastic) struct Pace {
-    /// Records in a thousand seconds.
-    pub(in crate::elastic) rate: Option<u64>,
-    /// Milliseconds between two commits with progress.
-    pub(in crate::elastic) interval_ms: Option<u64>,
-}
-
-impl Pace {
-    /// Milliseconds between two commits, seen or assumed.
-    pub(super) fn commit_interval_ms(self) -> u64 {
-        self.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS)
-    }
-}
-
-/// The window of one member in one partition.
+/// The window of one member in one partition. Times are monotonic milliseconds.
 #[derive(Clone, Debug)]
 pub(in crate::elastic) struct Flow {
-    pace: Pace,
-    /// The last two times between its commits, in milliseconds.
-    intervals_ms: [u64; 2],
     window: u64,
-    /// Since when it has had something to do, or its last commit, whichever is later; monotonic milliseconds.
+    /// The partition's fraction of the records that the member commits.
+    fraction: f64,
+    /// Since when it has had something to do, or its last commit, whichever is later.
     since_ms: u64,
-    /// Records done, whether it ran out of records or left many that it might have had, and since when this is counted.
-    done: u64,
-    is_bound: bool,
-    measured_ms: u64,
+    usage: Usage,
     /// When the window was last raised without a commit.
     raised_ms: u64,
     /// The records of the latest response.
     pub(super) response_records: u64,
 }
 
-impl Flow {
-    /// Creates the window of a member that has committed nothing of the partition yet. `pace` is an estimate,
-    /// used until the member's own is measured.
-    pub(in crate::elastic) fn new(now_ms: u64, pace: Pace) -> Self {
-        let mut flow = Self {
-            pace,
-            intervals_ms: [pace.commit_interval_ms(); 2],
-            window: HANDED_OUT_RECORDS_START,
+/// How a member has used its window since that was last sized.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    since_ms: u64,
+    /// [`Pace::committed_records`] at that time.
+    committed_before: u64,
+    /// The records that it has committed in this partition.
+    records: u64,
+    /// Whether it ran out of records, or left many that it might have had.
+    is_bound: bool,
+}
+
+impl Usage {
+    fn new(now_ms: u64, pace: Pace) -> Self {
+        Self {
             since_ms: now_ms,
-            done: 0,
+            committed_before: pace.committed_records,
+            records: 0,
             is_bound: false,
-            measured_ms: now_ms,
+        }
+    }
+}
+
+impl Flow {
+    /// Creates the window of a member that has committed nothing of the partition yet.
+    pub(super) fn new(now_ms: u64, pace: Pace) -> Self {
+        let mut flow = Self {
+            window: HANDED_OUT_RECORDS_START,
+            fraction: 1.0,
+            since_ms: now_ms,
+            usage: Usage::new(now_ms, pace),
             raised_ms: now_ms,
             response_records: 0,
         };
-        flow.window = flow.wanted(0).unwrap_or(HANDED_OUT_RECORDS_START);
+        flow.window = flow.wanted(0, pace).unwrap_or(flow.window);
         flow
     }
 
@@ -91,58 +87,51 @@ impl Flow {
     }
 
     /// Notes a delivery to a member that had `before` uncommitted records.
-    pub(super) fn delivered(&mut self, now_ms: u64, before: u64) {
+    pub(super) fn delivered(&mut self, now_ms: u64, before: u64, pace: Pace) {
         if before == 0 {
             self.since_ms = now_ms;
-            self.start_measuring(now_ms);
+            self.usage = Usage::new(now_ms, pace);
         }
     }
 
-    /// Notes a commit that lowered the uncommitted records from `before` to `after`.
-    pub(super) fn committed(&mut self, now_ms: u64, before: u64, after: u64) {
-        let between_ms = now_ms.saturating_sub(self.since_ms);
-        self.pace.interval_ms = Some(mixed(self.pace.interval_ms, between_ms));
-        self.intervals_ms = [self.intervals_ms[1], between_ms];
+    /// Notes a commit that lowered the uncommitted records from `before` to `after`. `pace` includes it.
+    pub(super) fn committed(&mut self, now_ms: u64, before: u64, after: u64, pace: Pace) {
         self.since_ms = now_ms;
-        self.done = self.done.saturating_add(before.saturating_sub(after));
+        self.usage.records = self.usage.records.saturating_add(before.saturating_sub(after));
         let ran_dry = self.room(before) == 0 && after <= before / GRAIN;
-        self.is_bound |= ran_dry || before < self.window / 2;
+        self.usage.is_bound |= ran_dry || before < self.window / 2;
         if ran_dry {
             self.window = self.window.saturating_mul(2);
         }
-        let passed_ms = now_ms.saturating_sub(self.measured_ms);
-        if passed_ms >= MEASURED_OVER_MS_MIN {
-            self.measure(now_ms, passed_ms);
+        if now_ms.saturating_sub(self.usage.since_ms) >= MEASURED_OVER_MS_MIN {
+            self.resize(now_ms, pace);
         }
     }
 
-    fn measure(&mut self, now_ms: u64, passed_ms: u64) {
-        let rate = self.done.saturating_mul(1_000_000) / passed_ms;
-        // Up at once, down slowly: too large a window costs a later hand-over, too small a one costs speed.
-        let known = self.pace.rate.filter(|known| *known > rate);
-        self.pace.rate = Some(known.map_or(rate, |known| mixed(Some(known), rate)));
-        let wanted = self.wanted(0).unwrap_or(HANDED_OUT_RECORDS_START);
+    fn resize(&mut self, now_ms: u64, pace: Pace) {
+        let usage = std::mem::replace(&mut self.usage, Usage::new(now_ms, pace));
+        let all_records = pace.committed_records.saturating_sub(usage.committed_before);
+        if usage.records > 0 {
+            // Up at once, down slowly: too large a window costs a later handover, too small a one costs speed.
+            let fraction = usage.records as f64 / all_records.max(usage.records) as f64;
+            self.fraction = fraction.max(fraction.midpoint(self.fraction));
+        }
+        let wanted = self.wanted(0, pace).unwrap_or(self.window);
         // One that could have done more, or had no need of more, has not shown what it wants.
-        self.window = if self.is_bound {
+        self.window = if usage.is_bound {
             self.window.max(wanted)
         } else {
             wanted
         };
-        self.start_measuring(now_ms);
-    }
-
-    fn start_measuring(&mut self, now_ms: u64) {
-        (self.done, self.is_bound) = (0, false);
-        self.measured_ms = now_ms;
     }
 
     /// Widens the full window of a member that does not commit. Returns whether it may get more records now.
-    pub(super) fn review(&mut self, now_ms: u64, outstanding: u64) -> bool {
+    pub(super) fn review(&mut self, now_ms: u64, outstanding: u64, pace: Pace) -> bool {
         if self.room(outstanding) > 0 {
             return false;
         }
         let silent_ms = now_ms.saturating_sub(self.since_ms);
-        let wanted = match self.wanted(silent_ms) {
+        let wanted = match self.wanted(silent_ms, pace) {
             Some(wanted) => wanted,
             None if now_ms.saturating_sub(self.raised_ms.max(self.since_ms)) < HANDED_OUT_AHEAD_MS => {
                 return false;
@@ -157,62 +146,37 @@ impl Flow {
         self.room(outstanding) > 0
     }
 
-    /// Returns the measured pace, or the initial estimate.
-    pub(super) fn pace(&self) -> Pace {
-        self.pace
-    }
-
-    /// Returns for how many milliseconds the member has not committed, if that is unusually long for it.
-    pub(super) fn stalled_ms(&self, now_ms: u64) -> Option<u64> {
-        let silent_ms = now_ms.saturating_sub(self.since_ms);
-        let usual_ms = self.pace.commit_interval_ms().saturating_mul(COMMITS_MISSED);
-        (silent_ms >= usual_ms.max(SLOW_STILL_MS_MIN)).then_some(silent_ms)
-    }
-
-    /// Returns its commit interval in milliseconds, which one late commit does not raise.
-    pub(super) fn steady_interval_ms(&self) -> u64 {
-        self.intervals_ms
-            .into_iter()
-            .fold(self.pace.commit_interval_ms(), u64::min)
-    }
-
-    /// How many records it may have got through since its last commit without making another: twice the usual.
-    pub(super) fn reach(&self) -> usize {
-        let usual = self
-            .pace
-            .rate
-            .unwrap_or(0)
-            .saturating_mul(self.pace.commit_interval_ms())
-            / 1_000_000;
-        usize::try_from(2 * usual)
-            .unwrap_or(usize::MAX)
-            .clamp(SLOW_SUSPECTS_MIN, SLOW_SUSPECTS_MAX)
-    }
-
     /// The window for a member that has not committed for so long. Commits come as regularly as timers do: a quarter is for
     /// late ones. `None`: its speed is not known.
-    fn wanted(&self, silent_ms: u64) -> Option<u64> {
-        let interval_ms = self.pace.commit_interval_ms();
+    fn wanted(&self, silent_ms: u64, pace: Pace) -> Option<u64> {
+        let interval_ms = pace.commit_interval_ms();
         let usual_ms = interval_ms.saturating_add(interval_ms / 4);
-        let doubtful_ms = u128::from(silent_ms) * u128::from(silent_ms) / u128::from(SLOW_SEARCH_MS);
-        let silent_ms = u128::from(silent_ms) + doubtful_ms;
-        let ms = u128::from(usual_ms).max(silent_ms) + u128::from(HANDED_OUT_AHEAD_MS);
-        let records = u128::from(self.pace.rate?.max(1)) * ms / 1_000_000;
-        Some(
-            u64::try_from(records)
-                .unwrap_or(u64::MAX)
-                .max(HANDED_OUT_RECORDS_MIN),
-        )
+        let doubtful_ms = silent_ms.saturating_mul(silent_ms) / SLOW_SEARCH_MS;
+        let ms = usual_ms.max(silent_ms.saturating_add(doubtful_ms));
+        let records = pace.speed?.records_in(ms.saturating_add(HANDED_OUT_AHEAD_MS));
+        Some(((records as f64 * self.fraction) as u64).max(HANDED_OUT_RECORDS_MIN))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::elastic::estimator::{Estimator, Period};
+
+    fn pace(records: u64, ms: u64) -> Pace {
+        Pace {
+            speed: Period { ms, records }.speed(),
+            interval_ms: Some(1_000),
+            ..Pace::default()
+        }
+    }
 
     /// A client that takes whatever it is given, works at a fixed speed, and commits what is done by a timer.
     struct Client {
         flow: Flow,
+        estimator: Estimator,
+        /// The pace of the other members.
+        usual: Pace,
         per_second: u64,
         commit_ms: u64,
         outstanding: u64,
@@ -228,6 +192,8 @@ mod tests {
         fn new(pace: Pace, per_second: u64, commit_ms: u64) -> Self {
             Self {
                 flow: Flow::new(0, pace),
+                estimator: Estimator::new(0),
+                usual: pace,
                 per_second,
                 commit_ms,
                 outstanding: 0,
@@ -235,6 +201,10 @@ mod tests {
                 idle_ms: 0,
                 most: 0,
             }
+        }
+
+        fn pace(&self) -> Pace {
+            self.estimator.pace().or(self.usual)
         }
 
         /// Runs it, and forgets what was seen before. Says how many records it did.
@@ -246,7 +216,8 @@ mod tests {
                 if room > 0 {
                     let before = self.outstanding;
                     self.outstanding += room;
-                    self.flow.delivered(now_ms, before);
+                    self.estimator.delivered(now_ms);
+                    self.flow.delivered(now_ms, before, self.pace());
                 }
                 self.most = self.most.max(self.outstanding);
                 let could = self.per_second * TICK_MS / 1_000;
@@ -257,11 +228,12 @@ mod tests {
                 if self.commit_ms > 0 && now_ms % self.commit_ms == 0 && self.done > 0 {
                     let before = self.outstanding;
                     self.outstanding -= self.done;
+                    self.estimator.committed(now_ms, self.done);
                     self.done = 0;
-                    self.flow.committed(now_ms, before, self.outstanding);
+                    self.flow.committed(now_ms, before, self.outstanding, self.pace());
                 }
                 if now_ms % 1_000 == 0 {
-                    self.flow.review(now_ms, self.outstanding);
+                    self.flow.review(now_ms, self.outstanding, self.pace());
                 }
             }
             all
@@ -297,21 +269,20 @@ mod tests {
     }
 
     #[test]
-    fn the_steady_interval_rises_only_with_the_second_late_commit() {
-        let mut flow = Flow::new(0, Pace::default());
-        let intervals = [10, 20, 2_520, 2_530, 5_030, 7_530].map(|now_ms| {
-            flow.committed(now_ms, 2, 1);
-            flow.steady_interval_ms()
-        });
-        assert!(intervals[..5] == [10; 5] && intervals[5] > 1_000, "{intervals:?}");
+    fn the_partitions_of_a_member_share_its_speed() {
+        let mut pace = pace(4_000, 1_000);
+        let mut flow = Flow::new(0, pace);
+        let whole = flow.room(0);
+        for second in 1..=20 {
+            pace.committed_records += 4_000;
+            flow.committed(second * 1_000, flow.room(0), flow.room(0) - 1_000, pace);
+        }
+        assert_eq!(flow.room(0), whole / 4);
     }
 
     #[test]
     fn the_pace_of_others_is_believed_at_first() {
-        let pace = Pace {
-            rate: Some(1_000_000),
-            interval_ms: Some(1_000),
-        };
+        let pace = pace(1_000, 1_000);
         let mut client = Client::new(pace, 1_000, 1_000);
         client.run(0, 10_000);
         assert_eq!(client.idle_ms, 0);
@@ -320,10 +291,7 @@ mod tests {
 
     #[test]
     fn a_member_that_works_and_does_not_commit_goes_on() {
-        let pace = Pace {
-            rate: Some(1_000_000),
-            interval_ms: Some(1_000),
-        };
+        let pace = pace(1_000, 1_000);
         let mut client = Client::new(pace, 1_000, 0);
         client.run(0, 10_000);
         let done = client.run(10_000, 40_000);
@@ -359,25 +327,18 @@ mod tests {
 
     #[test]
     fn a_member_that_had_little_to_read_has_not_shown_that_it_is_slow() {
-        let pace = Pace {
-            rate: Some(10_000_000),
-            interval_ms: Some(1_000),
-        };
-        let mut flow = Flow::new(0, pace);
+        let mut flow = Flow::new(0, pace(10_000, 1_000));
         let window = flow.room(0);
         for second in 1..=60 {
-            flow.delivered(second * 1_000, 0);
-            flow.committed(second * 1_000 + 500, 10, 0);
+            flow.delivered(second * 1_000, 0, pace(10, 500));
+            flow.committed(second * 1_000 + 500, 10, 0, pace(10, 500));
         }
         assert_eq!(flow.room(0), window);
     }
 
     #[test]
     fn a_crumb_is_no_answer_and_an_empty_hand_always_gets_something() {
-        let pace = Pace {
-            rate: Some(1),
-            interval_ms: Some(1),
-        };
+        let pace = pace(1, 1_000_000);
         let flow = Flow::new(0, pace);
         assert_eq!(flow.room(0), HANDED_OUT_RECORDS_MIN);
         assert_eq!(flow.room(HANDED_OUT_RECORDS_MIN - 1), 0);

@@ -4,7 +4,6 @@
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
-//! - `activity`: how fast each member works and how often it commits; `lag`: whether it is behind.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `slow_start`: responses that a member gets through soon, so that it can revoke; `ramp` has their sizes.
 //! - `draining`: members whose commits have to catch up before they revoke.
@@ -13,16 +12,14 @@
 //! - `search`: the records that members had uncommitted when they left, each set a `span`.
 //! - `slow_records`: such records that take a member longer than its group waits.
 //!
+//! It reports assignments, fetches and commits to the members' [estimators](super::estimator).
 //! All its state is volatile, and none of that bears on order or loss.
 
-mod activity;
-mod average;
 mod deleted_records;
 mod draining;
 mod fetch;
 mod flow_control;
 mod flow_window;
-mod lag;
 mod last_offset_commits;
 mod offset_maps;
 mod partition_end;
@@ -32,19 +29,18 @@ mod slow_records;
 mod slow_start;
 pub(super) mod span;
 
-pub(super) use activity::Activity;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
 pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};
 pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
-pub(super) use flow_window::{Flow, Pace};
-pub(super) use lag::Work;
+pub(super) use flow_window::Flow;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
 pub(super) use ramp::{Ramp, RampPart};
 
+use super::estimator::{Estimator, Estimators, Work};
 use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
@@ -53,7 +49,6 @@ use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
 use crate::ids::Offset;
-use activity::Activities;
 use flow_control::FlowControl;
 use last_offset_commits::LastOffsetCommits;
 use search::{Departure, Search, Suspects};
@@ -61,7 +56,7 @@ use search::{Departure, Search, Suspects};
 /// The volatile state of delivery in all groups.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
-    activities: Activities,
+    pub(super) estimators: Estimators,
     flows: FlowControl,
     pub(super) gaps: GapStalls,
     last_offsets: LastOffsetCommits,
@@ -116,12 +111,11 @@ impl Delivery {
         }
         ownership.note_commit(group.view(), tp, member_id, last);
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
-        let activity = self.activities.get_or_start(now_ms, group.id, member_id);
-        activity.committed(now_ms, before.saturating_sub(after));
-        let flow = self
-            .flows
-            .get_or_start(now_ms, group.id, tp, member_id, &self.activities);
-        flow.committed(now_ms, before, after);
+        let estimator = self.estimators.get_or_start(now_ms, group.id, member_id);
+        estimator.committed(now_ms, before.saturating_sub(after));
+        let pace = self.estimators.pace(group.id, member_id);
+        let flow = self.flows.get_or_start(now_ms, group.id, tp, member_id, pace);
+        flow.committed(now_ms, before, after, pace);
         if let Some(reached) = reached {
             self.gaps
                 .committed(now_ms, (group.id, tp), (member_id, to), reached);
@@ -142,16 +136,16 @@ impl Delivery {
         if view.member(member_id).is_none() {
             return;
         }
-        let activity = self.activities.get_or_start(now_ms, view.id, member_id);
+        let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
         let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
         let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
-        activity.leaves(now_ms, left);
+        estimator.commit_leaves(now_ms, left);
         match view.cursor(tp) {
-            None => activity.began(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
+            None => estimator.committed_first(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
             Some(Cursor::Plain(before)) if offset > before.offset => {
-                activity.committed(now_ms, between(before.offset, offset));
+                estimator.committed(now_ms, between(before.offset, offset));
                 if view.sharers(tp).is_some() {
-                    activity.committed_to_revoke();
+                    estimator.committed_to_revoke();
                 }
             }
             Some(_) => {}
@@ -161,16 +155,16 @@ impl Delivery {
     /// Notes that a member has got other partitions. None of their records are processed yet.
     pub(super) fn assignment_changed(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
         if group.view().member(member_id).is_some() {
-            let activity = self
-                .activities
+            let estimator = self
+                .estimators
                 .get_or_start(group.now().mono_ms, group.id, member_id);
-            activity.assigned(group.now().mono_ms);
+            estimator.assigned(group.now().mono_ms);
         }
     }
 
-    /// Forgets the activity of a static member's former process.
+    /// Forgets the estimator of a static member's former process.
     pub(super) fn member_replaced(&mut self, group: &str, old: &str) {
-        self.activities.forget_member(group, old);
+        self.estimators.forget_member(group, old);
     }
 
     /// Forgets a member that was removed. Its first uncommitted records may become suspects.
@@ -193,7 +187,7 @@ impl Delivery {
                 }
             }
         }
-        self.activities.forget_member(view.id, member_id);
+        self.estimators.forget_member(view.id, member_id);
         self.gaps.forget_member(view.id, member_id);
         self.last_offsets.forget_member(view.id, member_id);
     }
@@ -222,8 +216,10 @@ impl Delivery {
         let (id, now_ms) = (group.id, group.now().mono_ms);
         let mut woken = Vec::new();
         for (tp, split, live) in ownership.splits(group.view()) {
-            let has_room = self.flows.review(now_ms, id, tp, (split, live), &self.activities);
-            let may_read_on = self.suspects.review(now_ms, id, tp, (split, live), &self.flows);
+            let has_room = self.flows.review(now_ms, id, tp, (split, live), &self.estimators);
+            let may_read_on = self
+                .suspects
+                .review(now_ms, id, tp, (split, live), &self.estimators);
             if has_room || may_read_on {
                 woken.push(tp);
             }
@@ -240,8 +236,13 @@ impl Delivery {
 
     /// Starts and ends the waits for the commits of members that have to revoke.
     pub(crate) fn review_draining(&mut self, group: &GroupEdit<'_, '_>, ownership: &Ownership) {
-        self.draining
-            .review(group.view(), group.now().mono_ms, &self.activities, ownership);
+        self.draining.review(
+            group.view(),
+            group.topics(),
+            group.now().mono_ms,
+            &self.estimators,
+            ownership,
+        );
     }
 
     /// Runs [`GapStalls::check`].
@@ -251,11 +252,8 @@ impl Delivery {
         ownership: &mut Ownership,
     ) -> Rebalance {
         let id = group.id;
-        self.gaps.check(group, ownership, |tp, member_id| {
-            self.flows
-                .get_or_initial(id, tp, member_id, &self.activities)
-                .pace()
-                .interval_ms
+        self.gaps.check(group, ownership, |member_id| {
+            self.estimators.pace(id, member_id).interval_ms
         })
     }
 
@@ -265,11 +263,7 @@ impl Delivery {
 
     /// Returns the median of the microseconds that a record takes the members of a group.
     pub(crate) fn record_us(&self, group: &str) -> Option<u64> {
-        super::planner::median(
-            self.activities
-                .of_group(group)
-                .filter_map(|activity| activity.lag.record_us),
-        )
+        self.estimators.median_record_us(group)
     }
 
     /// Notes the state in which the planner sees a member, and returns what is known of its work.
@@ -280,15 +274,13 @@ impl Delivery {
         member_id: &str,
         state: MemberState,
         work: Work,
-    ) -> &Activity {
-        let activity = self.activities.get_or_start(now_ms, group, member_id);
-        activity.observe(now_ms, state, work.delivered > 0);
+    ) -> &Estimator {
         if self.draining.includes(group, member_id) {
-            activity.lag.withheld(now_ms);
+            self.estimators
+                .get_or_start(now_ms, group, member_id)
+                .withheld(now_ms);
         }
-        let recovery = activity.measure(now_ms, work);
-        self.activities.recover(now_ms, group, recovery);
-        self.activities.get_or_start(now_ms, group, member_id)
+        self.estimators.observe(now_ms, group, member_id, state, work)
     }
 
     pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
@@ -301,7 +293,7 @@ impl Delivery {
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
-        self.activities.forget_group(group);
+        self.estimators.forget_group(group);
         self.flows.forget_group(group);
         self.gaps.forget_group(group);
         self.last_offsets.forget_group(group);
@@ -313,10 +305,6 @@ impl Delivery {
 
 #[cfg(test)]
 impl Delivery {
-    pub(super) fn activities_mut(&mut self) -> &mut Activities {
-        &mut self.activities
-    }
-
     pub(super) fn flows_mut(&mut self) -> &mut FlowControl {
         &mut self.flows
     }

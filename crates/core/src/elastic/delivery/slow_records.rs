@@ -7,15 +7,15 @@
 use anabranch_wire::slot::Slot;
 
 use super::Delivery;
-use super::flow_control::FlowControl;
 use super::search::{Departure, Search, Stage, Suspects};
 use super::span::Span;
 use crate::cursor::{ChainState, Divided, Live, ReadPlan, Record, SliceId};
+use crate::elastic::estimator::{Estimators, Pace};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{SetAside, SlowRecord, Stuck};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::Offset;
-use crate::limits::SLOW_SEARCH_MS;
+use crate::limits::{SLOW_SEARCH_MS, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN};
 
 /// How long a search delays splits unless a member stalls, in milliseconds. A member that commits one portion
 /// after the other for so long can also hand slots over, and other members may be idle meanwhile.
@@ -73,14 +73,14 @@ impl Suspects {
         group: &str,
         tp: TopicPartition,
         (split, live): (&Divided, &Live),
-        flows: &FlowControl,
+        estimators: &Estimators,
     ) -> bool {
         if self.of(group).is_empty() {
             return false;
         }
         let names = split.chains().map(|(name, _)| name);
         let stalled: Vec<SliceId> = names
-            .filter(|name| stalled_ms(flows, now_ms, group, tp, split, *name).is_some())
+            .filter(|name| stalled_ms(estimators, now_ms, group, split, *name).is_some())
             .collect();
         let is_stalled_at = |record: &Record| {
             let mut chains = stalled.iter();
@@ -141,6 +141,15 @@ fn portion(
     }
 }
 
+/// Returns how many records a member may have got through since its last commit: twice the usual.
+fn suspects_max(pace: Pace) -> usize {
+    let ms = pace.commit_interval_ms().saturating_mul(2);
+    let records = pace.speed.map_or(0, |speed| speed.records_in(ms));
+    usize::try_from(records)
+        .unwrap_or(usize::MAX)
+        .clamp(SLOW_SUSPECTS_MIN, SLOW_SUSPECTS_MAX)
+}
+
 /// The searches of one split partition, to read.
 pub(in crate::elastic) struct Searches<'a> {
     group: &'a str,
@@ -149,7 +158,7 @@ pub(in crate::elastic) struct Searches<'a> {
     live: &'a Live,
     /// Those of the whole group.
     all: &'a [Search],
-    flows: &'a FlowControl,
+    estimators: &'a Estimators,
 }
 
 impl Delivery {
@@ -168,11 +177,11 @@ impl Delivery {
             split,
             live,
             all,
-            flows: &self.flows,
+            estimators: &self.estimators,
         })
     }
 
-    /// Returns for how many milliseconds a member has been stalled in its slice of a partition, if it is.
+    /// Returns for how many milliseconds a member has been stalled, if it is and reads a slice of the partition.
     pub(in crate::elastic) fn stalled_ms(
         &self,
         now_ms: u64,
@@ -180,7 +189,8 @@ impl Delivery {
         tp: TopicPartition,
         member_id: &str,
     ) -> Option<u64> {
-        self.flows.get(group, tp, member_id)?.stalled_ms(now_ms)
+        self.flows.get(group, tp, member_id)?;
+        self.estimators.stalled_ms(now_ms, group, member_id)
     }
 
     /// Describes the departure of a member from a partition. Returns `None` unless it has uncommitted records of a slice.
@@ -195,11 +205,12 @@ impl Delivery {
     ) -> Option<Departure> {
         let (name, _) = group.held_chain(tp, member_id)?;
         let (split, live) = ownership.split(group, tp)?;
-        let flow = self.flows.get(group.id, tp, member_id)?;
-        let span = Span::of_slice(split.in_hand(live, name).take(flow.reach()).collect())?;
+        self.flows.get(group.id, tp, member_id)?;
+        let pace = self.estimators.pace(group.id, member_id);
+        let span = Span::of_slice(split.in_hand(live, name).take(suspects_max(pace)).collect())?;
         Some(Departure {
             held: [(tp, span)].into(),
-            stalled_ms: flow.stalled_ms(now_ms),
+            stalled_ms: self.estimators.stalled_ms(now_ms, group.id, member_id),
             session_expired,
             has_progress: false,
             has_put_off: false,
@@ -221,7 +232,7 @@ impl Searches<'_> {
     /// Returns the slow record at which the member of a chain is stalled. One that has outlasted the member before it by far
     /// is not going the same way, and is no longer taken for stuck.
     pub(in crate::elastic) fn stuck(&self, now_ms: u64, chain: SliceId) -> Option<Stuck> {
-        let stalled_ms = stalled_ms(self.flows, now_ms, self.group, self.tp, self.split, chain)?;
+        let stalled_ms = stalled_ms(self.estimators, now_ms, self.group, self.split, chain)?;
         let mut held = self.held(chain, |search| {
             search.is_confirmed && stalled_ms < 2 * search.patience_ms()
         });
@@ -261,15 +272,14 @@ impl Searches<'_> {
 
 /// Returns for how many milliseconds the member that holds a chain has been stalled, if it is.
 fn stalled_ms(
-    flows: &FlowControl,
+    estimators: &Estimators,
     now_ms: u64,
     group: &str,
-    tp: TopicPartition,
     split: &Divided,
     chain: SliceId,
 ) -> Option<u64> {
     let chain = split
         .chain(chain)
         .filter(|chain| chain.state() == ChainState::Held)?;
-    flows.get(group, tp, chain.member())?.stalled_ms(now_ms)
+    estimators.stalled_ms(now_ms, group, chain.member())
 }

@@ -102,7 +102,9 @@ impl Elastic {
         let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
         if let Some(timed) = timed {
-            self.delivery.activities.timed(now_ms, group.id, member_id, timed);
+            self.delivery
+                .estimators
+                .polled(now_ms, group.id, member_id, timed);
         }
         // Otherwise each member commits a few records on its way to one that fails, and none seems to have failed.
         let least = self.delivery.suspects.left_uncommitted(group.id, tp, at.offset());

@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::gap_marks::{AT_GAP, GapMark};
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
 use crate::elastic::clients::{Certain, Family};
+use crate::elastic::estimator::stall_after_ms;
 use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Handover, Snapshot};
@@ -147,6 +148,8 @@ impl Waiting {
             && (GAP_STALL_MS_MIN / 2..self.watchdog_ms.saturating_mul(2)).contains(&self.for_ms)
     }
 
+    /// Applies the estimator's rule to one chain. Spring with `asyncAcks` stops at a gap while it commits in its
+    /// other partitions, so the member as a whole is not stalled.
     fn is_stalled(&self, limit_ms: u64) -> bool {
         let limit_ms = limit_ms.max(if self.is_recovered { self.watchdog_ms } else { 0 });
         self.gap.is_some()
@@ -154,7 +157,7 @@ impl Waiting {
             && self.for_ms
                 >= limit_ms
                     .max(GAP_STALL_MS_MIN)
-                    .max(self.interval_ms.saturating_mul(3))
+                    .max(stall_after_ms(Some(self.interval_ms)))
     }
 }
 
@@ -380,12 +383,12 @@ impl GapStalls {
     }
 
     /// Stops splitting a group that is stalled at gaps, and relaxes the limits of members that wait for more records.
-    /// `interval_ms` gives a member's usual time between two commits in a partition.
+    /// `interval_ms` gives a member's commit interval.
     pub(in crate::elastic) fn check(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
-        interval_ms: impl Fn(TopicPartition, &str) -> Option<u64>,
+        interval_ms: impl Fn(&str) -> Option<u64>,
     ) -> Rebalance {
         if group.view().never_split().is_some() || self.groups.contains_key(group.id) {
             let gaps = self.groups.entry(group.id.to_owned()).or_default();
@@ -417,7 +420,7 @@ impl GapStalls {
                 let Some(first) = split.positions_in_hand(live, name).next() else {
                     continue;
                 };
-                let interval_ms = interval_ms(tp, chain.member());
+                let interval_ms = interval_ms(chain.member());
                 let limit = gaps.limit((tp, name), (split, live), interval_ms);
                 let state = gaps.chains.entry((tp, name)).or_insert(ChainGaps {
                     waiting_since_ms: now_ms,

@@ -14,7 +14,7 @@ use super::inputs::{
 use super::settings::{Handover, Mode};
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
 use super::split::{obstacle, refuses};
-use super::thresholds::{by_time, goes_by_number, median_record_us, part_records};
+use super::thresholds::{by_time, goes_by_number, part_records};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
 pub(in crate::elastic) use in_flight::is_unresponsive;
@@ -246,7 +246,7 @@ impl<'a> Gather<'a> {
             sharers: sharers(divided),
             slices_max: view.settings.slices_max,
             split_min_remaining: part_records(
-                median_record_us(self.snapshot),
+                self.snapshot.median_record_us(),
                 &view.settings,
                 loose.remaining,
             ),

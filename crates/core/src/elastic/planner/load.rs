@@ -1,4 +1,4 @@
-//! The model of load: how fast records arrive, how fast members work, and how much of the work is one key's.
+//! The model of load: how much work each member has at its estimated speed, and how much of it is one key's.
 //!
 //! The planner, the estimate of what splitting would gain, and the metric for autoscalers all go by it.
 
@@ -80,13 +80,6 @@ impl Workload {
     }
 }
 
-/// Returns the median, or `None` if there is no value.
-pub(in crate::elastic) fn median(values: impl Iterator<Item = u64>) -> Option<u64> {
-    let mut values: Vec<u64> = values.collect();
-    values.sort_unstable();
-    values.get(values.len() / 2).copied()
-}
-
 impl PartitionView {
     /// Returns the hottest slot's part of the remaining records in thousandths, if all were counted and are enough.
     pub(in crate::elastic) fn hottest_permille(&self) -> Option<u64> {
@@ -150,38 +143,16 @@ impl MemberView {
     pub(super) fn capacity(&self, usual_s: f64, remaining: u64) -> Capacity {
         let progress = &self.progress;
         let arrivals_per_s = progress.arrivals as f64 * 1e3 / LOAD_HORIZON_MS as f64;
-        let own_s = progress.record_us.map(|us| us as f64 / 1e6);
-        if progress.is_overdue {
-            // Nothing shows how far it is. The records that wait are taken to need as long again.
-            let record_s = progress.unseen_ms as f64 / 1e3 * 2.0 / remaining.max(1) as f64;
-            return Capacity {
-                record_s: own_s.unwrap_or(usual_s).max(record_s),
-                backlog: remaining as f64,
-                arrivals_per_s,
-            };
-        }
-        let record_s = match own_s.filter(|_| progress.measured_records > 0) {
-            Some(own_s) => {
-                let error = STANDARD_ERRORS / (progress.measured_records as f64).sqrt();
-                let is_enough =
-                    progress.measured_records > if own_s < usual_s { ROUGH_RECORDS_MAX } else { 3 };
-                if is_enough && (own_s / usual_s).ln().abs() > error {
-                    own_s
-                } else {
-                    usual_s
-                }
-            }
-            // The measured ones may be the slow ones.
-            None => {
-                let kept_up_s = progress
-                    .keeping_up_per_min
-                    .map(|per_min| ASSUMED_BUSY * 60.0 / per_min.max(1) as f64);
-                own_s.into_iter().chain(kept_up_s).fold(usual_s, f64::min)
-            }
+        let record_s = progress.expected_record_s(usual_s, remaining);
+        // Nothing shows how far an overdue member is.
+        let unseen_ms = if progress.is_overdue {
+            0
+        } else {
+            progress.unseen_ms
         };
         Capacity {
             record_s,
-            backlog: (remaining as f64 - progress.unseen_ms as f64 / 1e3 / record_s).max(0.0),
+            backlog: (remaining as f64 - unseen_ms as f64 / 1e3 / record_s).max(0.0),
             arrivals_per_s,
         }
     }
@@ -198,50 +169,19 @@ struct Holdings {
 }
 
 impl Snapshot {
-    /// Returns the mean seconds that a record takes the members, or `None` if none has been measured.
-    pub(super) fn usual_record_s(&self) -> Option<f64> {
-        let measured = self.members.values().filter_map(|member| {
-            let progress = &member.progress;
-            // What was measured in an earlier backlog may be out of date.
-            let weight = if progress.is_behind { 1.0 } else { 0.1 };
-            Some((
-                progress.record_us? as f64 / 1e6,
-                progress.measured_records.max(1) as f64 * weight,
-            ))
-        });
-        let (seconds, records) = measured.fold((0.0, 0.0), |sum, (record_s, records)| {
-            (sum.0 + record_s * records, sum.1 + records)
-        });
-        let overdue = self.members.values().filter(|member| member.progress.is_overdue);
-        // Without any measurement all members count as equal, whatever the time.
-        (seconds > 0.0).then(|| seconds / records).or_else(|| {
-            let holdings = self.holdings();
-            let most = holdings.values().map(|held| held.remaining).max()?;
-            Some(
-                overdue.map(|member| member.progress.unseen_ms).max()? as f64 / 1e3 * 2.0
-                    / most.max(1) as f64,
-            )
-        })
+    /// Returns the most uncommitted records of any member, or `None` if no member has a partition.
+    pub(in crate::elastic) fn most_remaining(&self) -> Option<u64> {
+        self.holdings().values().map(|held| held.remaining).max()
     }
 
     /// Works out from [`Snapshot::traffic`] what arrives for each member, and which members have time for more.
     pub(in crate::elastic) fn estimate_loads(&mut self) {
         let (holdings, usual_s) = (self.holdings(), self.usual_record_s());
-        let batch_records = self.members.values().map(|one| one.progress.batch_records).max();
         let mut capacities = Vec::new();
         for (id, member) in &mut self.members {
             let held = holdings.get(id).copied().unwrap_or_default();
             let progress = &mut member.progress;
-            // An application that commits by count leaves its last records uncommitted for good.
-            progress.is_stalled &= Some(held.remaining) >= batch_records;
-            progress.is_overdue &= Some(held.remaining) >= batch_records;
-            progress.is_behind |= progress.is_overdue;
             progress.steady_per_min = held.steady_per_min as u64;
-            // Until two commits have shown its interval, a member with only a stream may commit once a minute.
-            progress.is_stalled &= member.commits.interval_ms.is_some()
-                || held.has_slice
-                || held.steady_per_min == 0.0
-                || progress.is_behind;
             // The slots of a slice without a backlog do not show its hot keys.
             let measured_per_min = progress.keeping_up_per_min.filter(|_| held.has_slice);
             let per_min = held

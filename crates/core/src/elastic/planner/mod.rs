@@ -1,48 +1,43 @@
-//! Elastic groups: who shall read what, decided from what is still to be read.
+//! The planner: decides which slots of a group move, from which member to which.
 //!
-//! # Find your way
+//! It is a pure function, [`plan`], from a [`Snapshot`] of one group to a [`Plan`]. It runs every
+//! `elastic.interval.ms`, and when the group's assignment changes. It measures nothing: the snapshot has each
+//! member's speed and commit interval, and whether it is behind or stalled, from the `estimator`. It moves
+//! nothing either: `ownership` turns each [`Move`] into revocations and grants.
+//!
+//! # One plan
+//!
+//! The steps run in this order (`plan.rs`), and each sees the loads that the earlier ones leave.
+//!
+//! | step | applies to | result | file |
+//! |---|---|---|---|
+//! | return | slots whose fence has not opened in time | They go back to their former owner | `merge.rs` |
+//! | grant | slots without an owner | They get one, whatever the thresholds, cooldowns and pauses | `grant.rs` |
+//! | isolate | a member that is stalled at a slow record | Its other slots go to other members | `slow.rs` |
+//! | balance | whole partitions | They move where that saves a split | `balance.rs` |
+//! | split by time | a member that is behind | Members with time get parts, sized so that all finish together | `gather/capacity.rs` |
+//! | split by number | a backlog above a threshold that is set, or one without a known speed | Members without work get even parts | `split.rs` |
+//! | merge | a partition that one member could have read for `elastic.merge.delay.ms` | Its slices go to one member | `merge.rs` |
+//!
+//! For a split, `load.rs` turns records into seconds of work, `thresholds.rs` says from what size it pays,
+//! and [`cut`] picks the slots. The owner has the partition revoked, and gets its own part back. Under
+//! [`Handover::Seamless`] later splits release slots instead, if the fence is expected to open in time.
+//!
+//! # Every decision can be replayed
 //!
 //! ```text
-//!   Snapshot  ------->  plan  ------->  Plan { decisions, refusals, uncounted }
-//!  (snapshot.rs)      (plan.rs)                      |
-//!                         |  asks                    +-->  DecisionLog (log.rs)
-//!                         v
-//!                 decide(&Inputs) -> Outcome      the same question later: the same answer
-//!                         |
-//!        +--------+-------+------+--------+
-//!     split     grant <- slow balance    merge
-//!        |        |
-//!        +--> cut: weigh, deal            where the slots of a share are dealt
+//! Snapshot --gather--> Inputs --decide--> Decision or Refusal, with its Inputs --> DecisionLog
 //! ```
 //!
-//! - **What is cut, and where**: `split.rs` chooses the victim, [`cut`] deals its slots. A minute is enough for both.
-//! - **What is moved**: [`Move`]s. The planner knows nothing of slices, positions and fences; the coordinator turns each move
-//!   into operations of the cursor.
-//! - **Why something was done, or not**: [`Decision`] and [`Refusal`]: reason codes, a sentence ([`Decision::sentence`]), and
-//!   the [`Inputs`]. [`decide`] of the recorded inputs gives the recorded outcome.
+//! `gather` copies what one step needs into [`Inputs`], and [`decide`] reads nothing else. So the recorded
+//! inputs give the recorded outcome. A step that needs records counted by slot says so in
+//! [`Plan::uncounted`], and the planner is called again with the counts.
 //!
-//! # Rules
+//! # Why planning ends
 //!
-//! 1. Nothing happens on fetch activity alone. A plan is made when a member joins, has drained its share, leaves or dies, and
-//!    every `elastic.interval.ms`.
-//! 2. Slots without a holder are given away first, whatever else is true: no cooldown, no threshold, no pause stops them.
-//!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
-//! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
-//! 4. The backlog of a member that is behind is dealt by capacity, to all that have time for it (`gather/capacity.rs`).
-//!    Under a threshold that is set, or for a backlog that grew unwatched while no member is behind, members without work get
-//!    even parts of the share with the most records still to be processed. Both are [`Inputs::Divide`].
-//!    The partition is revoked from the owner, which gets its own part back. Under [`Handover::Seamless`] slots leave by
-//!    *release* instead, unless most records were delivered already, commits are rare or a fence did not open before.
-//!    `thresholds.rs` says from what size on that pays, and `gather/in_flight.rs` how long a stalled member is waited for.
-//! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
-//! 6. One partition changes at most once in a plan.
-//!
-//! Each change but a return, and an isolation, which leaves nothing for a second one,
-//! lowers the sum of squares of the members' loads, or gives slots without a holder one, or lowers
-//! the number of shares of a partition with nothing to read. So in a world that stands still planning comes to an end.
-//! Returns cannot keep it going: a share whose fence did not open is divided by give-up the next time.
-//!
-//! All is pure: no clock, no chance, ordered maps only.
+//! While no record arrives or is committed, each change evens out the members' loads, gives slots an owner,
+//! or lowers the number of slices. The exceptions do not repeat: an isolation leaves nothing to isolate, and
+//! after a return the next split of that slice is by revocation.
 
 mod balance;
 mod codec;
@@ -79,10 +74,10 @@ pub use inputs::{
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
+pub(super) use load::ROUGH_RECORDS_MAX;
 pub use load::{
     ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,
 };
-pub(super) use load::{ROUGH_RECORDS_MAX, median};
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};
 pub use settings::{

@@ -7,7 +7,7 @@ use super::inputs::{DivideInputs, Inputs};
 use super::settings::Mode;
 use super::snapshot::{DividedView, Eligibility, MemberId, Reading, Snapshot, TopicView};
 use super::split;
-use super::thresholds::{median_record_us, part_records};
+use super::thresholds::part_records;
 use crate::ids::TopicId;
 
 /// Most questions about whole partitions in one plan.
@@ -272,7 +272,8 @@ fn divided(snapshot: &Snapshot) -> impl Iterator<Item = (TopicId, &TopicView, i3
 
 /// One member for each partition with something to read, and more where more parts would be worth dividing.
 fn useful_members(snapshot: &Snapshot) -> u32 {
-    let (mut useful, record_us) = (0u32, median_record_us(snapshot));
+    let mut useful = 0u32;
+    let record_us = snapshot.median_record_us();
     for (topic, view) in &snapshot.topics {
         let blocked = snapshot
             .members

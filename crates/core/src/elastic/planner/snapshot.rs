@@ -114,7 +114,7 @@ pub struct Progress {
     /// Records of a backlog that grew while the planner did not watch the group, which are split by their number. 0 once a
     /// member is behind. `None`: that holds for all its records.
     pub unwatched_records: Option<u64>,
-    /// Whether it has records in work and has missed its usual commits.
+    /// Whether it has records in work and has committed none for two commit intervals.
     pub is_stalled: bool,
     /// Since when it has been asked to revoke a partition so that slots can move.
     pub revoking_since_ms: Option<u64>,
@@ -141,7 +141,7 @@ pub struct MemberView {
     pub eligibility: Eligibility,
     /// The topics that it subscribes to: what it may serve.
     pub topics: BTreeSet<TopicId>,
-    /// Records that it processes in a second, as measured while it had work.
+    /// Records a second in its latest commits, over the time in which it had work.
     pub rate: Option<u64>,
     /// Its commits.
     pub commits: Commits,

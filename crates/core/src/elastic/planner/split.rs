@@ -289,6 +289,8 @@ fn hot_key(candidate: &Candidate) -> Option<WhyNot> {
     })
 }
 
+/// Refuses an owner that has not committed within the operator's `elastic.watchdog.commit.ms`. Unlike a stall
+/// this is a veto: an application that stores its offsets in its own database would get all its records again.
 fn commits(candidate: &Candidate) -> Option<WhyNot> {
     let silent = candidate
         .uncommitted_for_ms

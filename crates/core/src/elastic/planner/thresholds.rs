@@ -105,16 +105,6 @@ pub(in crate::elastic) fn is_worth_splitting(
         })
 }
 
-/// Returns the median of the members' microseconds per record, or `None` if none has been measured.
-pub(super) fn median_record_us(snapshot: &Snapshot) -> Option<u64> {
-    super::median(
-        snapshot
-            .members
-            .values()
-            .filter_map(|member| member.progress.record_us),
-    )
-}
-
 /// Returns the fewest of `remaining` records that are worth one more member at `record_us` microseconds each.
 pub(super) fn part_records(record_us: Option<u64>, settings: &ElasticSettings, remaining: u64) -> u64 {
     let adapted = record_us.filter(|_| settings.adaptive.split_records);

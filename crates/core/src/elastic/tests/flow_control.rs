@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::moves::{World, moved, slot};
 use super::planning::{Uncounted, slot_of};
 use crate::cursor::SliceOffset;
-use crate::elastic::delivery::{Activity, Flow, Pace};
+use crate::elastic::delivery::Flow;
+use crate::elastic::estimator::Estimator;
 use crate::elastic::{Entry, How, Kind};
 use crate::group::elastic::SliceFetch;
 use crate::ids::Offset;
@@ -48,15 +49,16 @@ impl World {
     /// A member has been seen to do so many records a second.
     fn knows(&mut self, member: &str, rate: u64) {
         let now_ms = self.bench.now.mono_ms;
-        let activity = self.activity(member);
-        *activity = Activity::new(now_ms);
-        activity.rate = Some(rate);
+        let estimator = self.estimator(member);
+        *estimator = Estimator::new(now_ms);
+        estimator.delivered(now_ms - 5_000);
+        estimator.committed(now_ms, 5 * rate);
     }
 
-    fn activity(&mut self, member: &str) -> &mut Activity {
+    fn estimator(&mut self, member: &str) -> &mut Estimator {
         let delivery = &mut self.bench.coordinator.inner_mut().parts_mut().1.delivery;
         delivery
-            .activities_mut()
+            .estimators
             .get_or_start(self.bench.now.mono_ms, "g", member)
     }
 
@@ -122,9 +124,12 @@ fn the_pace_of_a_new_group_is_measured_from_its_first_commit_on() {
         world.commit("a", SliceOffset::new(None, done).unwrap());
         world.plan();
     }
-    let activity = world.activity("a");
-    assert_eq!(activity.rate, Some(1_000));
-    let interval_ms = activity.commits.interval_ms;
+    let estimator = world.estimator("a");
+    assert_eq!(
+        estimator.latest_speed().map(|speed| speed.records_in(1_000)),
+        Some(1_000)
+    );
+    let interval_ms = estimator.commits().interval_ms;
     assert!(interval_ms.is_some_and(|ms| ms > 500), "{interval_ms:?}");
 }
 
@@ -140,7 +145,7 @@ fn the_first_commit_brings_the_split_at_once_and_the_revocations_commit_is_no_in
         world.plan();
         assert!(world.bench.coordinator.model().view("g").sharers(key).is_some());
     }
-    assert!(world.activity("a").commits.interval_ms >= Some(5_000));
+    assert!(world.estimator("a").commits().interval_ms >= Some(5_000));
     world.live(2);
     assert!(
         world.room("b") >= 4_000,
@@ -276,24 +281,15 @@ fn a_repeated_fetch_does_not_keep_a_fence_shut_until_the_share_has_run_out() {
 }
 
 #[test]
-fn a_first_window_goes_by_the_members_own_pace_or_else_by_that_of_others_in_the_partition_or_in_the_group() {
+fn a_first_window_goes_by_the_members_own_pace_or_else_by_the_median_of_its_group() {
     let mut world = World::with_backlog(&["a", "b"], 100_000);
     world.live(8);
     world.knows("a", 400);
     world.knows("c", 4_000);
+    world.knows("d", 1_000);
     // A commit every five seconds, a quarter more for late ones, and one second ahead.
     assert_eq!(world.room("a"), 400 * 7_250 / 1_000);
-    assert_eq!(world.room("b"), 2_200 * 7_250 / 1_000, "the mean of the two");
-    let pace = Pace {
-        rate: Some(100_000),
-        interval_ms: None,
-    };
-    world.windows().insert("a".to_owned(), Flow::new(0, pace));
-    assert_eq!(
-        world.room("b"),
-        725,
-        "others may have other work in other partitions"
-    );
+    assert_eq!(world.room("b"), 7_250);
 }
 
 #[test]

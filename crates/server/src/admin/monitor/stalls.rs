@@ -1,7 +1,8 @@
 //! Finds where a group does not advance.
 //!
 //! A *position* is the first uncommitted offset of an unsplit partition, of a slice chain, or of slots without an owner.
-//! Its wait is counted by offset and not by member, so it outlasts rebalances and members that crash at a record.
+//! The core's estimator says how long a wait is a stall. But the wait is counted here, by offset and not by member: an
+//! application that crashes at a record comes back as a new member each time, and none of those is stalled.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,7 +18,7 @@ use crate::admin::records::LogReader;
 use crate::broker::Broker;
 use crate::broker::progress::{self, Progress};
 
-/// The shortest stall: three of Kafka's default commit intervals.
+/// The shortest stall that is reported: three of Kafka's default commit intervals.
 pub(in crate::admin) const STALL_MS_MIN: u64 = 15_000;
 
 /// Any member is stalled after Kafka's default `max.poll.interval.ms` without a commit.
@@ -215,7 +216,7 @@ pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<
 /// Returns for how long a member may commit nothing before it counts as stalled. One whose interval is not known yet may
 /// be a sink that writes once a minute.
 fn patience_ms(member: &MemberView) -> u64 {
-    let missed_ms = member.commits.interval_ms.map(|ms| ms.saturating_mul(3));
+    let missed_ms = member.commits.stall_after_ms();
     missed_ms.map_or(WAIT_MS_MIN, |ms| ms.clamp(STALL_MS_MIN, STALL_MS_MAX))
 }
 

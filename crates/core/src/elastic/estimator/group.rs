@@ -1,0 +1,240 @@
+//! The estimators of all members, and what is expected of one member by the others of its group.
+//!
+//! Members of a group run the same application. So one that is not measured yet counts as a usual one, and
+//! the recovery of one counts for all that were as slow.
+
+use std::collections::BTreeMap;
+
+use super::speed::{Recovery, Speed};
+use super::{Estimator, Timed, Work};
+use crate::elastic::planner::ROUGH_RECORDS_MAX;
+use crate::elastic::{ASSUMED_BUSY, MemberState, Progress, STANDARD_ERRORS, Snapshot};
+use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
+
+/// How fast a member works and how often it commits, for delivery. `None` means not known.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::elastic) struct Pace {
+    /// The highest of its smoothed and latest speeds, since too few records would slow it down.
+    pub(in crate::elastic) speed: Option<Speed>,
+    pub(in crate::elastic) interval_ms: Option<u64>,
+    /// The shorter wait for its latest two commits, in milliseconds.
+    pub(in crate::elastic) shortest_wait_ms: Option<u64>,
+    /// All records that it has committed.
+    pub(in crate::elastic) committed_records: u64,
+}
+
+impl Pace {
+    /// Fills in what is not known from the pace of other members.
+    pub(in crate::elastic) fn or(self, usual: Self) -> Self {
+        Self {
+            speed: self.speed.or(usual.speed),
+            interval_ms: self.interval_ms.or(usual.interval_ms).or(self.shortest_wait_ms),
+            ..self
+        }
+    }
+
+    /// Returns the commit interval in milliseconds, measured or assumed.
+    pub(in crate::elastic) fn commit_interval_ms(self) -> u64 {
+        self.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS)
+    }
+
+    /// Returns the commit interval without the effect of one late commit, as after a slow record.
+    pub(in crate::elastic) fn steady_interval_ms(self) -> u64 {
+        self.commit_interval_ms()
+            .min(self.shortest_wait_ms.unwrap_or(u64::MAX))
+    }
+}
+
+/// The estimators by group and member id.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct Estimators {
+    groups: BTreeMap<String, BTreeMap<String, Estimator>>,
+}
+
+impl Estimators {
+    pub(in crate::elastic) fn get(&self, group: &str, member_id: &str) -> Option<&Estimator> {
+        self.groups.get(group)?.get(member_id)
+    }
+
+    /// Returns a member's estimator, which starts now if the member is new.
+    pub(in crate::elastic) fn get_or_start(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+    ) -> &mut Estimator {
+        let members = self.groups.entry(group.to_owned()).or_default();
+        members
+            .entry(member_id.to_owned())
+            .or_insert_with(|| Estimator::new(now_ms))
+    }
+
+    /// Notes that a member's client has got through a response.
+    pub(in crate::elastic) fn polled(&mut self, now_ms: u64, group: &str, member_id: &str, timed: Timed) {
+        let recovery = self.get_or_start(now_ms, group, member_id).polled(now_ms, timed);
+        self.recover(now_ms, group, recovery);
+    }
+
+    /// Notes what a planning round sees of a member, and returns its estimator.
+    pub(in crate::elastic) fn observe(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+        state: MemberState,
+        work: Work,
+    ) -> &Estimator {
+        let recovery = self
+            .get_or_start(now_ms, group, member_id)
+            .observe(now_ms, state, work);
+        self.recover(now_ms, group, recovery);
+        self.get_or_start(now_ms, group, member_id)
+    }
+
+    fn recover(&mut self, now_ms: u64, group: &str, recovery: Option<Recovery>) {
+        if let Some((recovery, members)) = recovery.zip(self.groups.get_mut(group)) {
+            for estimator in members.values_mut() {
+                estimator.recover(now_ms, recovery);
+            }
+        }
+    }
+
+    pub(in crate::elastic) fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(members) = self.groups.get_mut(group) {
+            members.remove(member_id);
+        }
+    }
+
+    pub(in crate::elastic) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+
+    /// Returns a member's pace, with the medians of its group for what is not known of it.
+    pub(in crate::elastic) fn pace(&self, group: &str, member_id: &str) -> Pace {
+        let own = self
+            .get(group, member_id)
+            .map(Estimator::pace)
+            .unwrap_or_default();
+        if own.speed.is_some() && own.interval_ms.is_some() {
+            return own;
+        }
+        // Members that have had no lag show only their load, so they count only while there is no other.
+        let has_measured = self
+            .of_group(group)
+            .any(|member| member.speed.smoothed().is_some());
+        let measured = self
+            .of_group(group)
+            .filter(|member| member.speed.smoothed().is_some() == has_measured);
+        let speeds = measured.filter_map(|member| member.speed.highest());
+        let intervals = self
+            .of_group(group)
+            .filter_map(|member| member.commits().interval_ms);
+        own.or(Pace {
+            speed: median_by(speeds, |speed| std::cmp::Reverse(speed.record_us())),
+            interval_ms: median_by(intervals, |ms| *ms),
+            ..Pace::default()
+        })
+    }
+
+    /// Returns for how many milliseconds a member with records has committed none, if it is stalled.
+    pub(in crate::elastic) fn stalled_ms(&self, now_ms: u64, group: &str, member_id: &str) -> Option<u64> {
+        let interval_ms = self.pace(group, member_id).interval_ms;
+        self.get(group, member_id)?
+            .commits
+            .stalled_ms(now_ms, interval_ms)
+    }
+
+    /// Returns the median of the microseconds that a record takes the measured members of a group.
+    pub(in crate::elastic) fn median_record_us(&self, group: &str) -> Option<u64> {
+        let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());
+        median_by(speeds.map(Speed::record_us), |us| *us)
+    }
+
+    /// Returns the records in each commit of a group that commits by count or in full batches; else 0.
+    pub(in crate::elastic) fn batch_records(&self, group: &str) -> u64 {
+        let each = self.of_group(group).map(|member| member.commits.batch_records());
+        each.max().unwrap_or(0)
+    }
+
+    fn of_group(&self, group: &str) -> impl Iterator<Item = &Estimator> {
+        self.groups.get(group).into_iter().flat_map(BTreeMap::values)
+    }
+}
+
+/// Returns the median, of two the one with the higher key, or `None` if there is no value.
+fn median_by<T: Copy, K: Ord>(values: impl Iterator<Item = T>, key: impl Fn(&T) -> K) -> Option<T> {
+    let mut values = Vec::from_iter(values);
+    values.sort_unstable_by_key(key);
+    values.get(values.len() / 2).copied()
+}
+
+impl Snapshot {
+    /// Returns the median of the microseconds that a record takes the measured members.
+    pub(in crate::elastic) fn median_record_us(&self) -> Option<u64> {
+        median_by(
+            self.members
+                .values()
+                .filter_map(|member| member.progress.record_us),
+            |us| *us,
+        )
+    }
+
+    /// Returns the mean seconds of all records that the members were measured on, or `None` if no member is
+    /// measured or overdue.
+    pub(in crate::elastic) fn usual_record_s(&self) -> Option<f64> {
+        let members = || self.members.values().map(|member| &member.progress);
+        let mut seconds = 0.0;
+        let mut records = 0.0;
+        for progress in members() {
+            let Some(record_s) = progress.record_s() else {
+                continue;
+            };
+            // What was measured in an earlier backlog may be out of date.
+            let weight = progress.measured_records.max(1) as f64 * if progress.is_behind { 1.0 } else { 0.1 };
+            seconds += record_s * weight;
+            records += weight;
+        }
+        if seconds > 0.0 {
+            return Some(seconds / records);
+        }
+        // Without any measurement all members count as equal, whatever the time.
+        let overdue = members().filter(|progress| progress.is_overdue);
+        let longest = overdue.max_by_key(|progress| progress.unseen_ms)?;
+        Some(longest.overdue_record_s(self.most_remaining()?))
+    }
+}
+
+impl Progress {
+    /// Returns the seconds that a record is expected to take a member with `remaining` records, in a group
+    /// whose records take `usual_s`. Its own speed counts only if that differs by more than chance.
+    pub(in crate::elastic) fn expected_record_s(&self, usual_s: f64, remaining: u64) -> f64 {
+        match self.record_s() {
+            own_s if self.is_overdue => own_s.unwrap_or(usual_s).max(self.overdue_record_s(remaining)),
+            Some(own_s) if self.measured_records > 0 => {
+                let error = STANDARD_ERRORS / (self.measured_records as f64).sqrt();
+                let is_enough = self.measured_records > if own_s < usual_s { ROUGH_RECORDS_MAX } else { 3 };
+                if is_enough && (own_s / usual_s).ln().abs() > error {
+                    own_s
+                } else {
+                    usual_s
+                }
+            }
+            // The measured members may be the slow ones.
+            bound_s => {
+                let kept_up_s = self
+                    .keeping_up_per_min
+                    .map(|per_min| ASSUMED_BUSY * 60.0 / per_min.max(1) as f64);
+                bound_s.into_iter().chain(kept_up_s).fold(usual_s, f64::min)
+            }
+        }
+    }
+
+    fn record_s(&self) -> Option<f64> {
+        self.record_us.map(|us| us as f64 / 1e6)
+    }
+
+    /// Guesses the seconds of a record for an overdue member: its records need as long again as it has had.
+    fn overdue_record_s(&self, remaining: u64) -> f64 {
+        self.unseen_ms as f64 / 1e3 * 2.0 / remaining.max(1) as f64
+    }
+}

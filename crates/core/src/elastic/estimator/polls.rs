@@ -1,0 +1,203 @@
+//! What a poll and a record cost the client on one connection, from the time between its fetches.
+//!
+//! This is not the member's speed. librdkafka fetches in the background far faster than its application works,
+//! and must get large responses all the same. A batch listener pays for each poll, which commits cannot tell
+//! from slow records.
+
+use super::speed::Period;
+use crate::limits::HANDED_OUT_AHEAD_MS;
+
+/// Fewer records of a partition are not worth sharing.
+pub(in crate::elastic) const AVAILABLE_MIN: u64 = 4;
+
+/// The records of a response take at least so many times the cost of a poll.
+pub(in crate::elastic) const POLL_COST_FACTOR: u64 = 14;
+
+/// A smaller cost of a poll is the network's, in microseconds.
+const POLL_COST_US_MIN: u64 = 20_000;
+
+/// A first poll may be slower than the next by one of so many parts.
+const WARM_UP_PARTS: u64 = 6;
+
+/// The costs are measured again after so many short responses, since the time of one poll can mislead.
+const MEASURE_AFTER: u64 = 16;
+
+/// What a new Fetch shows of the client's work.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::elastic) struct Timed {
+    /// The response that it has got through.
+    pub(in crate::elastic) poll: Period,
+    /// A client that polls fewer records than it fetches may have worked on the next response instead. These are the
+    /// records of the smaller one.
+    pub(in crate::elastic) least_records: u64,
+    /// Whether it had work all that time, and whether its application has evidently waited for records.
+    pub(in crate::elastic) was_busy: bool,
+    pub(in crate::elastic) has_waited: bool,
+    /// Whether that left records behind, and was as large as the application needs.
+    pub(in crate::elastic) is_full: bool,
+    /// Whether it was short only to measure the costs.
+    pub(in crate::elastic) is_trial: bool,
+    /// The milliseconds that a poll may cost beyond its records.
+    pub(in crate::elastic) poll_cost_ms: u64,
+}
+
+/// What a poll costs beyond its records, and what a record costs, in microseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::elastic) struct Costs {
+    poll_us: u64,
+    record_us: u64,
+    /// The larger response was the faster one, so a record may cost nothing.
+    pub(in crate::elastic) is_warm_up: bool,
+}
+
+impl Costs {
+    /// Tells the costs apart by a small response and one of at least twice its size.
+    fn of(small: Period, large: Period) -> Self {
+        // Times that differ at all may be those of records that vary. But an application's first poll is often a little slower.
+        let difference_ms = large.ms.abs_diff(small.ms);
+        let is_warm_up = large.ms < small.ms && difference_ms <= small.ms / WARM_UP_PARTS;
+        let records_us = difference_ms.saturating_mul(1_000) / if is_warm_up { WARM_UP_PARTS } else { 1 };
+        let record_us = records_us / (large.records - small.records);
+        let least_us = large.ms.min(small.ms).saturating_mul(1_000);
+        Self {
+            poll_us: least_us.saturating_sub(small.records.saturating_mul(record_us)),
+            record_us,
+            is_warm_up,
+        }
+    }
+
+    /// Returns the fewest records that are worth a poll. That holds when the whole application slows down, too.
+    pub(in crate::elastic) fn least_records(self) -> u64 {
+        match self.poll_us < POLL_COST_US_MIN {
+            true => 0,
+            false => self.poll_us.saturating_mul(POLL_COST_FACTOR) / self.record_us.max(1),
+        }
+    }
+
+    /// Returns whether records that vary could have given these costs by chance.
+    pub(in crate::elastic) fn may_be_chance(self) -> bool {
+        self.poll_us < self.record_us.saturating_mul(POLL_COST_FACTOR)
+    }
+}
+
+/// How far the costs are measured.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::elastic) enum Stage {
+    #[default]
+    Unknown,
+    /// A small response was timed. One of twice its size is needed.
+    OneSize(Period),
+    /// They are measured again after so many more short responses.
+    Known(u64),
+}
+
+/// The timing of one connection's responses.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct PollTimer {
+    /// The latest response that was timed.
+    timed: Period,
+    records: u64,
+    stage: Stage,
+    costs: Costs,
+    /// The small response of the latest measurement.
+    small: Option<Period>,
+    most_records: u64,
+    polls_since_measuring: u64,
+}
+
+impl PollTimer {
+    pub(in crate::elastic) fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    pub(in crate::elastic) fn costs(&self) -> Costs {
+        self.costs
+    }
+
+    /// Returns the records that the client gets through in [`HANDED_OUT_AHEAD_MS`].
+    pub(in crate::elastic) fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// Returns the most records in a response since the costs were measured.
+    pub(in crate::elastic) fn most_records(&self) -> u64 {
+        self.most_records
+    }
+
+    /// Returns the milliseconds that a poll may cost beyond its records.
+    pub(in crate::elastic) fn poll_cost_ms(&self) -> u64 {
+        match self.stage {
+            Stage::OneSize(small) if self.small.is_none() => small.ms,
+            _ => self.costs.poll_us / 1_000,
+        }
+    }
+
+    /// Notes a response after which the client may have waited for records, so it is at least this fast.
+    pub(in crate::elastic) fn waited(&mut self, poll: Period) {
+        self.records = self
+            .records
+            .max(poll.records.saturating_mul(HANDED_OUT_AHEAD_MS) / poll.ms);
+    }
+
+    /// Notes a response that has kept the client busy. `is_short` says whether it left records behind.
+    pub(in crate::elastic) fn time(&mut self, poll: Period, is_short: bool) {
+        // With one poll alone, the sizes would swing for a client that does not fetch ahead.
+        let before = std::mem::replace(&mut self.timed, poll);
+        let records = poll.records.saturating_add(before.records);
+        self.records = records.saturating_mul(HANDED_OUT_AHEAD_MS) / poll.ms.saturating_add(before.ms);
+        self.stage = match self.stage {
+            Stage::OneSize(small) if poll.records / 2 >= small.records => self.measure(small, poll),
+            Stage::Unknown | Stage::OneSize(_) => Stage::OneSize(poll),
+            Stage::Known(0) if is_short => Stage::Unknown,
+            Stage::Known(left) => self.check(poll, left.saturating_sub(u64::from(is_short))),
+        };
+    }
+
+    fn measure(&mut self, small: Period, large: Period) -> Stage {
+        let earlier = self.small.replace(small);
+        (self.costs, self.most_records) = (Costs::of(small, large), large.records);
+        self.polls_since_measuring = 0;
+        // No poll is faster than its cost, and one small response may have had a slow record.
+        if let Some(earlier) = earlier.filter(|_| self.costs.may_be_chance()) {
+            self.costs.poll_us = self.costs.poll_us.min(earlier.ms.saturating_mul(1_000));
+        }
+        let least = self.costs.least_records();
+        let is_doubtful = earlier.is_none() && self.costs.may_be_chance();
+        Stage::Known(match () {
+            // It makes polls long, so it is checked soon.
+            () if is_doubtful && least > self.records => 0,
+            // A cost of a poll that was missed would waste most of each.
+            () if least == 0 && large.records <= AVAILABLE_MIN => MEASURE_AFTER / 4,
+            () => MEASURE_AFTER,
+        })
+    }
+
+    /// Compares a poll with the costs. They are measured again after `left` more short responses.
+    fn check(&mut self, poll: Period, left: u64) -> Stage {
+        let Costs {
+            poll_us, record_us, ..
+        } = self.costs;
+        let expected_ms = poll.records.saturating_mul(record_us).saturating_add(poll_us) / 1_000;
+        let is_larger = poll.records / 2 > self.most_records;
+        // Directly after a measurement, it is more likely that the cost of a record was wrong.
+        let has_slowed = poll.ms / 3 > expected_ms.max(HANDED_OUT_AHEAD_MS / 2)
+            && !(is_larger && self.polls_since_measuring < 2);
+        self.polls_since_measuring += 1;
+        let is_doubtful = self.costs.may_be_chance() || self.costs.least_records() == 0;
+        // No poll is faster than its cost.
+        if (has_slowed && is_doubtful) || poll.ms.saturating_mul(2_000) < poll_us {
+            (self.costs, self.small) = Default::default();
+            return Stage::Unknown;
+        }
+        if is_larger && !has_slowed {
+            let was_chance = self.costs.may_be_chance();
+            let records_us = poll.ms.saturating_mul(1_000).saturating_sub(poll_us);
+            (self.costs.record_us, self.most_records) =
+                (record_us.max(records_us / poll.records), poll.records);
+            if self.costs.may_be_chance() && !was_chance {
+                return Stage::Known(0);
+            }
+        }
+        Stage::Known(left)
+    }
+}
