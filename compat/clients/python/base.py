@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 
 
 def pack(data):
@@ -103,6 +104,19 @@ class QueuedWork(Work):
             self._queue.task_done()
 
 
+class RisingWork(Work):
+    """An application that commits only offsets above its highest one, as some frameworks do."""
+
+    def __init__(self, above: int, **options: object) -> None:
+        super().__init__(**options)
+        self._highest = above
+
+    def on(self, records: list, commit: Callable[[list], None]) -> None:
+        offset = records[-1]["offset"]
+        super().on(records, commit if offset > self._highest else lambda offsets: None)
+        self._highest = max(self._highest, offset)
+
+
 class Member(threading.Thread):
     """A consumer. Libraries fill in `open`, `poll`, `assigned`, `shut` and the operations."""
 
@@ -121,7 +135,7 @@ class Member(threading.Thread):
         self.do_not_poll = threading.Event()
         # Set for a member that works by itself instead of keeping records for `take`.
         work = options.get("work")
-        self.work = (QueuedWork if "queued" in work else Work)(**work) if work else None
+        self.work = (QueuedWork if "queued" in work else RisingWork if "above" in work else Work)(**work) if work else None
         self.batch = self.work.batch if self.work else self.BATCH
 
     def open(self):

@@ -128,15 +128,23 @@ def move_kip848(context: Context) -> None:
     _move(context, protocol="consumer")
 
 
-def _release(context: Context, **options: Any) -> None:
-    crew = direct.workers(context, **options)
+def _split_and_release(crew: Workers) -> str:
+    """Returns what `group release` prints."""
     crew.write(RECORDS)
     crew.gather("first", "second")
     crew.spread(2)
     crew.until_committed("second", FENCED_SECONDS)
-    command = console.command(context, "group", "release", crew.group, "--wait", "90s")
+    command = console.command(crew.context, "group", "release", crew.group, "--wait", "90s")
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    check("No committed record is repeated" in done.stdout, f"group release: {done.stdout}{done.stderr}")
+    printed = done.stdout + done.stderr
+    check("No committed record is repeated" in done.stdout, f"group release: {printed}")
+    check("offsets will fall" in printed, f"group release does not warn: {printed}")
+    return printed
+
+
+def _release(context: Context, **options: Any) -> None:
+    crew = direct.workers(context, **options)
+    _split_and_release(crew)
     crew.join("back", bootstrap=context.broker.cluster.servers[0].bootstrap)
     _await_members(crew, 2, 1)
     crew.leave("second")
@@ -155,6 +163,15 @@ def release(context: Context) -> None:
 def release_kip848(context: Context) -> None:
     """The same by KIP-848."""
     _release(context, protocol="consumer")
+
+
+@scenario("upstream-release-uncommitted", who=("librdkafka",))
+def release_uncommitted(context: Context) -> None:
+    """`group release` names the member that reads on, and commits no offset below its slice offsets."""
+    crew = direct.workers(context, work={"above": -1}, **_family(context))
+    printed = _split_and_release(crew)
+    named = [line for line in printed.splitlines() if f"has not committed {crew.topic}-0" in line]
+    check(len(named) == 1 and named[0].startswith("Member rdkafka-"), f"group release: {printed}")
 
 
 @scenario(
