@@ -86,6 +86,8 @@ struct SplitTimes {
     quiet_since_ms: Option<u64>,
     /// Since when it has had slots without an owner.
     unowned_since_ms: Option<u64>,
+    /// When the planner last replaced a receiver of such slots.
+    granted_ms: u64,
 }
 
 impl Control {
@@ -188,6 +190,17 @@ impl Control {
             .retain(|number, _| oldest.is_some_and(|oldest| *number >= oldest));
     }
 
+    /// Fills in [`Snapshot::granted_ms`].
+    fn describe_grants(&self, group: GroupView<'_>, snapshot: &mut Snapshot) {
+        for (tp, _) in group.split_cursors() {
+            let times = self.splits.get(group.id, tp);
+            let at_ms = times.and_then(|times| Some(times.unowned_since_ms?.max(times.granted_ms)));
+            snapshot
+                .granted_ms
+                .insert(tp, at_ms.unwrap_or(snapshot.now.mono_ms));
+        }
+    }
+
     /// Returns the number of members beyond which a group has not become faster, while that holds.
     pub(crate) fn downstream_limit(&self, group: &str) -> Option<u64> {
         self.groups.get(group)?.throughput.limit()
@@ -232,6 +245,17 @@ impl Control {
             self.siblings
                 .lulls
                 .split(group.id, (one.of.topic, one.of.partition), now_ms);
+        }
+        for one in change.moves.iter().filter(|one| one.how == How::Grant) {
+            let tp = (one.of.topic, one.of.partition);
+            // Otherwise members that keep leaving would prolong the time of a receiver that has paused.
+            if ownership
+                .grants()
+                .main_receiver(group.id, tp, &one.slots)
+                .is_some()
+            {
+                self.splits.get_or_default(group.id, tp).granted_ms = now_ms;
+            }
         }
         ownership.apply_change(group, change)
     }

@@ -124,6 +124,7 @@ impl Control {
         let revocations = self.groups.get(view.id).map_or(&none, |state| &state.revocations);
         revocations.describe(view, ownership, &mut snapshot);
         delivery.draining.describe(view.id, &mut snapshot);
+        self.describe_grants(view, &mut snapshot);
         snapshot.estimate_loads();
         snapshot.downstream_limit = self.downstream_limit(view.id);
         describe_outdated_splits(group, &mut snapshot);

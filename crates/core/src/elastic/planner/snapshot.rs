@@ -37,6 +37,8 @@ pub struct Snapshot {
     pub downstream_limit: Option<u64>,
     /// Partitions whose split has to end because `elastic.order` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
+    /// Since when the receivers of each partition's slots without an owner have been able to take them.
+    pub granted_ms: BTreeMap<(TopicId, i32), u64>,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.

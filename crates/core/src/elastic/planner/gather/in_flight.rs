@@ -15,10 +15,15 @@ use crate::limits::SLOW_STILL_MS_MIN;
 /// Returns whether a member is stalled, or is overdue with a revocation.
 pub(in crate::elastic) fn is_unresponsive(snapshot: &Snapshot, member_id: &str) -> bool {
     snapshot.members.get(member_id).is_some_and(|member| {
-        let patience_ms = handover_ms(snapshot, member).saturating_add(SLOW_STILL_MS_MIN);
+        let patience_ms = patience_ms(snapshot, member);
         let is_overdue = |since_ms| snapshot.now.mono_ms.saturating_sub(since_ms) >= patience_ms;
         member.progress.is_stalled || member.progress.revoking_since_ms.is_some_and(is_overdue)
     })
+}
+
+/// Returns the milliseconds within which a member is expected to follow a new assignment.
+fn patience_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
+    handover_ms(snapshot, member).saturating_add(SLOW_STILL_MS_MIN)
 }
 
 impl<'a> Gather<'a> {
@@ -94,8 +99,31 @@ impl<'a> Gather<'a> {
             .get(&topic)
             .and_then(|view| view.partitions.get(&partition));
         let is_quiet = view.is_some_and(|view| view.quiet_since_ms.is_some());
-        members.get(to).is_some_and(MemberView::takes)
-            && (is_quiet || !is_unresponsive(self.snapshot, to) || !members.iter().any(is_better))
+        let Some(receiver) = members.get(to) else {
+            return false;
+        };
+        self.is_grant_recent((topic, partition), loose, receiver)
+            || (receiver.takes()
+                && (is_quiet || !is_unresponsive(self.snapshot, to) || !members.iter().any(is_better)))
+    }
+
+    /// Returns whether a receiver keeps its pending grant however unresponsive it looks.
+    ///
+    /// It has as long as the slots had been without an owner before. That time doubles with each receiver, so
+    /// it outgrows any rebalance callback.
+    fn is_grant_recent(&self, place: Place, loose: &Loose, receiver: &MemberView) -> bool {
+        let least_ms = match receiver.state {
+            MemberState::Idle | MemberState::Drained | MemberState::Busy => {
+                patience_ms(self.snapshot, receiver)
+            }
+            // A member does not fetch in its callbacks either.
+            MemberState::Paused => 0,
+            MemberState::Stuck | MemberState::Leaving | MemberState::Away => return false,
+        };
+        self.snapshot.granted_ms.get(&place).is_some_and(|&granted_ms| {
+            let unowned_ms = granted_ms.saturating_sub(loose.since_ms);
+            self.age(granted_ms) < unowned_ms.max(least_ms)
+        })
     }
 
     /// Drops the receivers of unowned slots that are unresponsive or would cost a needless revocation. `receivers`

@@ -1,6 +1,6 @@
 //! What revocations cost, and members that do not answer them.
 
-use super::fixture::{TOPIC, World, kinds, refusals, shared_by};
+use super::fixture::{TOPIC, World, divided, kinds, refusals, shared_by};
 use crate::elastic::planner::*;
 
 /// `count` members with 40,960 records each, at a millisecond a record, whose handovers take a second.
@@ -124,4 +124,34 @@ fn an_overdue_revocation_does_not_hold_up_the_slots_of_a_leaver() {
     let mut world = revoking(4);
     world.leave("m3");
     assert_eq!(kinds(&while_m0_revokes(&mut world, 3_000)), [Kind::Merge]);
+}
+
+/// Returns whether stalled m0 keeps a grant of `age_ms`, for slots that had no owner for `unowned_ms` before it.
+fn keeps_grant(state: MemberState, unowned_ms: u64, age_ms: u64) -> bool {
+    let mut world = revoking(3);
+    world.leave("m2");
+    world.wait(unowned_ms + age_ms);
+    world.view("m0").progress.is_stalled = true;
+    let mut snapshot = world.look();
+    snapshot.members.get_mut("m0").unwrap().state = state;
+    let granted_ms = snapshot.now.mono_ms - age_ms;
+    snapshot.granted_ms.insert((TOPIC, 0), granted_ms);
+    let loose = &mut divided(&mut snapshot).loose[0];
+    loose.promised = Some("m0".to_owned());
+    loose.since_ms = granted_ms - unowned_ms;
+    receivers(&plan(&snapshot)).is_empty()
+}
+
+#[test]
+fn a_receiver_that_looks_stalled_has_the_time_of_a_handover_to_take_its_slots() {
+    assert!(keeps_grant(MemberState::Busy, 0, 2_999));
+    assert!(!keeps_grant(MemberState::Busy, 0, 3_000));
+}
+
+#[test]
+fn a_receiver_keeps_its_grant_as_long_as_all_before_it_together() {
+    for state in [MemberState::Busy, MemberState::Paused] {
+        assert!(keeps_grant(state, 20_000, 19_999));
+        assert!(!keeps_grant(state, 20_000, 20_000));
+    }
 }
