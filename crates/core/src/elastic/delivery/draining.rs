@@ -260,12 +260,14 @@ impl Elastic {
             let signs = self
                 .steering
                 .signs(group, &self.ownership, &state.member, tp, now_ms);
-            positions
-                .lowest(tp)
-                .zip(signs.waits_at)
-                .is_none_or(|(lowest, fetched)| {
-                    lowest < fetched && (group.is_returning() || !is_futile(fetched.abs_diff(lowest)))
-                })
+            match positions.lowest(tp).zip(signs.fetched_at) {
+                Some((lowest, fetched)) if lowest < fetched => {
+                    group.is_returning() || !is_futile(fetched.abs_diff(lowest))
+                }
+                // Unless its latest Fetch got no records, it has more than that offset shows.
+                Some(_) => signs.waits_at.is_none(),
+                None => true,
+            }
         })
     }
 }

@@ -23,6 +23,8 @@ pub(in crate::elastic) struct Signs {
     pub(in crate::elastic) has_unused_start: bool,
     /// The log offset at which its latest Fetch got no records.
     pub(in crate::elastic) waits_at: Option<Offset>,
+    /// The log offset of its latest Fetch. It has the records below that.
+    pub(in crate::elastic) fetched_at: Option<Offset>,
 }
 
 impl Steering {
@@ -51,6 +53,7 @@ impl Steering {
             slice_fetched_ms: progress.map_or(0, |progress| progress.slice_fetched_ms),
             has_unused_start: progress.is_some_and(|progress| progress.unused_start.is_some()),
             waits_at: None,
+            fetched_at: None,
         };
         let mut latest_ms = None;
         for (reader, watched) in self.readers.like(member, tp) {
@@ -70,7 +73,8 @@ impl Steering {
                 || (waits && now_ms <= request.until_ms.saturating_add(CONSUMING_SIGN_MS / 4));
             if latest_ms < Some(request.arrived_ms) {
                 latest_ms = Some(request.arrived_ms);
-                signs.waits_at = (chain.is_none() && waits).then_some(request.offset);
+                signs.fetched_at = chain.is_none().then_some(request.offset);
+                signs.waits_at = signs.fetched_at.filter(|_| waits);
                 signs.is_left_out = reader.fetched_ms > request.arrived_ms;
                 signs.is_drained = match chain {
                     Some(chain) => positions.uncommitted(tp, chain) == 0,

@@ -123,6 +123,18 @@ fn a_member_that_is_too_slow_to_catch_up_in_time_is_told_at_once() {
 }
 
 #[test]
+fn a_member_whose_buffer_is_too_full_for_another_fetch_is_told_at_once_too() {
+    for (committed, expected) in [(110, true), (150, false), (300, false)] {
+        let (mut room, [a, b]) = with_two_members("cooperative-sticky");
+        assert_eq!(fetch_at(&mut room.bench, "a", (room.t, 0), 300), Screening::Serve);
+        share(&mut room, How::Divide, [&a, &b]);
+        room.bench.now.mono_ms += 3_000;
+        commit(&mut room, &a, committed);
+        assert_eq!(is_told(&mut room, &a), expected, "{committed}");
+    }
+}
+
+#[test]
 fn a_member_that_has_nothing_left_to_do_is_given_one_commit_interval() {
     let (mut room, a) = about_to_split("cooperative-sticky");
     let told_after = (0..20).position(|_| {
