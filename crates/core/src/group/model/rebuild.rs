@@ -18,7 +18,8 @@ pub(crate) fn rebuild<'a>(groups: impl IntoIterator<Item = (&'a String, &'a Grou
                     });
                 }
                 for (member_id, state) in &consumer.members {
-                    let (group, member_id) = (id.clone(), member_id.clone());
+                    let group = id.clone();
+                    let member_id = member_id.clone();
                     changes.push(GroupChange::Member {
                         group: group.clone(),
                         member: state.member.clone(),
