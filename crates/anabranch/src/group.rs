@@ -82,7 +82,7 @@ enum GroupCommand {
     Enable(enable::Args),
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
     Release(release::Args),
-    /// Split a partition's backlog: give a slice to another member.
+    /// Split a partition now, with or without a backlog.
     Split(elastic::MoveArgs),
     /// Merge slices: one member's slice goes to the others.
     Merge(elastic::MoveArgs),

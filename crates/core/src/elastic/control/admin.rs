@@ -12,7 +12,8 @@ use crate::group::model::{GroupEdit, TopicPartition};
 pub enum Order {
     /// Do what the planner would do now.
     Plan,
-    /// Split a partition for the idle members, however small its backlog and however recent its last split.
+    /// Split a partition for the idle members, however small its backlog and however recent its last split. If that moves
+    /// nothing, split it evenly for the members that have no slice of it.
     Split(TopicPartition),
     /// Merge the slices of a partition, however busy it is.
     Merge(TopicPartition),
@@ -55,12 +56,38 @@ impl Order {
                 moves.any(|one| (one.of.topic, one.of.partition) == tp)
             });
         }
+        if let Self::Split(tp) = order
+            && plan.decisions.is_empty()
+            && plan.uncounted.is_empty()
+        {
+            exclude_without_commit(group, ownership, &mut snapshot, tp);
+            let even = elastic::split_evenly(&snapshot, tp, None);
+            if even != elastic::Plan::default() {
+                plan = even;
+            }
+        }
         let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
         Ordered {
             wanted: counts_wanted(group.view(), ownership, group.topics(), uncounted),
             decisions: plan.decisions,
             refusals: plan.refusals,
         }
+    }
+}
+
+/// Keeps a partition from being split while neither it nor a sibling has a committed offset.
+fn exclude_without_commit(
+    group: &GroupEdit<'_, '_>,
+    ownership: &Ownership,
+    snapshot: &mut Snapshot,
+    tp: TopicPartition,
+) {
+    let mut siblings = ownership.siblings().of(group.id, tp).into_iter();
+    if siblings.all(|tp| ownership.positions(group.view()).committed(tp).is_none())
+        && let Some(topic) = snapshot.topics.get_mut(&tp.0)
+        && let Some(partition) = topic.partitions.get_mut(&tp.1)
+    {
+        partition.excluded = Some("the group has committed no offset in it yet".to_owned());
     }
 }
 

@@ -21,6 +21,7 @@ pub(in crate::elastic) use in_flight::is_unresponsive;
 
 mod candidates;
 mod capacity;
+pub(super) mod even;
 mod in_flight;
 mod slow;
 

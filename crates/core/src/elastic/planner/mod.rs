@@ -66,6 +66,7 @@ pub use counts::{Precision, SlotCounts};
 pub use decision::{
     Change, Decision, How, Kind, Move, Outcome, PassedOver, Refusal, ShareChange, Why, WhyNot,
 };
+pub(super) use gather::even::split_evenly;
 pub(super) use gather::is_unresponsive;
 /// The released name of [`IdleMember`].
 pub use inputs::IdleMember as Needy;

@@ -19,6 +19,12 @@ impl Decision {
         let owner = first.and_then(|moved| moved.from.clone()).unwrap_or_default();
         let to = first.map_or("", |moved| &moved.to);
         match change.kind {
+            Kind::Split if before(change) == 0 => format!(
+                "split {of} into {} even parts, for {}{}",
+                change.shares.len(),
+                list(&change.shares, |share| share.member.clone()),
+                means(change, &owner),
+            ),
             Kind::Split | Kind::Steal => format!(
                 "split {of} because {}: of {} remaining records, {}{}",
                 why(self),

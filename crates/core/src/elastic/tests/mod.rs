@@ -1,5 +1,6 @@
 //! Tests of elastic groups, through the coordinator.
 
+mod admin_requests;
 mod bystanders;
 mod claims;
 mod client_fixture;
