@@ -23,6 +23,7 @@ const READS: &[(&str, &[&str])] = &[
             "docs/reference/config.md",
             "docs/reference/limits.md",
             "docs/reference/metrics.md",
+            "docs/reference/programs.md",
         ],
     ),
     ("anabranch-client", &["crates/tls/tests/fixtures"]),

@@ -5,7 +5,9 @@
 //! describe (slices), split ... explain          -> client::AdminApi  -> Anabranch's HTTP listener
 //! ```
 
+mod connector;
 mod describe;
+mod drill;
 mod elastic;
 mod enable;
 mod list;
@@ -35,6 +37,7 @@ Examples:
   anabranch group reset billing --topic orders:0 --to-datetime 2026-01-31T12:00:00Z --execute
   anabranch group delete billing
   anabranch group enable billing --dry-run                         show the safety checklist
+  anabranch group drill billing                                    test it in staging
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group explain billing                                  why it is split as it is, or not at all
@@ -80,6 +83,8 @@ enum GroupCommand {
     },
     /// Turn splitting on for a group, and declare what its application needs of a partition.
     Enable(enable::Args),
+    /// For staging and CI: do to a running group all that splitting ever will, in about two minutes.
+    Drill(drill::Args),
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
     Release(release::Args),
     /// Split a partition now, with or without a backlog.
@@ -114,6 +119,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Enable(what) => enable::run(&kafka()?, &args.admin, what, format),
+        GroupCommand::Drill(what) => drill::run(&args.admin, what, format),
         GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),

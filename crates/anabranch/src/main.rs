@@ -44,6 +44,7 @@ mod names;
 mod number;
 mod output;
 mod produce;
+mod programs;
 mod quota;
 mod record;
 mod reference;

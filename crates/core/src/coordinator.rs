@@ -11,12 +11,14 @@
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
+//! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
 mod custody;
 mod dead_letters;
 mod deleted_records;
+mod drill;
 mod moves;
 mod planning;
 mod requests;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::group::elastic::{DrillAction, DrillReport};
 use anabranch_core::group::{
     Caller, Connection, Coordinator, Effects, NotSkipped, Notice, Reply, Token, Topics,
 };
@@ -160,6 +161,29 @@ impl<J: Appender> Engine<J> {
         self.group(now, |groups, topics, now| {
             groups.set_paused(now, topics, group, paused)
         })
+    }
+
+    /// Carries out an action of a drill; see [`Node::drill`].
+    ///
+    /// # Errors
+    /// Why nothing was done, as a sentence.
+    pub fn drill(
+        &mut self,
+        now: Now,
+        group: &str,
+        id: u64,
+        action: DrillAction<'_>,
+    ) -> Result<(DrillReport, Outcome), String> {
+        let now = self.node.dated(now);
+        let (report, effects) = self.node.drill(now, group, id, action)?;
+        Ok((report, self.settle(effects)))
+    }
+
+    /// Ends a drill if that is due; see [`Node::review_drill`].
+    pub fn review_drill(&mut self, now: Now, group: &str) -> Outcome {
+        let now = self.node.dated(now);
+        let effects = self.node.review_drill(now, group);
+        self.settle(effects)
     }
 
     /// Has a group go on without a record; see [`Coordinator::skip_record`].

@@ -13,6 +13,7 @@ use super::watch::WatchedGroup;
 use super::{Options, summary};
 use crate::client::{SHARE, STREAMS};
 use crate::output::{argument, grouped, plural};
+use crate::programs;
 
 /// A note says so if records are less than this fraction of the offsets.
 const SPARSE_BELOW: f64 = 0.9;
@@ -110,6 +111,8 @@ pub(super) struct Advice {
     pub(super) partitions: Vec<HotPartition>,
     pub(super) estimates: Vec<Estimate>,
     pub(super) obstacles: Vec<Obstacle>,
+    /// What is known of the ready-made programs that its client ids suggest.
+    pub(super) programs: Vec<String>,
     pub(super) notes: Vec<String>,
     /// Shell commands and comments.
     pub(super) next: Vec<String>,
@@ -158,6 +161,7 @@ impl Advisor<'_> {
             partitions: load.backlogs().into_iter().map(partition).collect(),
             estimates: estimates(&assessment),
             obstacles: self.catalog.obstacles(group, load),
+            programs: programs::sentences(group),
             notes: notes(load, &assessment),
             next: Vec::new(),
             is_measured: true,
@@ -174,11 +178,22 @@ impl Advisor<'_> {
             advice.obstacles.clear();
             advice.notes.clear();
         }
-        advice.next = self.next(&advice, load, &assessment);
+        let is_sink = programs::is_connect_sink(group);
+        if is_sink && advice.verdict <= Verdict::GainsWithMoreMembers {
+            advice.summary += ". Whether that is safe depends on the connector";
+        }
+        advice.next = self.next(&advice, load, &assessment, is_sink);
         advice
     }
 
-    fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
+    fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment, is_sink: bool) -> Vec<String> {
+        let connector = if is_sink { " --connector CLASS" } else { "" };
+        let prefix = if is_sink { "consumer.override." } else { "" };
+        let place = if is_sink {
+            "in the connector's configuration"
+        } else {
+            "first in one member, then in all"
+        };
         let (group, bootstrap) = (argument(&advice.group), argument(self.bootstrap));
         let (client_file, node_file) = if self.has_properties {
             (" --command-config FILE", " --set upstream.config=FILE")
@@ -193,17 +208,19 @@ impl Advisor<'_> {
         };
         let steps = match advice.verdict {
             Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![
-                format!("anabranch group enable {here} {group}"),
-                format!("# its members need bootstrap.servers={}", self.bootstrap),
+                format!("anabranch group enable {here}{connector} {group}"),
+                format!("# its members need {prefix}bootstrap.servers={}", self.bootstrap),
             ],
             Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
                 format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
-                "# set bootstrap.servers to NODE, the address that `serve` prints: first in one member, then in all"
-                    .to_owned(),
-                format!("anabranch group enable -b NODE {group}"),
+                format!("# set {prefix}bootstrap.servers to NODE, the address that `serve` prints: {place}"),
+                format!("anabranch group enable -b NODE{connector} {group}"),
             ],
             Verdict::Unknown if standing == Some(Standing::FixedDelay) => {
-                vec!["# if it does not delay records, give a member's rate:".to_owned(), with_rate]
+                vec![
+                    "# if it does not delay records, give a member's rate:".to_owned(),
+                    with_rate,
+                ]
             }
             Verdict::Unknown if standing == Some(Standing::Overdue) => vec![
                 "# look at that member's log. If it only commits rarely, watch for longer:".to_owned(),

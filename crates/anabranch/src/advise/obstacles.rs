@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::GroupLoad;
 use anabranch_core::elastic::names::{CONNECT_PREFIX, changelog_prefixes, is_changelog};
+use anabranch_core::elastic::programs::is_connect_task;
 use anabranch_core::group::elastic::Reason;
 use anabranch_core::group::state::{ClassicMember, Member};
 use serde::Serialize;
@@ -109,9 +110,10 @@ impl Catalog {
                 "the changelog topic {name} suggests that members keep state by partition"
             ));
         }
-        if group.group.starts_with(CONNECT_PREFIX) {
+        if group.group.starts_with(CONNECT_PREFIX) && !crate::programs::is_connect_sink(group) {
             signs.push(
-                "its id is like that of a Kafka Connect sink, which keeps offsets of its own".to_owned(),
+                "its id is like that of a Kafka Connect sink, whose connector may keep offsets of its own"
+                    .to_owned(),
             );
         }
         if group.assignor == "range" && BTreeSet::from_iter(partitions.values()).len() < partitions.len() {
@@ -158,18 +160,17 @@ fn of_member(group: &GroupDescription, member: &GroupMember) -> Option<String> {
         return Some("Kafka Streams keeps state by partition".to_owned());
     }
     let is_classic = group.kind == "Classic" && !group.assignor.is_empty();
-    let member = Member {
-        client_id: member.client_id.clone(),
+    // `group enable --connector` can admit a task of Kafka Connect, but not its assignor.
+    let client_id = Some(member.client_id.clone()).filter(|id| !is_connect_task(id));
+    let as_seen = Member {
+        client_id: client_id.unwrap_or_default(),
         classic: is_classic.then(|| ClassicMember {
             session_timeout_ms: 0,
             protocols: vec![group.assignor.clone()],
         }),
         ..Member::default()
     };
-    let why = member.eligibility().err()?;
-    matches!(
-        why.reason,
-        Reason::Connect | Reason::ClientUnfit | Reason::CustomAssignor
-    )
-    .then(|| format!("member {}: {}", member.client_id, why.text))
+    let why = as_seen.eligibility().err()?;
+    matches!(why.reason, Reason::ClientUnfit | Reason::CustomAssignor)
+        .then(|| format!("member {}: {}", member.client_id, why.text))
 }

@@ -123,7 +123,8 @@ fn groups_that_the_broker_would_not_split_are_named() {
         ("RoundRobinAssigner", "kafkajs", Verdict::Gains),
         ("stream", "app", Verdict::CannotBeSplit),
         ("our-own", "app", Verdict::CannotBeSplit),
-        ("range", "connector-consumer-s3-0", Verdict::CannotBeSplit),
+        ("range", "connector-consumer-s3-0", Verdict::Gains),
+        ("our-own", "connector-consumer-s3-0", Verdict::CannotBeSplit),
         ("anabranch-default-0", "anabranch", Verdict::AlreadyMoved),
     ] {
         let mut group = group(4, 1);
@@ -143,4 +144,25 @@ fn other_types_of_group_are_named_as_what_they_are() {
         let advice = uniform(group, &[]);
         assert!(advice.verdict == Verdict::CannotBeSplit && advice.summary.starts_with(words));
     }
+}
+
+#[test]
+fn a_ready_made_program_is_named_with_its_settings() {
+    for (client_id, words) in [
+        ("connector-consumer-orders-0", "depends on the connector"),
+        ("otel-collector", "message_marking.after"),
+        ("ClickHouse-host-db-table", "ReplacingMergeTree"),
+        ("rdkafka", "If this is rsyslog"),
+    ] {
+        let mut group = group(4, 1);
+        group.members[0].client_id = client_id.to_owned();
+        let advice = uniform(group, &[100]);
+        assert!(advice.programs[0].contains(words), "{:?}", advice.programs);
+        assert_eq!(advice.estimates[0].split_ms, DrainTime::Ms(104_000));
+        assert_eq!(
+            advice.next.concat().contains("--connector CLASS"),
+            client_id.starts_with("connector")
+        );
+    }
+    assert_eq!(uniform(group(4, 1), &[100]).programs, [""; 0]);
 }

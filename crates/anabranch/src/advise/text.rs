@@ -133,6 +133,9 @@ fn details(advice: &Advice) -> String {
             .map(|one| format!("{}; `group enable` overrides this", one.text))
             .collect(),
     );
+    if !advice.estimates.is_empty() {
+        field("program", advice.programs.clone());
+    }
     field("note", advice.notes.clone());
     field("next", advice.next.clone());
     text

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{
-    Cluster, Decisions, DiskSpace, Group, Health, Order, Overview, QueueWish, Queues, Refusal, Skip,
+    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, Overview, QueueWish,
+    Queues, Refusal, Skip,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -281,6 +282,11 @@ impl AdminApi {
     pub(crate) fn switch(&self, group: &str, verb: &str) -> Outcome<Decisions> {
         let nothing = serde_json::Map::new();
         self.post(&format!("groups/{}/{verb}", escape(group)), &nothing)
+    }
+
+    /// Carries out an action of a drill.
+    pub(crate) fn drill(&self, group: &str, request: &DrillRequest) -> Outcome<DrillStatus> {
+        self.post(&format!("groups/{}/drill", escape(group)), request)
     }
 
     /// Has a group go on without a record.

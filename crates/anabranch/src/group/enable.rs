@@ -2,13 +2,15 @@
 
 use serde::Serialize;
 
+use super::connector;
 use super::signs::Signs;
-use crate::checklist;
 use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format};
+use crate::{checklist, programs};
 
 const MODE: &str = "slices";
+const CONNECTOR_KEY: &str = "elastic.connector";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -18,6 +20,12 @@ pub(super) struct Args {
     /// What the application needs of a partition. key: the order of each key, and nothing else. none: nothing, so even one key is spread over the members.
     #[arg(long, default_value = "key", value_parser = ["key", "none"])]
     order: String,
+    /// For a Kafka Connect sink: its connector.class. One that is never safe is rejected.
+    #[arg(long, value_name = "CLASS", value_parser = connector::class)]
+    connector: Option<String>,
+    /// Confirm that you have checked a connector that is unknown, or safe only with certain settings.
+    #[arg(long, requires = "connector")]
+    vouch: bool,
     /// Only show the safety checklist, and the signs against a split that the broker has seen in this group.
     #[arg(long)]
     dry_run: bool,
@@ -31,6 +39,10 @@ struct Declaration<'a> {
     order: &'a str,
     vouched_for: Vec<&'static str>,
     dry_run: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connector: Option<&'a str>,
+    /// What is known of the connector, or of the programs that the client ids suggest.
+    programs: Vec<String>,
     /// Only in a dry run.
     #[serde(flatten)]
     signs: Option<Signs>,
@@ -39,6 +51,7 @@ struct Declaration<'a> {
 /// Stores mode and order in one request, and prints what they declare. A dry run stores nothing.
 pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) -> Outcome {
     let group = &args.group;
+    let programs = check_programs(admin, args)?;
     let signs = if args.dry_run {
         Some(Signs::read(admin, url, group)?)
     } else {
@@ -51,6 +64,8 @@ pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
         order: &args.order,
         vouched_for: checklist::requirements(&args.order),
         dry_run: args.dry_run,
+        connector: args.connector.as_deref(),
+        programs,
         signs,
     };
     if format == Format::Json {
@@ -73,12 +88,55 @@ pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     Ok(())
 }
 
-fn store(admin: &Admin, Args { group, order, .. }: &Args) -> Outcome {
-    let changes =
-        [("elastic.mode", MODE), ("elastic.order", order.as_str())].map(|(name, value)| ConfigChange {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-        });
+/// Returns what is known of the group's program. Fails for a Kafka Connect sink that may not be enabled so.
+fn check_programs(admin: &Admin, args: &Args) -> Outcome<Vec<String>> {
+    if let Some(class) = &args.connector {
+        connector::check_possible(class)?;
+        let sentence = connector::sentence(class);
+        if args.vouch || !connector::needs_vouching(class) {
+            return Ok(vec![sentence]);
+        }
+        if args.dry_run {
+            return Ok(vec![format!("{sentence}. Enabling it takes --vouch")]);
+        }
+        return Err(Failure::failed(sentence).hint("once you have checked that, add --vouch"));
+    }
+    // Enabling needs no permission to describe the group, and the broker checks its members anyway.
+    let Ok(Some(found)) = super::find(admin, &args.group) else {
+        return Ok(Vec::new());
+    };
+    if args.dry_run {
+        return Ok(programs::sentences(&found));
+    }
+    if !programs::is_connect_sink(&found) {
+        return Ok(programs::named(&found));
+    }
+    let configs = admin
+        .configs_of(ConfigOwner::Group(&args.group))?
+        .unwrap_or_default();
+    match configs
+        .iter()
+        .find(|one| one.name == CONNECTOR_KEY && !one.value.is_empty())
+    {
+        Some(stored) => {
+            connector::check_possible(&stored.value).map(|()| vec![connector::sentence(&stored.value)])
+        }
+        None => Err(Failure::failed(format!(
+            "group \"{}\" belongs to a Kafka Connect sink, whose safety depends on its connector",
+            args.group
+        ))
+        .hint("name its connector.class with --connector CLASS")),
+    }
+}
+
+fn store(admin: &Admin, args: &Args) -> Outcome {
+    let group = &args.group;
+    let mut settings = vec![("elastic.mode", MODE), ("elastic.order", args.order.as_str())];
+    settings.extend(args.connector.as_deref().map(|class| (CONNECTOR_KEY, class)));
+    let changes = Vec::from_iter(settings.into_iter().map(|(name, value)| ConfigChange {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+    }));
     admin
         .alter_configs_of(ConfigOwner::Group(group), &changes)?
         .map_err(|error| error.failure(&format!("enable splitting for group \"{group}\"")))?;
@@ -93,6 +151,7 @@ impl Declaration<'_> {
             "Group {group} has elastic.mode={MODE} and elastic.order={order}. You have vouched that its application"
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
+        lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.push(format!(
             "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
         ));
@@ -108,7 +167,12 @@ impl Declaration<'_> {
             "Group {group} would get elastic.mode={MODE} and elastic.order={order}. Check that its application"
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
+        lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(signs.lines());
+        lines.push(format!(
+            "In staging, `anabranch group drill {}` puts most items to the test.",
+            output::argument(group)
+        ));
         lines
     }
 }

@@ -18,6 +18,8 @@ mod demo;
 #[cfg(test)]
 mod disk;
 #[cfg(test)]
+mod drill;
+#[cfg(test)]
 mod elastic;
 #[cfg(test)]
 mod groups;

@@ -171,8 +171,33 @@ fn holds(page: &str, made: &str) {
     );
 }
 
+/// Returns the page of ready-made programs, with the code's rows in its first table.
+fn page_of_programs() -> String {
+    let code = |name: &&str| format!("`{name}{}`", if name.ends_with('-') { "*" } else { "" });
+    let rows = String::from_iter(anabranch_core::elastic::programs::PROGRAMS.iter().map(|program| {
+        let names = Vec::from_iter(program.classes.iter().chain(&program.client_id).map(code)).join(", ");
+        let evidence = program
+            .run_version
+            .map_or("read".to_owned(), |version| format!("run: {version}"));
+        let cells = [
+            program.name,
+            program.safety.words(),
+            program.reason,
+            program.settings,
+            &evidence,
+            &names,
+        ];
+        format!("| {} |\n", cells.join(" | "))
+    }));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/programs.md");
+    let page = fs::read_to_string(path).unwrap();
+    let (head, rest) = page.split_once("---|\n").unwrap();
+    format!("{head}---|\n{rows}\n{}", rest.split_once("\n\n").unwrap().1)
+}
+
 #[test]
 fn the_pages_of_reference_are_up_to_date() {
+    holds("reference/programs.md", &page_of_programs());
     holds(
         "reference/config.md",
         &run(&["config", "reference"]).expect(0).text(),

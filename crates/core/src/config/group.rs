@@ -1,6 +1,6 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
-use super::ConfigType::{Boolean, Int};
+use super::ConfigType::{Boolean, Int, String};
 use super::{Check, ConfigKey, elastic, share};
 
 /// All group keys, in name order.
@@ -15,6 +15,10 @@ pub const KEYS: &[ConfigKey] = &[
         .from(&[("group.consumer.session.timeout.ms", 1)]),
     elastic::GROUP_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.group,
+    ConfigKey::new("elastic.connector", String, Some(""), Check::Any,
+        "The connector.class of the Kafka Connect sink that the group belongs to, as `anabranch group enable --connector` \
+         sets it. Connect's tasks are split only with this and a declared elastic.order, and never if the connector is \
+         known to be unsafe with any settings."),
     elastic::FENCE_TIMEOUT.group,
     elastic::HANDOVER.group,
     elastic::GROUP_INTERVAL,

@@ -182,7 +182,8 @@ impl Coordinator {
             return (None, step.effects);
         };
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
-            order.plan(group, (&elastic.control, &elastic.ownership), snapshot)
+            let is_drill = elastic.drills.is_in_charge(group.id);
+            order.plan(group, (&elastic.control, &elastic.ownership), snapshot, is_drill)
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             for decision in &result.decisions {
@@ -362,6 +363,7 @@ impl Coordinator {
             }
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
+            snapshot.paused |= elastic.drills.is_in_charge(group.id);
             if let Some(obstacle) = group.view().passed().and_then(|passed| passed.obstacle.as_ref()) {
                 for topic in snapshot.topics.values_mut() {
                     topic.excluded.get_or_insert_with(|| obstacle.clone());
@@ -378,7 +380,13 @@ impl Coordinator {
     }
 
     /// Logs a decision, starts its moves, and tracks its handover.
-    fn apply_decision(&mut self, step: &mut Step<'_>, group: &str, decision: Decision, counts: &dyn Counts) {
+    pub(super) fn apply_decision(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        decision: Decision,
+        counts: &dyn Counts,
+    ) {
         let change = decision.change.clone();
         let number = self
             .inner

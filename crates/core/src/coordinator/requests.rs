@@ -1,4 +1,4 @@
-//! Kafka's group APIs and the coordinator's timers. All of these go straight to [`crate::group`].
+//! Kafka's group APIs and the coordinator's timers. All of these go straight to [`crate::group`]; a drill only watches.
 
 use anabranch_wire::ErrorCode;
 
@@ -47,6 +47,8 @@ impl Coordinator {
         caller: &Caller,
         request: &Heartbeat,
     ) -> (ErrorCode, Effects) {
+        let drills = &mut self.inner.parts_mut().1.drills;
+        drills.heartbeat(now.mono_ms, &request.group_id, &request.member_id);
         self.inner.heartbeat(now, topics, caller, request)
     }
 
@@ -64,6 +66,8 @@ impl Coordinator {
         caller: &Caller,
         request: &ConsumerHeartbeat,
     ) -> (Result<ConsumerHeartbeatAnswer, Refused>, Effects) {
+        let drills = &mut self.inner.parts_mut().1.drills;
+        drills.heartbeat(now.mono_ms, &request.group_id, &request.member_id);
         self.inner.consumer_heartbeat(now, topics, fresh, caller, request)
     }
 
@@ -76,7 +80,13 @@ impl Coordinator {
         caller: &Caller,
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
-        self.inner.commit(now, topics, caller, request)
+        let (response, effects) = self.inner.commit(now, topics, caller, request);
+        let (model, elastic) = self.inner.parts_mut();
+        let group = model.view(&request.group_id);
+        elastic
+            .drills
+            .commit_handled(group, topics, &request.member_id, &response);
+        (response, effects)
     }
 
     /// Handles one group of an OffsetFetch. A group that does not exist has no offsets, which is no error.

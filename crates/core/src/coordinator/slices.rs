@@ -137,7 +137,8 @@ impl Coordinator {
     /// Finds where a Fetch of a slice offset reads. Changes nothing.
     pub fn locate_slice(&self, key: TopicPartition, at: SliceOffset) -> SliceFetch {
         let elastic = self.elastic();
-        elastic.delivery.locate(self.model(), &elastic.ownership, key, at)
+        let found = elastic.delivery.locate(self.model(), &elastic.ownership, key, at);
+        elastic.drills.hold_back(self.model(), key, found)
     }
 
     /// Returns whether an empty response to a Fetch of a slice has the requested offset as its high watermark, which
@@ -180,9 +181,14 @@ impl Coordinator {
         read: (&[Record], Offset),
     ) -> (Result<Reserved, Refusal>, Effects) {
         self.edit(now, topics, group, |elastic, group| {
-            elastic
+            let reserved = elastic
                 .delivery
-                .reserve(group, &mut elastic.ownership, key, plan, read)
+                .reserve(group, &mut elastic.ownership, key, plan, read)?;
+            let sent = read.0.partition_point(|record| record.offset < reserved.end);
+            elastic
+                .drills
+                .delivered(group.view(), key, plan, read.0.split_at(sent).0);
+            Ok(reserved)
         })
     }
 

@@ -29,6 +29,15 @@ pub(super) fn enable_hint(group: &str) -> String {
     )
 }
 
+/// Returns the refusal of a Kafka Connect task in a group that names no connector.
+pub(super) fn connector_hint(group: &str) -> String {
+    format!(
+        "whether a Kafka Connect sink may be split depends on its connector: run `anabranch group enable {} --connector \
+         CLASS`",
+        argument(group)
+    )
+}
+
 /// Returns a group id as the argument of a command, or a placeholder.
 fn argument(group: &str) -> &str {
     // A client chooses the id, and an operator pastes this command into a shell.

@@ -200,6 +200,9 @@ impl Hooks for Elastic {
         commit: &Plain,
         rebalance: &mut Rebalance,
     ) -> Option<ErrorCode> {
+        if !committer.is_transactional && self.drills.rejects(group.id, tp, commit.offset) {
+            return Some(ErrorCode::RebalanceInProgress);
+        }
         let owner = (tp, committer.member_id);
         if super::delivery::reset_by_commit(group, &mut self.ownership, owner, commit.offset) {
             return Some(ErrorCode::None);

@@ -13,6 +13,7 @@
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
+//! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
 //! `inference` has all guesses about what an application needs. The parts ask it, except for a declared group.
 //!
@@ -29,6 +30,7 @@ pub(crate) mod clients;
 pub(crate) mod control;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
+pub(crate) mod drill;
 mod estimator;
 mod gain;
 mod hooks;
@@ -37,6 +39,7 @@ pub mod names;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;
+pub mod programs;
 mod sibling_view;
 pub(crate) mod skip;
 pub(crate) mod starts;
@@ -64,6 +67,7 @@ pub(crate) struct Elastic {
     pub(crate) starts: starts::StartLookups,
     pub(crate) control: Control,
     pub(crate) dead_letters: dead_letters::DeadLetters,
+    pub(crate) drills: drill::Drills,
 }
 
 impl Elastic {

@@ -89,6 +89,7 @@ pub mod elastic {
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::inference::GapLimit;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screening};

@@ -36,6 +36,10 @@ pub trait Topics {
     fn allows(&self, _origin: &str, _operation: Operation, _topic: TopicId) -> bool {
         true
     }
+    /// Returns `elastic.connector` of a group, if it is set.
+    fn connector(&self, _group: &str) -> Option<&str> {
+        None
+    }
     /// Returns whether a share group has this id, which no other group may then have.
     fn is_share_group(&self, _group: &str) -> bool {
         false

@@ -32,6 +32,7 @@
 mod appending;
 mod compaction;
 mod configs;
+mod drill;
 mod logs;
 mod observed;
 mod offsets_topic;
@@ -119,6 +120,7 @@ pub struct Node {
     state: State,
     logs: logs::Logs,
     groups: Coordinator,
+    drills: drill::DrillLeases,
     shares: ShareGroups,
     transactions: Transactions,
     /// Derived from the configuration.
@@ -172,6 +174,7 @@ impl Node {
             state,
             logs: logs::Logs::new(logs),
             groups,
+            drills: BTreeMap::new(),
             shares: ShareGroups::default(),
             transactions: Transactions::default(),
             settings,
@@ -265,6 +268,7 @@ impl Node {
         let partitions = Partitions {
             state: &self.state,
             logs: &self.logs,
+            drills: &self.drills,
             shares: &self.shares,
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
@@ -277,6 +281,7 @@ impl Node {
         Partitions {
             state: &self.state,
             logs: &self.logs,
+            drills: &self.drills,
             shares: &self.shares,
             layers: self.layers(),
             settings: &self.settings,

@@ -21,6 +21,7 @@ pub struct Partitions<'a> {
     pub(super) state: &'a State,
     pub(super) logs: &'a BTreeMap<LogId, Log>,
     pub(super) layers: Layers<'a>,
+    pub(super) drills: &'a super::drill::DrillLeases,
     pub(super) shares: &'a crate::share::ShareGroups,
     pub(super) settings: &'a BrokerSettings,
 }
@@ -30,11 +31,19 @@ impl Partitions<'_> {
         self.logs.get(&self.state.topic_by_id(topic)?.log(partition)?)
     }
 
+    /// Returns the settings of a group's drill, or else its own.
+    fn elastic_configs(&self, group: &str) -> &Values {
+        let of_drill = self.drills.get(group).map(|lease| &lease.configs);
+        of_drill
+            .or_else(|| self.state.group_configs(group))
+            .unwrap_or(&NONE)
+    }
+
     /// The keys of a topic in a group, if either has one of its own. Most have none, and every commit asks.
     fn own_keys(&self, group: &str, topic: TopicId) -> Option<ElasticKeys<'_>> {
         let topic = self.state.topic_by_id(topic);
         let of_topic = topic.map_or(&NONE, |topic| &topic.configs);
-        let of_group = self.state.group_configs(group).unwrap_or(&NONE);
+        let of_group = self.elastic_configs(group);
         let is_own = has_elastic_key(of_topic) || has_elastic_key(of_group);
         is_own.then(|| ElasticKeys::new(of_topic, of_group, self.layers))
     }
@@ -85,6 +94,11 @@ impl Topics for Partitions<'_> {
 
     fn dead_letter_topic(&self, group: &str) -> Option<&str> {
         super::shares::dead_letter_topic(self.state.group_configs(group)?)
+    }
+
+    fn connector(&self, group: &str) -> Option<&str> {
+        let class = self.elastic_configs(group).get("elastic.connector")?.trim();
+        (!class.is_empty()).then_some(class)
     }
 
     fn is_share_group(&self, group: &str) -> bool {

@@ -238,6 +238,7 @@ impl Node {
             state,
             logs,
             groups,
+            drills,
             shares,
             settings,
             queue_watches,
@@ -246,6 +247,7 @@ impl Node {
         let partitions = Partitions {
             state,
             logs,
+            drills,
             shares,
             layers: layers(options, state),
             settings,

@@ -142,7 +142,7 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         [
             "groups",
             _,
-            "split" | "merge" | "pause" | "resume" | "enable" | "release",
+            "split" | "merge" | "pause" | "resume" | "enable" | "release" | "drill",
         ] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
         ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],

@@ -25,6 +25,7 @@
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
 //! | `checklist` | what an application must fulfil to be split |
+//! | `drill` | the actions of `group drill` |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
 //!
@@ -41,6 +42,7 @@ pub mod checklist;
 mod custody;
 mod decisions;
 mod decoder;
+mod drill;
 mod durably;
 mod events;
 mod groups;

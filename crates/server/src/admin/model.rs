@@ -8,6 +8,7 @@
 
 mod broker;
 mod custody;
+mod drill;
 mod gain;
 mod health;
 mod messages;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
+pub use drill::{DrillMember, DrillRequest, DrillStatus};
 pub use gain::Gain;
 pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
 pub use messages::{DecodedText, Header, Message, Messages, Text};

@@ -123,6 +123,8 @@ fn operations() -> Vec<Operation> {
             "Reset the committed offsets of a group without members, or show what that would do",
         )
         .body::<model::ResetOrder>(),
+        post::<model::DrillStatus>("/api/v1/groups/{group}/drill", "Carry out one action of `anabranch group drill`")
+            .body::<model::DrillRequest>(),
         post::<model::Skip>("/api/v1/groups/{group}/skip", "Keep one record from a group")
             .body::<model::Skip>(),
         post::<model::Cluster>("/api/v1/cluster/nodes/{node}/drain", "Have a node give its work away, and take none (upstream mode)"),

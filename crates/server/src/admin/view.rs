@@ -81,7 +81,7 @@ fn elastic(core: &Core, group: &str, snapshot: &Snapshot) -> Elastic {
         mode: mode_name(mode).to_owned(),
         eligible: reason.is_none(),
         reason,
-        paused: snapshot.paused,
+        paused: state.is_some_and(|state| state.paused),
         never_split: state.and_then(|state| state.never_split.clone()),
         gain: snapshot.gain().map(Into::into),
     }

@@ -4,6 +4,7 @@ use std::sync::PoisonError;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::Snapshot;
+use anabranch_core::group::elastic::{DrillAction, DrillReport};
 use anabranch_core::group::{CountWanted, Order, Ordered, PlanningPass};
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_engine::counting::{CountTask, Counted};
@@ -11,6 +12,17 @@ use anabranch_engine::recalling::RecallTask;
 
 use super::EngineHost;
 use super::portions::PORTION;
+
+/// The result of a drill's action.
+pub(crate) struct Drilled {
+    pub(crate) report: DrillReport,
+    /// The time on the clock of the report.
+    pub(crate) now_ms: u64,
+    /// Whether the group had no drill, so that no task calls [`EngineHost::review_drill`] yet.
+    pub(crate) needs_reviews: bool,
+    /// The entry that the response must wait for.
+    pub(crate) after: Lsn,
+}
 
 impl EngineHost {
     /// Asks the planner; returns what is to be counted before it can say more.
@@ -80,6 +92,28 @@ impl EngineHost {
         let (exists, outcome) = core.engine.set_paused(now, group, paused);
         let after = self.pass_on(&mut core, outcome);
         exists.then_some(after)
+    }
+
+    /// Carries out an action of a drill. Fails with a sentence.
+    pub(crate) fn drill(&self, group: &str, id: u64, action: DrillAction<'_>) -> Result<Drilled, String> {
+        let (mut core, now) = self.lock_for_groups();
+        let before = core.node().state_lsn();
+        let needs_reviews = !core.node().has_drill(group);
+        let (report, outcome) = core.engine.drill(now, group, id, action)?;
+        Ok(Drilled {
+            report,
+            now_ms: now.mono_ms,
+            needs_reviews,
+            after: self.pass_on_decisions(&mut core, before, outcome),
+        })
+    }
+
+    /// Ends a group's drill if that is due. Returns whether it still has one.
+    pub(crate) fn review_drill(&self, group: &str) -> bool {
+        let (mut core, now) = self.lock_for_groups();
+        let outcome = core.engine.review_drill(now, group);
+        self.pass_on(&mut core, outcome);
+        core.node().has_drill(group)
     }
 
     /// Takes what a member had been handed before the broker was started.

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::Clients;
 use super::client_profile::{Recognised, Since};
 use super::framework::{AIOKAFKA_OF_FASTSTREAM, Framework};
+use super::{Admission, Clients};
 use crate::elastic::Mode;
-use crate::elastic::caveats::enable_hint;
-use crate::elastic::inference::{Inference, exclusion, split_mode};
+use crate::elastic::caveats::{connector_hint, enable_hint};
+use crate::elastic::inference::{exclusion, split_mode};
+use crate::elastic::programs::is_connect_task;
 use crate::group::Topics;
 use crate::group::assign::Assignor;
 use crate::group::model::GroupView;
@@ -44,7 +45,7 @@ pub enum Reason {
     ClientLed,
     /// A member asks for an assignor that the broker does not know.
     CustomAssignor,
-    /// A member is a task of Kafka Connect, which keeps offsets of its own.
+    /// A member is a task of Kafka Connect, and its connector is not named or not safe.
     Connect,
     /// A member's client is not on the list.
     UnknownClient,
@@ -63,7 +64,7 @@ pub enum Reason {
 }
 
 impl Ineligible {
-    fn new(reason: Reason, text: impl Into<String>) -> Self {
+    pub(super) fn new(reason: Reason, text: impl Into<String>) -> Self {
         Self {
             reason,
             member: None,
@@ -71,7 +72,7 @@ impl Ineligible {
         }
     }
 
-    fn of(self, member: &Member) -> Self {
+    pub(super) fn of(self, member: &Member) -> Self {
         Self {
             member: Some(member.member_id.clone()),
             ..self
@@ -142,27 +143,14 @@ impl Member {
     /// Whether the member may hold a share, as far as its client goes. Static members and subscriptions by regular
     /// expression are as good as others: who holds what is the broker's decision in any case.
     pub fn eligibility(&self) -> Result<(), Ineligible> {
+        if is_connect_task(&self.client_id) {
+            return Err(Ineligible::new(Reason::Connect, connector_hint("GROUP")).of(self));
+        }
         self.check_client().map_err(|ineligible| ineligible.of(self))
     }
 
-    /// Checks the member's client like [`Self::eligibility`], but admits an untested one to a declared group.
-    pub(in crate::elastic) fn eligibility_under(
-        &self,
-        inference: Option<Inference<'_>>,
-    ) -> Result<(), Ineligible> {
-        match self.eligibility() {
-            Err(why) if self.is_only_untested(why.reason) => inference.map_or(Ok(()), |inference| {
-                Err(Ineligible {
-                    text: inference.refusal(&why.text),
-                    ..why
-                })
-            }),
-            verdict => verdict,
-        }
-    }
-
     /// Returns whether a client that is rejected for `reason` is not known to break on slices.
-    fn is_only_untested(&self, reason: Reason) -> bool {
+    pub(super) fn is_only_untested(&self, reason: Reason) -> bool {
         use super::Family::{JavaClassic, KafkaPython2};
         let habits = self.recognised().habits();
         match reason {
@@ -177,12 +165,7 @@ impl Member {
         }
     }
 
-    fn check_client(&self) -> Result<(), Ineligible> {
-        // What a sink connector's consumers are called unless somebody overrides it.
-        if self.client_id.starts_with("connector-consumer-") {
-            let text = "its client id is that of a Kafka Connect task, which keeps offsets of its own";
-            return Err(Ineligible::new(Reason::Connect, text));
-        }
+    pub(super) fn check_client(&self) -> Result<(), Ineligible> {
         let framework = Framework::of(&self.client_id);
         if framework == Some(Framework::Faust) {
             let text = "Faust keeps state by partition, and works out its commits from consecutive offsets, which a \
@@ -339,10 +322,10 @@ impl Clients {
             Some((id, why)) => Err(why.refuses(id)),
             None if group.members().next().is_none() => found.eligibility(),
             None => {
-                let inference = Inference::of(group, topics);
+                let admission = Admission::of(group, topics);
                 group
                     .members()
-                    .try_for_each(|state| check_member(state, inference))
+                    .try_for_each(|state| check_member(state, admission))
             }
         }
     }
@@ -393,18 +376,18 @@ pub(in crate::elastic) fn member_eligibility(
     group: GroupView<'_>,
     state: &MemberState,
     indistinct: &BTreeMap<String, Indistinct>,
-    inference: Option<Inference<'_>>,
+    admission: Admission<'_>,
 ) -> Result<(), Ineligible> {
     check_mark(group)?;
     let id = &state.member.member_id;
     match indistinct.get(id) {
         Some(why) => Err(why.refuses(id.clone())),
-        None => check_member(state, inference),
+        None => check_member(state, admission),
     }
 }
 
-fn check_member(state: &MemberState, inference: Option<Inference<'_>>) -> Result<(), Ineligible> {
-    state.member.eligibility_under(inference)?;
+fn check_member(state: &MemberState, admission: Admission<'_>) -> Result<(), Ineligible> {
+    admission.check(&state.member)?;
     state.check_asks()
 }
 

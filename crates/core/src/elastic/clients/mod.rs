@@ -20,6 +20,7 @@
 //! rebuilt as clients reconnect.
 
 mod absence;
+mod admission;
 mod asker;
 mod certain;
 mod client_profile;
@@ -37,6 +38,7 @@ mod transactional;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+pub(super) use admission::Admission;
 pub use asker::{Asker, Identity};
 pub(crate) use certain::Certain;
 pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};

@@ -31,12 +31,13 @@ pub struct Ordered {
 }
 
 impl Order {
-    /// Asks the planner what to do about this request. Applies nothing.
+    /// Asks the planner what to do about this request. Applies nothing. A drill splits evenly whatever the backlog.
     pub(crate) fn plan(
         self,
         group: &GroupEdit<'_, '_>,
         (control, ownership): (&Control, &Ownership),
         mut snapshot: Snapshot,
+        is_drill: bool,
     ) -> Ordered {
         let is_ordered = matches!(self, Self::Split(_));
         control
@@ -49,7 +50,15 @@ impl Order {
             Self::Merge(tp) => Self::Merge(first(tp)),
         };
         lift_limits(&mut snapshot, order);
-        let mut plan = elastic::plan(&snapshot);
+        let mut plan = if is_drill && is_ordered {
+            elastic::Plan::default()
+        } else {
+            elastic::plan(&snapshot)
+        };
+        if let Self::Merge(_) = order {
+            plan.refusals
+                .retain(|refusal| !matches!(refusal.inputs, elastic::Inputs::Divide(_)));
+        }
         if let Self::Split(tp) | Self::Merge(tp) = order {
             plan.decisions.retain(|decision| {
                 let mut moves = decision.change.moves.iter();
@@ -112,6 +121,9 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
         && let Some(partition) = topic.partitions.get_mut(&tp.1)
     {
         topic.settings.merge_delay_ms = 0;
+        // Otherwise a member that has caught up would steal first, which keeps the merge from being planned.
+        topic.settings.split_min_remaining = u64::MAX;
+        topic.settings.steal_min_remaining = u64::MAX;
         partition.quiet_since_ms = Some(snapshot.now.mono_ms);
     }
 }

@@ -8,12 +8,10 @@ use anabranch_wire::slot::{Slot, SlotRule};
 use super::traffic::Traffic;
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound, SliceId};
-use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
+use crate::elastic::clients::{Admission, Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::estimator::Work;
-use crate::elastic::inference::{
-    Inference, exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode,
-};
+use crate::elastic::inference::{exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode};
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
@@ -74,7 +72,7 @@ impl Control {
             }
         }
         self.traffic.describe(group, ownership, &mut snapshot);
-        let inference = Inference::of(view, group.topics());
+        let admission = Admission::of(view, group.topics());
         let indistinct = clients.indistinct(view);
         let mut loads = Load::of_members(view, &snapshot, (ownership, &self.traffic));
         let batch_records = delivery.estimators.batch_records(view.id);
@@ -105,7 +103,7 @@ impl Control {
                 state,
                 since_ms: estimator.state_since_ms(),
                 is_static: member.member.instance_id.is_some(),
-                eligibility: match member_eligibility(view, member, &indistinct, inference) {
+                eligibility: match member_eligibility(view, member, &indistinct, admission) {
                     Ok(()) => Eligibility::Yes,
                     Err(why) => Eligibility::No(why.text),
                 },

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::Inference;
+use crate::elastic::caveats::connector_hint;
 use crate::elastic::clients::{Family, Reason};
 use crate::elastic::names::{CHANGELOG_SUFFIX, CONNECT_PREFIX, changelog_prefixes, is_changelog};
+use crate::elastic::programs::is_connect_task;
 use crate::group::Topics;
 use crate::group::model::GroupView;
 
@@ -12,6 +14,12 @@ impl Inference<'_> {
     /// Returns the first such sign, as a refusal.
     pub(in crate::elastic) fn partition_state(self) -> Option<(Reason, String)> {
         let (group, topics) = (self.group, self.topics);
+        if group
+            .members()
+            .any(|state| is_connect_task(&state.member.client_id))
+        {
+            return Some((Reason::Connect, connector_hint(group.id)));
+        }
         let (reason, sign) = match connect_sink(group) {
             Some(sign) => (Reason::Connect, sign),
             None => (
@@ -32,7 +40,7 @@ fn connect_sink(group: GroupView<'_>) -> Option<String> {
     is_sink.then(|| {
         format!(
             "the group has Java members and an id that begins with {CONNECT_PREFIX:?}, like a Kafka Connect sink, \
-             which keeps offsets of its own"
+             whose connector may keep offsets of its own"
         )
     })
 }

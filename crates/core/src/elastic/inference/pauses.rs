@@ -73,6 +73,8 @@ impl Inference<'_> {
             snapshot.settings.interval_ms,
         );
         for member in group.members().map(|state| &state.member) {
+            // Moving a whole partition is a revocation too.
+            snapshot.dealt_by_number |= member.revocation_loss().is_some();
             if sources.has_stopped_fetching(member, snapshot)
                 && let Some(view) = snapshot.members.get_mut(&member.member_id)
             {

@@ -7,7 +7,7 @@
 use super::Ownership;
 use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
-use crate::elastic::inference::Inference;
+use crate::elastic::clients::Admission;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
 use crate::slots::SlotSet;
@@ -290,9 +290,8 @@ impl Ownership {
         let slots = SlotSet::all().difference(&withheld.unwrap_or_default());
         self.grants.cancel_partition(group.id, tp);
         let member = group.view().member(member_id);
-        let inference = Inference::of(group.view(), group.topics());
-        let unfit =
-            member.and_then(|state| Some(state.member.eligibility_under(inference).err()?.to_string()));
+        let admission = Admission::of(group.view(), group.topics());
+        let unfit = member.and_then(|state| Some(admission.check(&state.member).err()?.to_string()));
         match unfit.or_else(|| group.view().must_end_splits().map(str::to_owned)) {
             Some(why) => self.end_split(group, tp, &why),
             None if self.may_unsplit(group.view(), group.topics(), tp) => {

@@ -53,3 +53,13 @@ fn a_split_without_a_backlog_needs_the_mode_and_a_commit() {
         assert!(sentence.contains(words), "{sentence}");
     }
 }
+
+#[test]
+fn a_merge_is_made_although_a_member_that_has_caught_up_could_steal() {
+    let mut world = World::with_backlog(&["a", "b"], 600);
+    world.bench.topics.elastic.handover = crate::elastic::Handover::Revoke;
+    world.split("a", "b");
+    world.work("b", 600);
+    assert_eq!(world.request(Order::Merge(world.key())).refusals, []);
+    assert_eq!(world.kinds(), ["fold"]);
+}

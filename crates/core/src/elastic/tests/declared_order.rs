@@ -104,6 +104,8 @@ fn a_declaration_admits_every_client_that_is_not_known_to_break() {
         ("", "orders", true),
         ("my-client 1.0", "rdkafka", true),
         ("apache-kafka-java 2.6.0", "c", true),
+        ("apache-kafka-java 4.3.1", "otel-collector", true),
+        ("sarama v1.45.2", "otel-collector", false),
         ("", "sarama", false),
         ("", "watermill", false),
         ("", "faust-0.15.3", false),
@@ -138,5 +140,33 @@ fn a_client_without_a_name_is_served_so_that_aiokafka_and_kafka_go_cope() {
         let id = room.enter(&caller, JoinGroup { version, ..range() });
         let habits = room.member(&id).habits();
         assert_eq!((habits.not_yet, habits.checks_start), (error, may_be_kafka_go));
+    }
+}
+
+#[test]
+fn a_connect_task_needs_a_declaration_and_a_connector_that_can_be_safe() {
+    const TASK: &str = "connector-consumer-sink-0";
+    for (client_id, connector, is_declared, refusal) in [
+        (TASK, Some("org.example.Sink"), true, None),
+        (
+            TASK,
+            Some("org.example.Sink"),
+            false,
+            Some("enable g --connector CLASS"),
+        ),
+        (TASK, None, true, Some("enable g --connector CLASS")),
+        (TASK, Some("S3Sink"), true, Some("offsets name its files")),
+        ("renamed", Some("S3Sink"), true, Some("offsets name its files")),
+    ] {
+        let mut room = Room::new();
+        let caller = Client::new("apache-kafka-java 4.3.1", client_id, 10).on(0);
+        room.enter(&caller, range());
+        room.fetch(&caller, None, &[0, 1]);
+        room.bench.topics.connector = connector;
+        room.bench.topics.declared.extend(is_declared.then_some(room.t));
+        match refusal {
+            Some(words) => assert!(room.verdict().unwrap_err().text.contains(words), "{words}"),
+            None => assert_eq!(room.verdict(), Ok(())),
+        }
     }
 }

@@ -9,6 +9,7 @@ mod commit_metadata;
 mod declared_order;
 mod deleted_records;
 mod draining;
+mod drill;
 mod eligibility;
 mod ending_splits;
 mod fetch_watchdog;

@@ -187,3 +187,16 @@ fn a_placed_partition_does_not_take_its_owner_s_other_one_along() {
     }
     assert_eq!((world.partitions("a"), world.partitions("b")), (vec![0], vec![1]));
 }
+
+#[test]
+fn no_partition_is_revoked_from_a_collector_until_its_group_is_declared() {
+    let mut world = World::of_partitions(&["a"], &[10_000, 10_000, 0, 0]);
+    world.bench.client_id = Some("otel-collector".to_owned());
+    world.join("b");
+    world.calm();
+    world.let_pass(4);
+    assert_eq!(world.placed(), 0);
+    world.bench.topics.declared = vec![world.key().0];
+    world.let_pass(4);
+    assert_eq!(world.placed(), 1);
+}

@@ -68,6 +68,8 @@ pub(crate) struct Bench {
     pub(crate) notices: Vec<Notice>,
     /// The library of KIP-848 members, if not that of [`Bench::caller`].
     pub(crate) software: Option<crate::group::elastic::ClientSoftware>,
+    /// Replaces the client id in their heartbeats.
+    pub(crate) client_id: Option<String>,
     ids: u64,
     tokens: u64,
 }
@@ -97,6 +99,7 @@ impl Bench {
             replies: Vec::new(),
             notices: Vec::new(),
             software: None,
+            client_id: None,
             ids: 0,
             tokens: 0,
         }
@@ -295,6 +298,7 @@ impl Bench {
     ) -> Result<ConsumerHeartbeatAnswer, Refused> {
         let (fresh, mut caller) = (self.fresh(), Self::caller_of(&request.member_id));
         caller.software = self.software.clone().or(caller.software);
+        caller.client_id = self.client_id.clone().unwrap_or(caller.client_id);
         let (answer, effects) =
             self.coordinator
                 .consumer_heartbeat(self.now, &self.topics, fresh, &caller, request);

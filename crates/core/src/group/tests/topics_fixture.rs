@@ -18,6 +18,8 @@ pub(crate) struct TestTopics {
     pub(crate) elastic: crate::elastic::ElasticSettings,
     /// Why no topic may be divided.
     pub(crate) excluded: Option<String>,
+    /// `elastic.connector` of all groups.
+    pub(crate) connector: Option<&'static str>,
     /// The compacted topics.
     pub(crate) compacted: Vec<TopicId>,
     /// Topics with `elastic.mode=off` of their own.
@@ -76,6 +78,9 @@ impl Topics for TestTopics {
     }
     fn each(&self, visit: &mut dyn FnMut(TopicView<'_>)) {
         self.rows.iter().map(view).for_each(visit);
+    }
+    fn connector(&self, _: &str) -> Option<&str> {
+        self.connector
     }
     fn is_compacted(&self, topic: TopicId) -> bool {
         self.compacted.contains(&topic)

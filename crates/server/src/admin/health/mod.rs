@@ -144,6 +144,10 @@ pub(super) async fn take(
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
+        if core.node().has_drill(&health.group) {
+            let drill = "A drill (`anabranch group drill`) pauses the planner and holds slices back on purpose. Wait for its end.";
+            health.action = Some(drill.to_owned());
+        }
     });
     Ok(health)
 }

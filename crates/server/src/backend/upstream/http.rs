@@ -14,7 +14,7 @@ fn is_served(method: &Method, route: &str) -> bool {
         [
             "groups",
             _,
-            "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release",
+            "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill",
         ]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]

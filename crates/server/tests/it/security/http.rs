@@ -69,6 +69,7 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ),
     ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/resume", &[(Group, AlterConfigs)]),
+    ("POST", "/api/v1/groups/{group}/drill", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/enable", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/release", &[(Group, AlterConfigs)]),
     (

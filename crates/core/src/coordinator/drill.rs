@@ -1,0 +1,58 @@
+//! The requests of a drill; see [`crate::elastic::drill`].
+
+use super::Coordinator;
+use super::custody::Uncounted;
+use crate::group::elastic::{DrillAction, DrillReport};
+use crate::group::step::Step;
+use crate::group::{Effects, Topics};
+use crate::ids::Now;
+
+impl Coordinator {
+    /// Returns why an action of a drill is not possible in a group, as a sentence.
+    pub(crate) fn drill_obstacle(&self, group: &str, action: DrillAction<'_>) -> Option<String> {
+        let view = self.model().view(group);
+        match action {
+            DrillAction::Begin { .. } if view.consumer().is_none() => Some(format!(
+                "there is no group {group:?} whose partitions the broker assigns"
+            )),
+            DrillAction::Begin { .. } if view.state.is_some_and(|state| state.paused) => {
+                Some("an operator has paused the group; run `anabranch group resume` first".to_owned())
+            }
+            DrillAction::Hold(id) | DrillAction::HandOver(id) if view.member(id).is_none() => {
+                Some(format!("the group has no member {id:?}"))
+            }
+            DrillAction::FailCommits if view.has_transactional_slices() => {
+                Some("the group commits in transactions, which a drill does not fail".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// Carries out an action. `topics` must have the settings of the drill.
+    pub(crate) fn drill(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        action: DrillAction<'_>,
+    ) -> (DrillReport, Effects) {
+        let mut step = Step::new(now, topics);
+        self.change(&mut step, group, |elastic, group| elastic.drill(group, action));
+        if let DrillAction::HandOver(member_id) = action
+            && let Some(snapshot) = self.snapshot(&mut step, group, &Uncounted)
+        {
+            let decisions = self.inner.with_hooks(&mut step, group, |elastic, group| {
+                elastic.plan_hand_over(group, snapshot, member_id)
+            });
+            for decision in decisions {
+                self.apply_decision(&mut step, group, decision, &Uncounted);
+            }
+        }
+        let (model, elastic) = self.inner.parts_mut();
+        (elastic.review_drill(model.view(group)), step.effects)
+    }
+
+    pub(crate) fn forget_drill(&mut self, group: &str) {
+        self.inner.parts_mut().1.drills.remove(group);
+    }
+}
