@@ -25,7 +25,7 @@ class Application:
         self._process_count, self._sink = processes or framework.processes, sink
         self._context, self._framework, self._name = context, framework, name
         self.topic, self._group_base = context.topic(), context.name("group")
-        self.group = self._group_base + framework.group_suffix
+        self.group = framework.group_prefix + self._group_base + framework.group_suffix
         self._directory = context.file(context.name(framework.name))
         os.makedirs(self._directory)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
@@ -57,6 +57,7 @@ class Application:
             **os.environ,
             "APPLICATION": self._name,
             "BOOTSTRAP": self._context.broker.bootstrap,
+            "CLUSTER": getattr(self._context.broker, "cluster", self._context.broker).bootstrap,
             "TOPIC": self.topic,
             "SINK": self._sink,
             "GROUP": self._group_base,

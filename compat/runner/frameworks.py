@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .setup import FRAMEWORKS_DIRECTORY, SPRING_VERSIONS, Environment
 
@@ -24,7 +24,8 @@ class Framework:
     command: Callable[[Environment], list[str]]
     # Spring runs all members in one process.
     processes: int = MEMBERS
-    # What the framework appends to the group id.
+    # What the framework puts before and after the group id.
+    group_prefix: str = ""
     group_suffix: str = ""
 
 
@@ -45,6 +46,8 @@ class Row:
     repeats_because: str = ""
     # Whether that cause accounts for only one record at each revocation.
     repeats_once: bool = False
+    # How long the last commit may take.
+    commit_seconds: int = 30
 
     @property
     def scenario(self) -> str:
@@ -93,6 +96,10 @@ FRAMEWORKS = (
         1,
     ),
     _java("streams", "Kafka Streams", _pinned("streams/pom.xml", "streams</artifactId><version>"), MEMBERS),
+    replace(
+        _java("connect", "Kafka Connect", _pinned("connect/pom.xml", "runtime</artifactId><version>"), 1),
+        group_prefix="connect-",
+    ),
     _python("quix", "Quix Streams", "quixstreams"),
     _python("faststream", "FastStream on aiokafka", "faststream"),
     _python("faust", "Faust", "faust-streaming", "worker", "--without-web"),
@@ -143,6 +150,7 @@ ROWS = (
     Row("spring-4", "seek-to-end", splits=True),
     Row("spring-4", "transactions", splits=True, remark="exactly once"),
     Row("streams", "word-count", splits=False, remark="it keeps state by partition"),
+    Row("connect", "sink", splits=True, remark="once it is enabled by its connector", commit_seconds=90),
     Row("quix", "listener", splits=True),
     Row("quix", "state", splits=False, reason="changelog", remark="it keeps state by partition"),
     Row("faststream", "listener", splits=True),

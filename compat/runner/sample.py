@@ -1,6 +1,6 @@
 """Selects the pairs of `--sample`: every client with the core scenarios, every scenario with a client.
 
-Frameworks are slow to install, so the sample has only those of their rows that `--short` has.
+Frameworks and drills are slow, so the sample has only those of their rows that `--short` has.
 """
 
 import zlib
@@ -24,6 +24,8 @@ CORE = (
 )
 # The programs of docs/standalone/first-split.md have one scenario, and each of them runs it.
 CORE_OF_GUIDES = ("guide-first-split",)
+# How the names of drills begin. The default run drills in `upstream-runbook` and in the CLI's tests.
+DRILLS = ("drill-", "elastic-drill")
 # These libraries need the least CPU time, so they get the long scenarios.
 LIGHT_CLIENTS = ("librdkafka", "franz-go")
 
@@ -68,7 +70,7 @@ def _clients(scenario: Scenario, able: list[C]) -> list[C]:
     if scenario.name in CORE + CORE_OF_GUIDES or not able:
         return able
     preferred = [client for client in able if scenario.is_short(client)]
-    if scenario.name.startswith(SCENARIO_PREFIX):
+    if scenario.name.startswith((SCENARIO_PREFIX, *DRILLS)):
         return preferred
     preferred = preferred or [client for client in able if client.name in LIGHT_CLIENTS] or able
     # A hash of the name spreads the scenarios over the clients, and a new scenario moves no other.

@@ -295,6 +295,7 @@ PARTS = {
     "guide-node": _guide("node"),
     **{f"spring-{major}": _maven_application("spring", f"-Dspring-kafka.version={version}") for major, version in SPRING_VERSIONS.items()},
     "spring-share": _maven_application("spring-share"),
+    "connect": _maven_application("connect"),
     "streams": _maven_application("streams"),
     **{name: _python("requirements.txt", os.path.join(FRAMEWORKS_DIRECTORY, name)) for name in ("quix", "faststream", "faust")},
     "nestjs": (_nestjs, lambda: _framework_files("nestjs")),

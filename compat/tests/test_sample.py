@@ -33,7 +33,8 @@ class Sample(unittest.TestCase):
 
     def test_every_scenario_runs_with_a_client(self):
         left_out = self.scenarios - {scenario for _, scenario in self.sample}
-        self.assertEqual([name for name in left_out if not name.startswith(("framework-", "upstream-"))], [])
+        slow = ("framework-", "upstream-", "drill-", "elastic-drill")
+        self.assertEqual([name for name in left_out if not name.startswith(slow)], [])
 
     def test_only_the_target_upstream_has_its_scenarios_and_all_pairs_of_its_sample_exist(self):
         from runner import upstream

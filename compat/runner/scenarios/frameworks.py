@@ -9,11 +9,12 @@ from ..context import Context
 from ..errors import Failure
 from ..frameworks import MEMBERS, Row
 from ..shown import Shown
+from . import console
 from .registry import check, scenario
 
 # At the slow pace this backlog takes one member 80 s, which outlasts the commits and heartbeats of a split.
 RECORDS, SLOW_US = 20_000, 4_000
-START_SECONDS, OUTCOME_SECONDS, DRAIN_SECONDS, COMMIT_SECONDS = 120, 90, 180, 30
+START_SECONDS, OUTCOME_SECONDS, DRAIN_SECONDS = 120, 90, 180
 # The frameworks that are quickest to install and run. `--sample` and `--short` have their listeners.
 SAMPLED = ("faststream", "nestjs")
 
@@ -44,7 +45,7 @@ def _check(context: Context, application: Application, shown: Shown, row: Row) -
         lambda: len(application.done()) >= len(application.written),
     )
     context.until(
-        COMMIT_SECONDS, "all records are committed", lambda: application.committed() == application.end
+        row.commit_seconds, "all records are committed", lambda: application.committed() == application.end
     )
     judge = application.judge()
     judge.check()
@@ -96,6 +97,25 @@ def _clients(name: str) -> tuple[str, ...]:
 def listener(context: Context) -> None:
     """A stateless listener with the framework's defaults is right, and is split unless a reason is shown."""
     _run(context, "listener")
+
+
+@scenario("framework-sink", who=_clients("sink"), short=False)
+def sink(context: Context) -> None:
+    """A sink of a distributed Connect worker is split once the operator has named its connector."""
+
+    def enable(application: Application) -> None:
+        application.write(10)
+        context.until(START_SECONDS, "the first commit", lambda: application.committed() > 0)
+        if not context.ours:
+            return
+        explained = console.run(context, "group", "explain", application.group)
+        check(b"depends on its connector" in explained, f"`group explain` says: {explained}")
+        command = ("group", "enable", application.group)
+        check(b"--connector CLASS" in console.run(context, *command, fails=1), "the option is not named")
+        console.run(context, *command, "--connector", "WorkSink", "--vouch")
+        console.run(context, *command)
+
+    _run(context, "sink", enable)
 
 
 @scenario("framework-async-acks", who=_clients("async-acks"), short=False)

@@ -197,6 +197,24 @@ def calm(context: Context) -> None:
     check(crew.check().repeats() == 0, "records were delivered again")
 
 
+def _drill_in_staging(context: Context, page: Runbook, group: str) -> None:
+    """Runs the page's drill, with short steps, on another group than `group`."""
+    staging = copy.copy(context)
+    # Names and files go by this id.
+    staging.run_id = -context.run_id
+    crew = direct.workers(staging, **_family(context))
+    step = page.steps[0]
+    step.command = f"{step.command.replace(group, crew.group)} --yes --step-time 500ms"
+    names = ("staged-1", "staged-2", "staged-3")
+    with crew.writing(100, pace=0.1):
+        crew.gather(*names)
+        page.run("group drill")
+    crew.drain()
+    for name in names:
+        crew.leave(name)
+    crew.check()
+
+
 @scenario("upstream-runbook", who=("librdkafka",), settings={"elastic.mode": "off"})
 def runbook(context: Context) -> None:
     """The commands of docs/upstream.md split a group and give it back, and print what the page shows."""
@@ -204,6 +222,7 @@ def runbook(context: Context) -> None:
     crew.write(2 * RECORDS)
     node, in_kafka = context.broker.bootstrap, context.broker.cluster.servers[0].bootstrap
     names = {"kafka1:9092": in_kafka, "node1:9092": node, "billing": crew.group, "orders": crew.topic}
+    names["staging-node:9092"] = node
     # `doctor` would otherwise look at the default ports and data directory.
     places = {"BOOTSTRAP": node, "LISTEN": "127.0.0.1:0", "HTTP": "none", "DATA": context.file("doctor")}
     environment = {f"ANABRANCH_{name}": value for name, value in places.items()}
@@ -232,6 +251,8 @@ def runbook(context: Context) -> None:
     crew.join("third")
     await_explanation()
     page.run(f"group enable {crew.group} --dry-run")
+    # The node waits meanwhile for the direct member to have been gone long enough.
+    _drill_in_staging(context, page, crew.group)
     page.run(f"group enable {crew.group} -b")
     await_explanation()
     crew.spread(3)
