@@ -18,7 +18,7 @@ pub(super) fn class(text: &str) -> Result<String, &'static str> {
 pub(super) fn sentence(class: &str) -> String {
     let unknown = || {
         format!(
-            "{class} is not the full name of a known connector: check that it leaves offsets to the worker, and \
+            "{class} is not the full name of a known connector. It is safe only if it leaves offsets to the worker, and \
              stores none as an id, a version or a file name"
         )
     };

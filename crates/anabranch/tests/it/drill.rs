@@ -40,10 +40,11 @@ impl Staging {
             is_over: Arc::default(),
             threads: Vec::new(),
         };
-        run(&staging.broker, "topic create orders -p 1").expect(0);
+        // No member subscribes to the second topic.
+        run(&staging.broker, "topic create orders former -p 1").expect(0);
         run(
             &staging.broker,
-            "group reset billing --topic orders --to-earliest --execute",
+            "group reset billing --topic orders --topic former --to-earliest --execute",
         )
         .expect(0);
         let address = staging.broker.address.clone();
@@ -177,8 +178,28 @@ fn a_drill_that_is_interrupted_or_killed_leaves_the_group_as_it_was() {
 }
 
 #[test]
+fn a_change_of_the_groups_settings_ends_its_drill() {
+    let staging = Staging::start(&["one", "two"], |_| true);
+    let mut command = program();
+    command
+        .args(DRILL.split(' '))
+        .args(["-b", &staging.broker.address]);
+    let mut drill = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let mut lines = BufReader::new(drill.stdout.take().unwrap()).lines();
+    lines.next();
+    run(&staging.broker, "group config billing elastic.mode=off").expect(0);
+    let (status, said) = drill.end();
+    assert!(
+        !status.success() && said.contains("settings were changed"),
+        "{said}"
+    );
+    run(&staging.broker, "group config billing --unset elastic.mode").expect(0);
+    staging.assert_as_before();
+}
+
+#[test]
 fn members_that_stop_committing_fail_the_drill() {
-    let report = Staging::start(&["one", "two"], |at| at.slice().is_none()).drill("4s", 1);
+    let report = Staging::start(&["one", "two"], |at| at.slice().is_none()).drill("8s", 1);
     assert_eq!(report["findings"][0]["kind"], "stall", "{report}");
     assert_eq!(report["steps"][1]["result"], "not_run");
 }

@@ -1,6 +1,6 @@
 //! A drill's requests to the broker, and the problems that their responses show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anabranch_server::admin::model::{DrillRequest, DrillStatus, Form, Group, Order, Verdict};
 
 use super::Args;
+use super::progress::name;
 use super::report::{Finding, FindingKind};
 use crate::client::AdminApi;
 use crate::failure::{Exit, Failure, Outcome};
@@ -38,11 +39,13 @@ pub(super) struct Session<'a> {
     pub(super) api: &'a AdminApi,
     pub(super) args: &'a Args,
     pub(super) phase: Phase,
-    /// The latest view of the group.
+    /// The latest view of the group, with only the partitions that are in `read`.
     pub(super) group: Group,
     pub(super) status: DrillStatus,
     /// The id of the member whose slices run behind.
     pub(super) laggard: String,
+    /// The partitions that have had an owner. A group may also have offsets in topics that it no longer reads.
+    read: BTreeSet<String>,
     id: u64,
     format: Format,
     interrupted: Arc<AtomicBool>,
@@ -78,6 +81,7 @@ impl<'a> Session<'a> {
             group: await_group(api, args, format)?,
             status: DrillStatus::default(),
             laggard: String::new(),
+            read: BTreeSet::new(),
             id: getrandom::u64()
                 .map_err(|error| Failure::failed(format!("cannot draw a random id: {error}")))?,
             format,
@@ -175,6 +179,9 @@ impl<'a> Session<'a> {
             );
         }
         self.group = group;
+        let owned = self.group.partitions.iter().filter(|one| !one.shares.is_empty());
+        self.read.extend(owned.map(name));
+        self.group.partitions.retain(|one| self.read.contains(&name(one)));
         if let Some(mark) = &self.group.elastic.never_split {
             let id = output::argument(&self.args.group);
             let text = format!("{mark}; `anabranch group resume {id}` clears the mark");
@@ -229,8 +236,7 @@ impl<'a> Session<'a> {
             return true;
         }
         // If this fails, the lease ends the drill.
-        let is_returning = self.send("end").is_ok();
-        if is_returning && !self.is_unsplit() {
+        if self.send("end").is_ok() && !self.is_unsplit() {
             output::note("returning the group to log offsets", self.format);
         }
         let began = Instant::now();
@@ -238,7 +244,7 @@ impl<'a> Session<'a> {
             sleep(POLL_INTERVAL);
             match self.api.split_partitions(&self.args.group) {
                 Ok(split) if split.is_empty() => return true,
-                Ok(_) if is_returning && began.elapsed() < CLOSE_TIME.min(self.args.wait) => {}
+                Ok(_) if began.elapsed() < CLOSE_TIME.min(self.args.wait) => {}
                 _ => return false,
             }
         }

@@ -77,6 +77,9 @@ fn split(session: &mut Session<'_>) -> Outcome<Exercise> {
         if group.members.len() < 2 {
             return Some(format!("two members; the group has {}", group.members.len()));
         }
+        if group.state != "Stable" {
+            return Some("the end of the group's rebalance".to_owned());
+        }
         if group.partitions.iter().all(is_unused) {
             return Some("records in the group's topics".to_owned());
         }

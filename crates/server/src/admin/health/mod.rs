@@ -147,6 +147,8 @@ pub(super) async fn take(
         if core.node().has_drill(&health.group) {
             let drill = "A drill (`anabranch group drill`) pauses the planner and holds slices back on purpose. Wait for its end.";
             health.action = Some(drill.to_owned());
+            // Tools would offer to skip the records that are held back.
+            health.stalls.clear();
         }
     });
     Ok(health)
