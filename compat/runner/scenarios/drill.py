@@ -16,6 +16,7 @@ from .elastic import elastic
 from .registry import check, scenario
 
 DRILL_SECONDS = 400
+SIDE_BY_SIDE = 5
 # How long an application runs on Kafka, where there is no drill.
 UNDRILLED_SECONDS = 15
 
@@ -110,7 +111,7 @@ def _run(context: Context, name: str, case: Case) -> None:
 @scenario("drill-applications", who=("librdkafka",), short=False)
 def applications(context: Context) -> None:
     """Applications that are right on Kafka go wrong in a drill, each by the checklist item that it breaks."""
-    with ThreadPoolExecutor(len(CASES)) as pool:
+    with ThreadPoolExecutor(SIDE_BY_SIDE) as pool:
         runs = {name: pool.submit(_run, context, name, case) for name, case in CASES.items()}
     failures = {name: run.exception() for name, run in runs.items() if run.exception()}
     check(not failures, str(failures))

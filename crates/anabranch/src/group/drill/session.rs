@@ -16,7 +16,10 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::names::{name_of, with_names};
 use crate::output::{self, Format, plural};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval while nothing is awaited. The broker counts the records of every slice for each look.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A longer wait is announced.
 const SILENT_WAIT: Duration = Duration::from_secs(12);
@@ -200,7 +203,7 @@ impl<'a> Session<'a> {
     pub(super) fn watch(&mut self, time: Duration) -> Outcome {
         let began = Instant::now();
         while let Some(left) = time.checked_sub(began.elapsed()) {
-            sleep(left.min(POLL_INTERVAL));
+            sleep(left.min(WATCH_INTERVAL));
             self.refresh()?;
         }
         Ok(())

@@ -303,6 +303,7 @@ impl Session<'_> {
     /// Waits until shortly before the laggard's next heartbeat, so that it has to revoke in the middle of its records.
     fn await_head_start(&mut self) -> Outcome {
         for _ in 0..2 {
+            self.send("watch")?;
             let laggard = self.status.members.iter().find(|one| one.member == self.laggard);
             let next = Duration::from_millis(laggard.and_then(|one| one.next_heartbeat_ms).unwrap_or(0));
             match next.checked_sub(HEAD_START) {
