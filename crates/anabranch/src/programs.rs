@@ -23,7 +23,8 @@ pub(crate) fn named(group: &GroupDescription) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(found.map(Program::sentence)))
 }
 
-/// Returns the sentences of [`named`], and those of the programs that cannot be told from other users of librdkafka.
+/// Returns the sentences of [`named`], and those of the programs that cannot be told from other users of
+/// librdkafka.
 pub(crate) fn sentences(group: &GroupDescription) -> Vec<String> {
     let mut sentences = named(group);
     if group

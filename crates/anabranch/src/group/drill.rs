@@ -1,7 +1,9 @@
-//! `anabranch group drill`: does to a running group all that splitting ever will, beside the application's own test.
+//! `anabranch group drill`: does to a running group all that splitting ever will, beside the application's
+//! own test.
 //!
-//! `steps` has what is done, `session` the requests and the waiting, `progress` the rule for a stall, and `report` the
-//! output. The broker treats the group as enabled while requests keep coming, and stores no setting.
+//! `steps` has what is done, `session` the requests and the waiting, `progress` the rule for a stall, and
+//! `report` the output. The broker treats the group as enabled while requests keep coming, and stores no
+//! setting.
 
 mod progress;
 mod report;
@@ -31,7 +33,8 @@ pub(super) struct Args {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
-    /// Reject commits for one step, so that processed records come again as after a crash. The application must survive REBALANCE_IN_PROGRESS from a commit.
+    /// Reject commits for one step, so that processed records come again as after a crash. The application
+    /// must survive REBALANCE_IN_PROGRESS from a commit.
     #[arg(long)]
     fail_commits: bool,
     /// The order to keep, as for `group enable` [default: the declared one, or key].
@@ -43,7 +46,8 @@ pub(super) struct Args {
     /// How long the members work after each step. Slices are held back eight times as long.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = time)]
     step_time: Duration,
-    /// The longest wait for members, records, a rebalance or a commit. It must exceed the members' commit interval.
+    /// The longest wait for members, records, a rebalance or a commit. It must exceed the members' commit
+    /// interval.
     #[arg(long, value_name = "TIME", default_value = "75s", value_parser = time)]
     wait: Duration,
 }

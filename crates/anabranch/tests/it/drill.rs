@@ -1,4 +1,5 @@
-//! `group drill` and `group enable --connector` on the broker's own log. `compat` has the unsafe applications.
+//! `group drill` and `group enable --connector` on the broker's own log. `compat` has the unsafe
+//! applications.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -99,7 +100,8 @@ impl Staging {
             .json()
     }
 
-    /// Waits until the group reads log offsets under its own settings. It must have had each record once, in key order.
+    /// Waits until the group reads log offsets under its own settings. It must have had each record once, in
+    /// key order.
     fn assert_as_before(&self) {
         let deadline = Instant::now() + Duration::from_secs(90);
         while self.processed.lock().unwrap().last().unwrap().slice().is_some() {

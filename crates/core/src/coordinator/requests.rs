@@ -1,4 +1,5 @@
-//! Kafka's group APIs and the coordinator's timers. All of these go straight to [`crate::group`]; a drill only watches.
+//! Kafka's group APIs and the coordinator's timers. All of these go straight to [`crate::group`]; a drill
+//! only watches.
 
 use anabranch_wire::ErrorCode;
 

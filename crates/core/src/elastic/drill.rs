@@ -1,4 +1,5 @@
-//! The broker's part of `anabranch group drill`: it holds slices back, fails commits on request, and counts what happens.
+//! The broker's part of `anabranch group drill`: it holds slices back, fails commits on request, and counts
+//! what happens.
 //!
 //! The CLI chooses the steps. The settings of a drill are in `node::drill`. All of this is volatile.
 
@@ -215,7 +216,7 @@ impl Drills {
             ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress | ErrorCode::StaleMemberEpoch
                 if owns_all || is_led_by_client =>
             {
-                drill.report.overtaken_commits += 1
+                drill.report.overtaken_commits += 1;
             }
             _ => {
                 if let Some(member) = drill.report.members.get_mut(member_id) {

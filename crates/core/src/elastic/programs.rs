@@ -1,7 +1,8 @@
-//! Ready-made consumers, which teams configure and do not write: whether each may be split, and with which settings.
+//! Ready-made consumers, which teams configure and do not write: whether each may be split, and with which
+//! settings.
 //!
-//! The broker, `advise`, `group enable` and `docs/reference/programs.md` go by this table. A client id may hold a split
-//! back, and never allows one.
+//! The broker, `advise`, `group enable` and `docs/reference/programs.md` go by this table. A client id may
+//! hold a split back, and never allows one.
 
 /// Kafka Connect calls the consumers of a sink `connector-consumer-NAME-TASK`.
 const CONNECT_TASK_PREFIX: &str = "connector-consumer-";
@@ -101,7 +102,7 @@ pub const PROGRAMS: &[Program] = &[
         )
     },
     Program {
-        settings: "set `external.version.header`, or `key.ignore=true` if a repeated record may become a second document",
+        settings: "set `external.version.header`, or `key.ignore=true`, with which a repeated record can become a second document",
         classes: &["io.confluent.connect.elasticsearch.ElasticsearchSinkConnector"],
         ..row(
             "Confluent's Elasticsearch sink",
@@ -260,7 +261,8 @@ pub fn is_connect_task(client_id: &str) -> bool {
     client_id.starts_with(CONNECT_TASK_PREFIX)
 }
 
-/// Returns the shortest alias that Kafka Connect accepts for a class: `S3Sink` for `io.confluent.connect.s3.S3SinkConnector`.
+/// Returns the shortest alias that Kafka Connect accepts for a class: `S3Sink` for
+/// `io.confluent.connect.s3.S3SinkConnector`.
 fn alias(class: &str) -> &str {
     let name = class.rsplit('.').next().unwrap_or(class);
     name.strip_suffix("Connector").unwrap_or(name)
@@ -275,8 +277,8 @@ impl Program {
             .filter(move |program| program.client_id.is_some_and(fits))
     }
 
-    /// Returns the connector of a `connector.class`. Several vendors use the same aliases, so only a full name finds a
-    /// safe one.
+    /// Returns the connector of a `connector.class`. Several vendors use the same aliases, so only a full
+    /// name finds a safe one.
     pub fn of_connector(class: &str) -> Option<&'static Self> {
         PROGRAMS.iter().find(|program| {
             let may_be_alias = program.safety != Safety::Safe && !class.contains('.');

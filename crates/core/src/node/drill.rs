@@ -43,7 +43,8 @@ fn notice(group: &str, text: &str) -> Notice {
 }
 
 impl Node {
-    /// Carries out an action of the drill `id`, and renews its lease. Call [`Self::review_drill`] from then on.
+    /// Carries out an action of the drill `id`, and renews its lease. Call [`Self::review_drill`] from then
+    /// on.
     ///
     /// # Errors
     /// Why nothing was done, as a sentence.
@@ -136,8 +137,8 @@ impl Node {
         self.drills.contains_key(group)
     }
 
-    /// Ends a drill whose lease has expired, or whose group has got other settings. Call it several times a second
-    /// while [`Self::has_drill`].
+    /// Ends a drill whose lease has expired, or whose group has got other settings. Call it several times a
+    /// second while [`Self::has_drill`].
     pub fn review_drill(&mut self, now: Now, group: &str) -> Effects {
         let Some(lease) = self.drills.get(group) else {
             return Effects::default();

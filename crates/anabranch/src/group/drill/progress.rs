@@ -56,8 +56,8 @@ impl AwaitedCommits {
         Self(backlogs(partitions))
     }
 
-    /// Returns the holdings without a commit since that moment. A member that keeps committing older records of
-    /// another partition is only busy.
+    /// Returns the holdings without a commit since that moment. A member that keeps committing older records
+    /// of another partition is only busy.
     pub(super) fn missing(&mut self, partitions: &[Partition]) -> Vec<(Holding, Backlog)> {
         let current = backlogs(partitions);
         let mut busy = BTreeSet::new();

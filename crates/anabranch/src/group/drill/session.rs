@@ -47,7 +47,8 @@ pub(super) struct Session<'a> {
     pub(super) status: DrillStatus,
     /// The id of the member whose slices run behind.
     pub(super) laggard: String,
-    /// The partitions that have had an owner. A group may also have offsets in topics that it no longer reads.
+    /// The partitions that have had an owner. A group may also have offsets in topics that it no longer
+    /// reads.
     read: BTreeSet<String>,
     id: u64,
     format: Format,
@@ -209,8 +210,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Watches the group until `lacking` returns nothing, which otherwise completes "waiting for ...". When `--wait` is
-    /// over, it is called once more, with `true`.
+    /// Watches the group until `lacking` returns nothing, which otherwise completes "waiting for ...". When
+    /// `--wait` is over, it is called once more, with `true`.
     pub(super) fn wait(&mut self, mut lacking: impl FnMut(&mut Self, bool) -> Option<String>) -> Outcome {
         let began = Instant::now();
         let mut is_announced = false;

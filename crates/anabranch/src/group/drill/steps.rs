@@ -300,7 +300,8 @@ impl Session<'_> {
         self.sum_of_laggard(|slice| slice.remaining.saturating_sub(slice.handed_out))
     }
 
-    /// Waits until shortly before the laggard's next heartbeat, so that it has to revoke in the middle of its records.
+    /// Waits until shortly before the laggard's next heartbeat, so that it has to revoke in the middle of its
+    /// records.
     fn await_head_start(&mut self) -> Outcome {
         for _ in 0..2 {
             self.send("watch")?;

@@ -26,8 +26,8 @@ impl<'a> Admission<'a> {
         }
     }
 
-    /// Checks a member's client like [`Member::eligibility`]. A declared group may also have untested clients, and
-    /// the tasks of the connector that it names.
+    /// Checks a member's client like [`Member::eligibility`]. A declared group may also have untested
+    /// clients, and the tasks of the connector that it names.
     pub(in crate::elastic) fn check(self, member: &Member) -> Result<(), Ineligible> {
         let checked = self
             .check_connector(member)
@@ -59,8 +59,8 @@ impl<'a> Admission<'a> {
 }
 
 impl Member {
-    /// Returns the sign that a member may lose records at a revocation: the default client id of a program that does.
-    /// No request shows such a loss, and a wrong guess costs a split until the group is enabled.
+    /// Returns the sign that a member may lose records at a revocation: the default client id of a program
+    /// that does. No request shows such a loss, and a wrong guess costs a split until the group is enabled.
     pub(in crate::elastic) fn revocation_loss(&self) -> Option<Ineligible> {
         let program = Program::with_client_id(&self.client_id).find(|program| program.loses_at_revocation)?;
         let text = format!(

@@ -31,7 +31,8 @@ pub struct Ordered {
 }
 
 impl Order {
-    /// Asks the planner what to do about this request. Applies nothing. A drill splits evenly whatever the backlog.
+    /// Asks the planner what to do about this request. Applies nothing. A drill splits evenly whatever the
+    /// backlog.
     pub(crate) fn plan(
         self,
         group: &GroupEdit<'_, '_>,

@@ -13,8 +13,8 @@
 //! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `pauses` |
 //! | a member has finished records beyond its commit | the commit's metadata | `pauses` |
 //!
-//! `clients::admission` takes an [`Inference`] too, to reject libraries that are untested but not known to break, and
-//! programs that lose records at a revocation with their default settings.
+//! `clients::admission` takes an [`Inference`] too, to reject libraries that are untested but not known to
+//! break, and programs that lose records at a revocation with their default settings.
 
 mod gap_marks;
 mod gap_stalls;
