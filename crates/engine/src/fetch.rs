@@ -28,6 +28,21 @@ use crate::isolation::Stability;
 use crate::slice_fetch::{OfSlice, Part, see_slice};
 use crate::slices::{self, ScanCache, SourceError};
 
+/// Most offsets that a [`Scan::Short`] passes over.
+const SHORT_SCAN_OFFSETS: Offset = 256;
+
+/// How much a read has to decompress, filter and compress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scan {
+    /// Nothing: batches leave as they are stored.
+    None,
+    /// The last few records of its logs, as for a group that keeps up.
+    Short,
+    /// A part of a backlog.
+    Long,
+}
+
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetch {
@@ -228,6 +243,25 @@ impl Fetch {
         Some(bytes.min(self.bytes_max))
     }
 
+    /// Returns how much a read of this look has to scan.
+    pub fn scan(&self, look: &Look) -> Scan {
+        let offsets = self.pairs(look).filter_map(|(seen, want)| {
+            let seen = seen.as_ref().ok()?;
+            let from = match &seen.part {
+                Part::Slice(slice) => slice.plan.scan_from,
+                Part::First(_) => want.offset,
+                Part::Whole if seen.records_max.is_some() => want.offset,
+                Part::Whole | Part::WholeFrom(_) | Part::Later(_) | Part::Nothing => return None,
+            };
+            Some(seen.end().saturating_sub(from).max(0))
+        });
+        match offsets.fold(0, Offset::saturating_add) {
+            0 => Scan::None,
+            ..=SHORT_SCAN_OFFSETS => Scan::Short,
+            _ => Scan::Long,
+        }
+    }
+
     /// What [`Self::read`] gives if there is nothing to read.
     pub fn nothing(&self, look: &Look) -> Reads {
         look.iter()
@@ -243,8 +277,8 @@ impl Fetch {
         self.read_each(Batches::Stored(store, source), scans, look, &mut || None)
     }
 
-    /// Reads all partitions from a cache of another cluster's logs, which must not wait. A partition whose batches it
-    /// lacks is empty. Also returns whether there was such a partition.
+    /// Reads all partitions from a cache of another cluster's logs, which must not wait for that cluster. A partition
+    /// whose batches it lacks is empty. Also returns whether there was such a partition.
     pub fn read_cached(&self, cache: &dyn slices::Source, scans: &ScanCache, look: &Look) -> (Reads, bool) {
         let mut has_missed = false;
         let reads = self.read_each(Batches::Cached(cache), scans, look, &mut || {

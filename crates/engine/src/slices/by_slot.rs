@@ -14,11 +14,8 @@ use std::io;
 
 use anabranch_core::slots::SlotSet;
 use anabranch_store::DiskFile;
-use anabranch_wire::batch::{BatchHeader, HEADER_LEN, IndexedBatch, join_records};
+use anabranch_wire::batch::{BatchHeader, Compression, HEADER_LEN, IndexedBatch, join_records};
 use anabranch_wire::slot::{SLOTS, SlotRule};
-
-/// The rule by which records without a key are sorted.
-pub(super) const RULE: SlotRule = SlotRule::CURRENT;
 
 /// A batch of at most this many records has its header in their entries.
 const FEW_RECORDS: usize = 8;
@@ -36,7 +33,7 @@ pub(super) struct Sections {
 }
 
 /// Lays out batches with less than 1 GiB of records as a chunk at `position`.
-pub(super) fn encode(batches: &[&IndexedBatch], position: u64) -> (Vec<u8>, Sections) {
+pub(super) fn encode(batches: &[&IndexedBatch], rule: SlotRule, position: u64) -> (Vec<u8>, Sections) {
     let mut sizes = vec![0; 1 + SLOTS];
     for batch in batches {
         let own_header = if batch.len() <= FEW_RECORDS {
@@ -45,7 +42,7 @@ pub(super) fn encode(batches: &[&IndexedBatch], position: u64) -> (Vec<u8>, Sect
             sizes[0] += WORD + HEADER_LEN;
             0
         };
-        for (slot, raw) in batch.raw_records(RULE) {
+        for (slot, raw) in batch.raw_records(rule) {
             sizes[1 + slot.index()] += 2 * WORD + own_header + raw.len();
         }
     }
@@ -69,7 +66,7 @@ pub(super) fn encode(batches: &[&IndexedBatch], position: u64) -> (Vec<u8>, Sect
             put(0, &number.to_le_bytes());
             put(0, header);
         }
-        for (slot, raw) in batch.raw_records(RULE) {
+        for (slot, raw) in batch.raw_records(rule) {
             let section = 1 + slot.index();
             let length = raw.len() as u32 | if has_few { HAS_HEADER } else { 0 };
             put(section, &number.to_le_bytes());
@@ -100,12 +97,22 @@ struct Entry<'a> {
     raw: &'a [u8],
 }
 
+/// The records of some slots of a chunk.
+#[derive(Debug)]
+pub(super) struct SlotRecords {
+    /// Uncompressed batches, in log order.
+    pub(super) batches: Vec<u8>,
+    /// The compression that each of them has in the log.
+    pub(super) codecs: Vec<Compression>,
+    pub(super) read_bytes: usize,
+}
+
 impl Sections {
-    /// Reads the records of some slots. Returns them as batches in log order, and the bytes that were read for them.
+    /// Reads the records of some slots.
     ///
     /// # Errors
     /// Those of the file, and `InvalidData` if a checksum is wrong.
-    pub(super) fn read(&self, file: &dyn DiskFile, slots: &SlotSet) -> io::Result<(Vec<u8>, usize)> {
+    pub(super) fn read(&self, file: &dyn DiskFile, slots: &SlotSet) -> io::Result<SlotRecords> {
         let edge = |section: usize| self.edges[section] as usize;
         let mut runs = Vec::from([(0, 1)]);
         for (first, last) in slots.runs() {
@@ -137,11 +144,17 @@ impl Sections {
         entries.sort_unstable_by_key(|entry| entry.number);
         let mut batches =
             Vec::with_capacity(edge(1) + entries.iter().map(|entry| entry.raw.len()).sum::<usize>());
+        let mut codecs = Vec::new();
         for batch in entries.chunk_by(|one, next| one.header == next.header) {
             let header = BatchHeader::peek(batch[0].header).map_err(|_| damaged())?;
+            codecs.push(header.compression().map_err(|_| damaged())?);
             join_records(&header, batch.iter().map(|entry| entry.raw), &mut batches);
         }
-        Ok((batches, bytes.len()))
+        Ok(SlotRecords {
+            batches,
+            codecs,
+            read_bytes: bytes.len(),
+        })
     }
 }
 

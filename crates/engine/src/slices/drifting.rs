@@ -17,7 +17,6 @@ use std::sync::Arc;
 use anabranch_core::ids::Offset;
 use anabranch_store::Disk;
 
-use super::by_slot::RULE;
 use super::eviction::{Eviction, Run};
 use super::readers::{Excerpt, Reader};
 use super::scan_cache::{Cost, Load, ScanCache};
@@ -83,8 +82,7 @@ impl ScanCache {
             return Ok(cached);
         }
         self.note_reader(way.reader, at);
-        let reader = way.reader.filter(|reader| reader.sieve.rule() == RULE);
-        if let Some(reader) = reader
+        if let Some(reader) = way.reader
             && let Some(excerpt) = self.excerpt(spill, source, reader, at, cost)?
         {
             return Ok(Some(excerpt));
@@ -94,7 +92,7 @@ impl ScanCache {
         let (share, next_chunk) = {
             let state = spill.lock();
             let share = (2 * state.readers.count()).clamp(LOAD_SHARE, LOAD_SHARE_MAX);
-            (share, reader.and_then(|_| state.next_chunk(way.log, at)))
+            (share, way.reader.and_then(|_| state.next_chunk(way.log, at)))
         };
         let load = Load {
             bytes_max: self.bytes_max / share,
@@ -113,12 +111,14 @@ impl ScanCache {
         at: Offset,
         cost: &mut Cost,
     ) -> Result<Option<Arc<Stretch>>, SourceError> {
+        let rule = reader.sieve.rule();
         let (kept, chunk) = {
             let state = spill.lock();
-            let holds =
-                |excerpt: &&Excerpt| (excerpt.stretch.first..excerpt.stretch.next_offset()).contains(&at);
+            let holds = |excerpt: &&Excerpt| {
+                excerpt.rule == rule && (excerpt.stretch.first..excerpt.stretch.next_offset()).contains(&at)
+            };
             let kept = state.readers.excerpt(reader).filter(holds).cloned();
-            let chunk = state.chunk_at(reader.log, at);
+            let chunk = state.chunk_at(reader.log, at).filter(|chunk| chunk.rule == rule);
             if kept.is_none() && chunk.is_some() && !source.may_wait() {
                 return Err(SourceError::NeedsDisk);
             }
@@ -135,17 +135,18 @@ impl ScanCache {
         let Some(chunk) = chunk else {
             return Ok(None);
         };
-        let Some((batches, read)) = spill.read(&chunk, &slots) else {
+        let Some(records) = spill.read(&chunk, &slots) else {
             return Ok(None);
         };
-        cost.read += read as u64;
+        cost.read += records.read_bytes as u64;
         let stretch = Arc::new(Stretch::new(
             chunk.first..chunk.next,
-            batches.into_boxed_slice().into(),
+            records.batches.into_boxed_slice().into(),
         ));
         let excerpt = Excerpt {
+            rule,
             slots,
-            bytes: stretch.bytes.len() + stretch.open(cost).1,
+            bytes: stretch.bytes.len() + stretch.open_excerpt(&records.codecs, cost).1,
             stretch: Arc::clone(&stretch),
         };
         spill
@@ -185,7 +186,7 @@ impl ScanCache {
             return next_run().map_or(Ok(()), |_| Err(SourceError::NeedsDisk));
         }
         let mut turn = spill.turn();
-        let Some((Run { log, stretches }, forgotten)) = next_run() else {
+        let Some((Run { log, rule, stretches }, forgotten)) = next_run() else {
             return Ok(());
         };
         let opened = stretches.iter().flat_map(|stretch| stretch.batches());
@@ -200,6 +201,7 @@ impl ScanCache {
                 &mut turn,
                 (log, first.first..last.next_offset()),
                 &batches,
+                rule,
                 forgotten,
             );
         }

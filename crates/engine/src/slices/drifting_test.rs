@@ -5,14 +5,15 @@ use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Access;
 use anabranch_store::sim_disk::{Fault, SimDisk};
-use anabranch_wire::batch::{Compression, index_records};
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::batch::{Compression, index_records, records};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use super::super::fake::{Fake, LIMITS, LOG, sieve};
 use super::super::readers::SILENT_TICKS_MAX;
 use super::super::{ReadLimits, SliceQuery, Stop, by_slot, read_slice};
 use super::*;
 
+const RULE: SlotRule = SlotRule::CURRENT;
 const CACHE_BYTES: usize = 2 << 20;
 const PLENTY: u64 = 1 << 40;
 
@@ -67,12 +68,28 @@ fn share(rest: usize, of: usize) -> SlotSet {
     slots.filter(|slot| slot.index() / 8 % of == rest).collect()
 }
 
+/// Returns the timestamp, key and value of each record of a batch.
+fn contents(batch: &[u8]) -> Vec<Vec<u8>> {
+    let set = records(batch, &LIMITS).unwrap();
+    let all = set.iter().map(Result::unwrap);
+    all.map(|one| {
+        [
+            &set.timestamp_of(&one).to_be_bytes(),
+            one.key.unwrap_or_default(),
+            one.value.unwrap(),
+        ]
+        .concat()
+    })
+    .collect()
+}
+
 struct Member {
     id_bits: i64,
     sieve: Sieve,
     at: Offset,
-    /// Offset and bytes of each record that it got.
+    /// Offset and content of each record that it got.
     got: Vec<(Offset, Vec<u8>)>,
+    received_bytes: usize,
 }
 
 impl Member {
@@ -82,6 +99,7 @@ impl Member {
             sieve: sieve(slots, from, Offset::MAX).with_rule(RULE),
             at: from,
             got: Vec::new(),
+            received_bytes: 0,
         }
     }
 
@@ -106,13 +124,14 @@ impl Member {
             .or_else(|_| read_slice(fake, cache, &query, &limits))
             .unwrap();
         let mut bytes = bytes::Bytes::from(read.batches.concat());
+        self.received_bytes += bytes.len();
         while !bytes.is_empty() {
             let index = index_records(&bytes, &LIMITS).unwrap();
             let batch = bytes.split_to(index.stored().len());
             assert_eq!(index.header().crc, crc32c::crc32c(&batch[21..]));
-            let records = index.slots(RULE).zip(index.raw_records(RULE));
+            let records = index.slots(RULE).zip(contents(index.stored()));
             self.got
-                .extend(records.map(|((offset, _), (_, raw))| (offset - self.id_bits, raw.to_vec())));
+                .extend(records.map(|((offset, _), content)| (offset - self.id_bits, content)));
         }
         assert!(cache.bytes() <= CACHE_BYTES);
         self.at = read.scanned_to;
@@ -124,10 +143,10 @@ impl Member {
         let mut expected = Vec::new();
         for batch in &fake.batches {
             let index = index_records(batch, &LIMITS).unwrap();
-            let records = index.slots(self.sieve.rule()).zip(index.raw_records(RULE));
+            let records = index.slots(self.sieve.rule()).zip(contents(index.stored()));
             let kept = records.filter(|((offset, slot), _)| self.sieve.keeps(*slot, *offset));
             if !index.header().is_control() {
-                expected.extend(kept.map(|((offset, _), (_, raw))| (offset, raw.to_vec())));
+                expected.extend(kept.map(|((offset, _), content)| (offset, content)));
             }
         }
         assert!(
@@ -176,6 +195,37 @@ fn unequal_members_cost_little_more_than_two_passes() {
 }
 
 #[test]
+fn many_members_of_a_compressed_log_cost_two_passes_and_get_compressed_records() {
+    let mut fake = Fake::new();
+    for batch in 0..500 {
+        let keys = Vec::from_iter((0..40).map(|n| format!("key-{batch}-{n}")));
+        fake.push(
+            Compression::Lz4,
+            100,
+            &Vec::from_iter(keys.iter().map(String::as_str)),
+        );
+        fake.push(
+            Compression::Lz4,
+            250,
+            &Vec::from_iter(keys.iter().map(String::as_str)),
+        );
+    }
+    for rule in [RULE, SlotRule::IgnoringKeys] {
+        let cache = cache_on(&Arc::new(SimDisk::new(1)), PLENTY);
+        let mut members = crew(32);
+        for member in &mut members {
+            member.sieve = member.sieve.clone().with_rule(rule);
+            member.fetch(&mut fake, &cache);
+        }
+        drain(&mut members, &mut fake, &cache);
+        let cost = cache.totals();
+        assert!(cost.opened < cost.delivered * 5 / 2, "{rule:?}: {cost:?}");
+        let received: usize = members.iter().map(|member| member.received_bytes).sum();
+        assert!((received as u64) < cost.delivered / 3, "{received} of {cost:?}");
+    }
+}
+
+#[test]
 fn nothing_is_spilled_for_members_that_keep_together_or_for_slices_that_are_over() {
     let mut fake = backlog();
     let cache = cache_on(&Arc::new(SimDisk::new(1)), PLENTY);
@@ -214,7 +264,7 @@ fn a_later_slice_reads_the_spill_whatever_its_slots_and_its_id() {
     assert!(*fake.bytes_read.lock().unwrap() - before < CACHE_BYTES as u64);
 
     let mut older = Member::new(9, &share(0, 2), 0);
-    older.sieve = older.sieve.with_rule(anabranch_wire::slot::SlotRule::ByBatch);
+    older.sieve = older.sieve.with_rule(SlotRule::ByBatch);
     while older.fetch(&mut fake, &cache) {}
     older.check(&fake);
 }
@@ -316,13 +366,14 @@ fn any_changed_byte_of_a_chunk_is_noticed() {
         .iter()
         .map(|batch| index_records(batch, &LIMITS).unwrap())
         .collect();
-    let (bytes, sections) = by_slot::encode(&batches.iter().collect::<Vec<_>>(), 7);
+    let (bytes, sections) = by_slot::encode(&batches.iter().collect::<Vec<_>>(), RULE, 7);
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data")).unwrap();
     let file = disk.create(Path::new("/data/chunk"), Access::Write).unwrap();
     file.write_at(&bytes, 7).unwrap();
+    let all = sections.read(&*file, &SlotSet::all()).unwrap();
     assert_eq!(
-        sections.read(&*file, &SlotSet::all()).unwrap(),
+        (all.batches, all.read_bytes),
         (fake.batches.concat(), bytes.len())
     );
     for (at, byte) in (7..).zip(&bytes) {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::ids::LogId;
+use anabranch_wire::slot::SlotRule;
 
 use super::readers::Rest;
 use super::scan_cache::{Held, Inner, Key};
@@ -24,6 +25,7 @@ const CHUNK_SHARE_MIN: usize = 32;
 /// Consecutive stretches of a log that are to become a chunk.
 pub(super) struct Run {
     pub(super) log: LogId,
+    pub(super) rule: SlotRule,
     pub(super) stretches: Vec<Arc<Stretch>>,
 }
 
@@ -82,9 +84,21 @@ impl<'a> Eviction<'a> {
         }
     }
 
+    /// Returns the slot rule that most readers of a stretch have.
+    fn commonest_rule(&self, log: LogId, stretch: &Stretch) -> Option<SlotRule> {
+        let readers = |rule: &SlotRule| {
+            self.readers_of(log, stretch)
+                .filter(|rest| rest.rule == *rule)
+                .count()
+        };
+        [SlotRule::ByBatch, SlotRule::IgnoringKeys, SlotRule::ByOffset]
+            .into_iter()
+            .max_by_key(readers)
+    }
+
     /// Returns the bytes of a stretch's records if it may be spilled.
-    fn spillable(&self, log: LogId, stretch: &Stretch) -> Option<usize> {
-        let readers = self.readers_of(log, stretch).filter(|rest| rest.fits_chunks);
+    fn spillable(&self, log: LogId, rule: SlotRule, stretch: &Stretch) -> Option<usize> {
+        let readers = self.readers_of(log, stretch).filter(|rest| rest.rule == rule);
         let next_chunk = self.spill.next_chunk(log, stretch.first);
         let is_new = self.spill.chunk_at(log, stretch.first).is_none()
             && next_chunk.is_none_or(|first| first >= stretch.next_offset());
@@ -95,10 +109,11 @@ impl<'a> Eviction<'a> {
 
     /// Returns the run that ends with the stretch at `key`, or goes on past it if it would be short.
     fn run_around(&self, cache: &Inner, key @ (log, _): Key) -> Option<Run> {
+        let rule = self.commonest_rule(log, &cache.stretches.get(&key)?.stretch)?;
         let mut stretches: Vec<Arc<Stretch>> = Vec::new();
         let mut bytes = 0;
         let mut fits = |stretch: &Stretch| {
-            let more = self.spillable(log, stretch);
+            let more = self.spillable(log, rule, stretch);
             let sum = more
                 .map(|more| bytes + more)
                 .filter(|sum| *sum <= self.chunk_bytes);
@@ -117,6 +132,11 @@ impl<'a> Eviction<'a> {
         {
             stretches.push(Arc::clone(&held.stretch));
         }
-        (bytes >= self.chunk_bytes / CHUNK_SHARE_MIN).then_some(Run { log, stretches })
+        // A run that a chunk follows cannot grow, and each reader would decompress it again.
+        let is_complete = self
+            .spill
+            .chunk_at(log, stretches.last()?.next_offset())
+            .is_some();
+        (is_complete || bytes >= self.chunk_bytes / CHUNK_SHARE_MIN).then_some(Run { log, rule, stretches })
     }
 }

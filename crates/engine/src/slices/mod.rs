@@ -34,6 +34,7 @@
 mod by_slot;
 mod drifting;
 mod eviction;
+mod output;
 mod picking;
 mod read;
 mod readers;

@@ -5,10 +5,11 @@ use std::ops::ControlFlow;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::SLICE_ANSWER_BYTES_MAX;
 use anabranch_core::sieve::Sieve;
-use anabranch_wire::batch::{Gather, IndexedBatch, Room, share_batch};
+use anabranch_wire::batch::{Compression, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
 use bytes::Bytes;
 
+use super::output::Output;
 use super::readers::Reader;
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
@@ -35,7 +36,7 @@ pub struct SliceQuery<'a> {
 /// about what the member can process in a second, not what the client would take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// Most bytes of batches; one record is given even if its batch is larger, as Kafka does.
+    /// Most bytes of batches, before they are compressed; one record is given even if its batch is larger, as Kafka does.
     pub bytes_max: usize,
     /// Most records.
     pub records_max: usize,
@@ -139,7 +140,7 @@ struct Answer<'a> {
     query: &'a SliceQuery<'a>,
     limits: &'a ReadLimits,
     end: Offset,
-    out: Gather,
+    out: Output,
     records: Vec<(Offset, Slot)>,
     bytes: usize,
     last_end: Offset,
@@ -153,11 +154,7 @@ impl<'a> Answer<'a> {
             query,
             limits,
             end,
-            out: if query.id_bits == 0 {
-                Gather::with_epochs()
-            } else {
-                Gather::default()
-            },
+            out: Output::new(query.id_bits),
             records: Vec::new(),
             bytes: 0,
             last_end: query.from,
@@ -167,7 +164,7 @@ impl<'a> Answer<'a> {
 
     fn visit(&mut self, batch: &Opened) -> ControlFlow<()> {
         match &batch.content {
-            Content::Records(index) => self.select(index),
+            Content::Records(index) => self.select(index, batch.codec),
             Content::Control => {}
             Content::Unreadable(error) => {
                 let (offset, slot) = unit(batch);
@@ -189,7 +186,7 @@ impl<'a> Answer<'a> {
         offset >= self.query.from && offset < self.end && self.query.sieve.keeps(slot, offset)
     }
 
-    fn select(&mut self, index: &IndexedBatch) {
+    fn select(&mut self, index: &IndexedBatch, codec: Compression) {
         let room = Room {
             upto: self.end,
             bytes_max: self.limits.bytes_max.saturating_sub(self.bytes),
@@ -201,6 +198,8 @@ impl<'a> Answer<'a> {
         let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
         self.next = selection.next();
         if selection.records() > 0 {
+            let is_as_stored = selection.is_whole() && index.header().compression() == Ok(codec);
+            let out = self.out.run(if is_as_stored { Compression::None } else { codec });
             if self.bytes == 0 && !selection.is_whole() {
                 // As many bytes for each offset as in this batch.
                 let header = index.header();
@@ -211,14 +210,14 @@ impl<'a> Answer<'a> {
                     .saturating_mul(usize::try_from(batches).unwrap_or(0));
                 let by_records =
                     (selection.bytes() / selection.records() + 1).saturating_mul(room.records_max);
-                self.out.reserve(
+                out.reserve(
                     by_offsets
                         .min(by_records)
                         .min(room.bytes_max)
                         .min(SLICE_ANSWER_BYTES_MAX),
                 );
             }
-            index.write(&selection, query.id_bits, &mut self.out);
+            index.write(&selection, query.id_bits, out);
             self.bytes += selection.bytes();
             self.last_end = selection.end();
         }
@@ -232,7 +231,7 @@ impl<'a> Answer<'a> {
             self.next = Some(offset);
             return;
         }
-        share_batch(&batch.stored, self.query.id_bits, &mut self.out);
+        share_batch(&batch.stored, self.query.id_bits, self.out.run(Compression::None));
         self.bytes += batch.stored.len();
         self.records.push((offset, slot));
         self.last_end = batch.header.next_offset();

@@ -25,7 +25,9 @@ fn query<'a>(fake: &Fake, sieve: &'a Sieve, from: Offset) -> SliceQuery<'a> {
 fn read(fake: &Fake, cache: &ScanCache, sieve: &Sieve, from: Offset, limits: &ReadLimits) -> SliceRead {
     let found = read_slice(fake, cache, &query(fake, sieve, from), limits).unwrap();
     let bytes: usize = found.batches.iter().map(Bytes::len).sum();
-    assert_eq!(bytes as u64, found.cost.delivered);
+    assert!(bytes as u64 <= found.cost.delivered);
+    let is_compressed = |batch| header(batch).compression() != Ok(Compression::None);
+    assert!(bytes as u64 == found.cost.delivered || fake.batches.iter().any(is_compressed));
     assert_eq!(
         found.records.is_empty(),
         bytes == 0,
@@ -171,6 +173,31 @@ fn a_whole_batch_is_shared_and_stays_compressed() {
     };
     assert_eq!(large(&first).len(), 1);
     assert_eq!(large(&first), large(&again), "the same memory");
+}
+
+#[test]
+fn a_part_of_a_batch_leaves_in_the_codec_of_that_batch() {
+    let mut fake = Fake::new();
+    for compression in Compression::ALL {
+        (0..3).for_each(|_| fake.push(compression, 400, &["a", "b"]));
+    }
+    let sieve = sieve(&[slot_of_key(b"a")].into_iter().collect(), 0, Offset::MAX);
+    for (id_bits, epoch) in [(ID, -1), (0, 2)] {
+        let query = SliceQuery {
+            id_bits,
+            ..query(&fake, &sieve, 0)
+        };
+        let bytes = read_slice(&fake, &ScanCache::new(1 << 20), &query, &WIDE)
+            .unwrap()
+            .batches
+            .concat();
+        let headers = BatchIter::new(&bytes).map(|found| found.unwrap().1);
+        let found = Vec::from_iter(
+            headers.map(|one| (one.compression().unwrap(), one.record_count, one.leader_epoch)),
+        );
+        assert_eq!(found[..3], [(Compression::None, 1, epoch); 3]);
+        assert_eq!(found[3..], Compression::ALL.map(|codec| (codec, 3, epoch))[1..]);
+    }
 }
 
 #[test]

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
-use super::by_slot::RULE;
 use super::stretch::Stretch;
 
 /// Ticks without a read after which a reader is forgotten.
@@ -39,13 +38,14 @@ impl Reader<'_> {
 #[derive(Clone, Debug)]
 pub(super) struct Rest {
     pub(super) offsets: std::ops::Range<Offset>,
-    /// Whether it can read chunks.
-    pub(super) fits_chunks: bool,
+    /// It can read only the chunks that are sorted by this rule.
+    pub(super) rule: SlotRule,
 }
 
 /// The batches of a chunk with the records of some slots only.
 #[derive(Clone, Debug)]
 pub(super) struct Excerpt {
+    pub(super) rule: SlotRule,
     pub(super) slots: SlotSet,
     pub(super) stretch: Arc<Stretch>,
     pub(super) bytes: usize,
@@ -76,7 +76,7 @@ impl Readers {
         let key = (reader.log, reader.id_bits);
         let rest = Rest {
             offsets: at..reader.sieve.to(),
-            fits_chunks: reader.sieve.rule() == RULE,
+            rule: reader.sieve.rule(),
         };
         self.reads += 1;
         if let Some(known) = self.known.get_mut(&key) {

@@ -31,7 +31,7 @@ pub struct Cost {
     pub read: u64,
     /// Records walked for the first time, decompressed.
     pub opened: u64,
-    /// In answers.
+    /// In responses, before they are compressed.
     pub delivered: u64,
 }
 

@@ -13,8 +13,9 @@ use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::slots::SlotSet;
 use anabranch_store::{Access, Disk, DiskFile};
 use anabranch_wire::batch::IndexedBatch;
+use anabranch_wire::slot::SlotRule;
 
-use super::by_slot::{self, Sections};
+use super::by_slot::{self, Sections, SlotRecords};
 use super::readers::Readers;
 
 /// Most chunks. Each takes 16 KiB of memory.
@@ -56,6 +57,7 @@ impl Drop for SpillFile {
 pub(super) struct Chunk {
     pub(super) first: Offset,
     pub(super) next: Offset,
+    pub(super) rule: SlotRule,
     file: Arc<SpillFile>,
     sections: Sections,
 }
@@ -158,11 +160,12 @@ impl Spill {
         turn: &mut Turn,
         (log, offsets): (LogId, std::ops::Range<Offset>),
         batches: &[&IndexedBatch],
+        rule: SlotRule,
         forgotten: u64,
     ) {
         let written = self.file(turn).and_then(|file| {
             let position = file.bytes.load(Ordering::Relaxed);
-            let (bytes, sections) = by_slot::encode(batches, position);
+            let (bytes, sections) = by_slot::encode(batches, rule, position);
             if !self.has_room(&self.lock(), bytes.len()) {
                 return Ok(None);
             }
@@ -173,6 +176,7 @@ impl Spill {
             Ok(Some(Arc::new(Chunk {
                 first: offsets.start,
                 next: offsets.end,
+                rule,
                 file,
                 sections,
             })))
@@ -206,12 +210,12 @@ impl Spill {
         Ok(file)
     }
 
-    /// Reads the records of some slots as batches, and returns them with the bytes that it read; `None` if that fails.
-    pub(super) fn read(&self, chunk: &Chunk, slots: &SlotSet) -> Option<(Vec<u8>, usize)> {
+    /// Reads the records of some slots; `None` if that fails.
+    pub(super) fn read(&self, chunk: &Chunk, slots: &SlotSet) -> Option<SlotRecords> {
         let read = chunk.sections.read(&*chunk.file.file, slots);
-        let (batches, bytes) = read.inspect_err(|error| self.give_up("read", error)).ok()?;
-        self.read.fetch_add(bytes as u64, Ordering::Relaxed);
-        Some((batches, bytes))
+        let records = read.inspect_err(|error| self.give_up("read", error)).ok()?;
+        self.read.fetch_add(records.read_bytes as u64, Ordering::Relaxed);
+        Some(records)
     }
 
     /// Drops all chunks and rests: the disk may be full or faulty.
@@ -235,7 +239,7 @@ impl Spill {
         let rests = state.readers.rests();
         let _gone = state.take(|log, chunk| {
             let mut rests = rests.get(&log).into_iter().flatten();
-            is_in_the_way || !rests.any(|rest| rest.fits_chunks && rest.offsets.start < chunk.next)
+            is_in_the_way || !rests.any(|rest| rest.rule == chunk.rule && rest.offsets.start < chunk.next)
         });
         drop(state);
     }

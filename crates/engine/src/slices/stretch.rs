@@ -41,6 +41,8 @@ pub(super) struct Opened {
     pub(super) header: BatchHeader,
     pub(super) stored: Bytes,
     pub(super) content: Content,
+    /// The compression that its records have in the log. A batch from the spill has none itself.
+    pub(super) codec: Compression,
 }
 
 impl Opened {
@@ -59,6 +61,7 @@ impl Opened {
             header,
             stored,
             content,
+            codec: header.compression().unwrap_or_default(),
         }
     }
 
@@ -69,6 +72,7 @@ impl Opened {
                 header,
                 stored,
                 content: Content::Control,
+                codec: Compression::None,
             },
             false => Self::new(header, stored),
         }
@@ -113,10 +117,17 @@ impl Stretch {
 
     /// Returns its batches, opened. Who is first pays for that, and is told how much memory it took; others get 0.
     pub(super) fn open(&self, cost: &mut Cost) -> (&[Opened], usize) {
+        self.open_excerpt(&[], cost)
+    }
+
+    /// Does [`Self::open`] for batches from the spill, which have `codecs` in the log.
+    pub(super) fn open_excerpt(&self, codecs: &[Compression], cost: &mut Cost) -> (&[Opened], usize) {
+        let mut codecs = codecs.iter().copied();
         let mut memory_bytes = 0;
         let batches = self.batches.get_or_init(|| {
             let open = |(at, header): (usize, BatchHeader)| {
-                let batch = Opened::new(header, self.bytes.slice(at..at + header.size()));
+                let mut batch = Opened::new(header, self.bytes.slice(at..at + header.size()));
+                batch.codec = codecs.next().unwrap_or(batch.codec);
                 cost.opened += batch.body_bytes() as u64;
                 memory_bytes += batch.memory_bytes();
                 batch

@@ -1,0 +1,123 @@
+//! Compresses what a filter has left of some batches.
+//!
+//! A few records compress badly, so consecutive batches are merged first where no consumer can tell: each record keeps
+//! its offset, timestamp, leader epoch, producer and sequence number.
+
+use super::compress::{Compression, compress};
+use super::header::{BatchHeader, BatchIter, HEADER_LEN, LENGTH_END, seal};
+use super::varint::{self, Cursor};
+
+/// Fewer bytes of records are not worth an encoder's start and its frame.
+const RECORD_BYTES_MIN: usize = 512;
+
+/// How far the offsets and base timestamps of merged batches may be apart, so that deltas keep to 32 bits.
+const DISTANCE_MAX: u64 = 1 << 30;
+
+/// Fast levels, since every response is compressed. Level 1 of gzip has only fixed codes, and saves far less.
+const ZSTD_LEVEL: i32 = 1;
+const GZIP_LEVEL: i32 = 2;
+
+/// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `codec`. Batches that would not
+/// shrink or do not parse are returned as they are, so the result is never longer.
+pub fn merge_and_compress(batches: &[u8], codec: Compression) -> Vec<u8> {
+    let mut encoder = Encoder { codec, zstd: None };
+    let mut out = Vec::new();
+    let mut done = 0;
+    let mut headers = BatchIter::new(batches).map_while(Result::ok).peekable();
+    while let Some((start, first)) = headers.next() {
+        done = start + first.size();
+        while let Some((_, next)) = headers.next_if(|(_, next)| continues(&first, next)) {
+            done += next.size();
+        }
+        let run = batches.get(start..done).unwrap_or_default();
+        let smaller = encoder.encode(run).filter(|batch| batch.len() < run.len());
+        out.extend_from_slice(smaller.as_deref().unwrap_or(run));
+    }
+    out.extend_from_slice(batches.get(done..).unwrap_or_default());
+    out
+}
+
+/// Returns whether the records of `next` mean the same under the header of `first`.
+fn continues(first: &BatchHeader, next: &BatchHeader) -> bool {
+    let offsets = next.base_offset.wrapping_sub(first.base_offset) as i32;
+    let sequence = first.base_sequence.wrapping_add(offsets) & i32::MAX;
+    next.attributes == first.attributes
+        && next.leader_epoch == first.leader_epoch
+        && next.producer_id == first.producer_id
+        && next.producer_epoch == first.producer_epoch
+        && (!first.has_producer_id() || next.base_sequence == sequence)
+        && (!first.is_log_append_time() || next.max_timestamp == first.max_timestamp)
+        && next.last_offset().abs_diff(first.base_offset) < DISTANCE_MAX
+        && next.base_timestamp.abs_diff(first.base_timestamp) < DISTANCE_MAX
+}
+
+/// Returns the records of a run of batches, and a header for them all that lacks its length and checksum.
+fn merge(run: &[u8]) -> Option<(BatchHeader, Vec<u8>)> {
+    let mut merged = BatchHeader::parse(run).ok()?;
+    if merged.is_control() || merged.compression() != Ok(Compression::None) {
+        return None;
+    }
+    merged.record_count = 0;
+    let mut body = Vec::with_capacity(run.len() + run.len() / 16);
+    for (at, header) in BatchIter::new(run).map_while(Result::ok) {
+        let offset_shift = i32::try_from(header.base_offset.checked_sub(merged.base_offset)?).ok()?;
+        let time_shift = header.base_timestamp.checked_sub(merged.base_timestamp)?;
+        let mut records = Cursor {
+            rest: run.get(at + HEADER_LEN..at + header.size())?,
+        };
+        while !records.rest.is_empty() {
+            let length = records.take_i32()?;
+            let mut record = Cursor {
+                rest: records.take(length)?,
+            };
+            let attributes = record.take_u8()?;
+            let time_delta = record.take_i64()?.checked_add(time_shift)?;
+            let offset_delta = i64::from(record.take_i32()?.checked_add(offset_shift)?);
+            let length = 1 + varint::len(time_delta) + varint::len(offset_delta) + record.rest.len();
+            varint::put(&mut body, i32::try_from(length).ok()?.into());
+            body.push(attributes);
+            varint::put(&mut body, time_delta);
+            varint::put(&mut body, offset_delta);
+            body.extend_from_slice(record.rest);
+        }
+        merged.record_count = merged.record_count.checked_add(header.record_count)?;
+        merged.last_offset_delta = header.last_offset_delta.checked_add(offset_shift)?;
+        merged.max_timestamp = merged.max_timestamp.max(header.max_timestamp);
+    }
+    Some((merged, body))
+}
+
+struct Encoder {
+    codec: Compression,
+    /// Kept between runs, since its tables cost more than a short run does.
+    zstd: Option<zstd::bulk::Compressor<'static>>,
+}
+
+impl Encoder {
+    /// Returns a run of batches as one compressed batch; `None` if it is too short, or that fails.
+    fn encode(&mut self, run: &[u8]) -> Option<Vec<u8>> {
+        if run.len() < HEADER_LEN + RECORD_BYTES_MIN {
+            return None;
+        }
+        let (mut header, records) = merge(run)?;
+        let body = if self.codec == Compression::Zstd {
+            if self.zstd.is_none() {
+                self.zstd = zstd::bulk::Compressor::new(ZSTD_LEVEL).ok();
+            }
+            self.zstd.as_mut()?.compress(&records).ok()?
+        } else {
+            compress(self.codec, Some(GZIP_LEVEL), &records).ok()?
+        };
+        header.batch_length = i32::try_from(HEADER_LEN - LENGTH_END + body.len()).ok()?;
+        header.attributes |= i16::from(self.codec.id());
+        let mut raw = [0; HEADER_LEN];
+        header.write_to(&mut raw);
+        let mut batch = [&raw, body.as_slice()].concat();
+        seal(&mut batch);
+        Some(batch)
+    }
+}
+
+#[cfg(test)]
+#[path = "merge_test.rs"]
+mod tests;
