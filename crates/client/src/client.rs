@@ -217,7 +217,8 @@ impl Client {
                 // Not every caller reports that a coordinator has moved.
                 router.forget(target);
             }
-            router.call_at(&address, versions, request, limit).await
+            let response = router.call_at(&address, versions, request, limit).await;
+            response.map(|(response, _)| response)
         };
         sent.map_err(|failed| match failed.error.kind {
             ErrorKind::Closed(_) if failed.may_have_changed(R::KEY) => {

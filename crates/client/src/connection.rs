@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::error::reason;
 use crate::overlap::first_success;
 use crate::sasl::{self, Login, Step};
-use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, probe};
+use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, mute, probe};
 
 /// The largest response to ApiVersions and to the SASL requests.
 pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
@@ -52,6 +52,9 @@ pub struct Connection {
     versions: BTreeMap<i16, RangeInclusive<i16>>,
     correlation_id: i32,
     silence_timeout: Option<Duration>,
+    muted_until: Option<Instant>,
+    /// The time from the end of the last request to the first byte of its response.
+    pub(crate) response_delay: Duration,
 }
 
 impl Connection {
@@ -84,6 +87,8 @@ impl Connection {
             versions: BTreeMap::new(),
             correlation_id: 0,
             silence_timeout: None,
+            muted_until: None,
+            response_delay: Duration::ZERO,
         };
         match connection.negotiate().await {
             Ok(()) => Ok(connection),
@@ -114,12 +119,17 @@ impl Connection {
             let version = self.version(R::KEY, &versions)?;
             let id = self.next_id();
             let frame = encode(id, &self.config.client_id, request, version)?;
-            decode(
-                self.exchange(id, &frame, self.config.response_bytes_max).await?,
-                version,
-            )
+            let response = self.exchange(id, &frame, self.config.response_bytes_max).await?;
+            self.muted_until =
+                mute::throttle_time(R::KEY, version, &response).map(|time| Instant::now() + time);
+            decode(response, version)
         };
         call.await.map_err(|kind| kind.at(&self.address))
+    }
+
+    /// Returns whether Kafka has throttled the last request, and does not read the next one yet.
+    pub fn is_muted(&self) -> bool {
+        self.muted_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Returns the newest of the versions `ours` of an API that the broker has.
@@ -146,7 +156,9 @@ impl Connection {
             within(silence, self.stream.write_all(part)).await?;
         }
         within(silence, self.stream.flush()).await?;
+        let sent_at = Instant::now();
         let claimed = within(silence, self.stream.read_i32()).await?;
+        self.response_delay = sent_at.elapsed();
         let is_first = self.versions.is_empty();
         let length = match usize::try_from(claimed) {
             Ok(length) if (4..=limit).contains(&length) => length,

@@ -15,6 +15,7 @@ mod config;
 mod connection;
 mod error;
 mod jaas;
+mod mute;
 mod offsets;
 mod overlap;
 mod probe;

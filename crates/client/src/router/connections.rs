@@ -126,7 +126,7 @@ impl Router {
         for (address, left) in contacts.iter().cycle().zip((1..=attempts).rev()) {
             let part = self.part_of(limit, R::KEY, address, left);
             let failed = match self.call_at(address, versions, request, part).await {
-                Ok(response) => {
+                Ok((response, _)) => {
                     lock(&self.directory).contacts.sort_by_key(|one| one != address);
                     return Ok(response);
                 }
@@ -157,14 +157,14 @@ impl Router {
         }
     }
 
-    /// Sends a request to one broker, once.
+    /// Sends a request to one broker, once. Also returns the time until the first byte of the response.
     pub(crate) async fn call_at<R: Request>(
         &self,
         address: &Address,
         versions: &RangeInclusive<i16>,
         request: &R,
         limit: Limit,
-    ) -> Result<R::Response, FailedCall> {
+    ) -> Result<(R::Response, Duration), FailedCall> {
         let (mut connection, _turn) = self.take(address, limit).await.map_err(unsent)?;
         if let Err(kind) = connection.version(R::KEY, versions) {
             self.pool.put_back(connection);
@@ -175,6 +175,7 @@ impl Router {
             Limit::Silence(_) => call.await,
             Limit::Deadline(at) => until(at, address, call).await,
         };
+        let response = response.map(|response| (response, connection.response_delay));
         // Only after a whole exchange: a late response must not be taken for the next one.
         match response {
             Ok(_) => self.pool.put_back(connection),
@@ -203,7 +204,7 @@ impl Router {
             let mut connection = match limit {
                 Limit::Silence(_) => self.pool.take(address, &self.config).await?,
                 // This caller has one request at a time, so no connection will be returned.
-                Limit::Deadline(_) => match self.pool.take_idle(address) {
+                Limit::Deadline(_) => match self.pool.take_idle(address, &self.config.client_id) {
                     Some(connection) => connection,
                     None => Box::pin(Connection::open(address, &self.config)).await?,
                 },

@@ -153,6 +153,20 @@ impl Router {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, FailedCall> {
+        Ok(self.timed_call(target, versions, request, timeout).await?.0)
+    }
+
+    /// Does [`Self::call`], and also returns the time from the request to the first byte of its response.
+    ///
+    /// # Errors
+    /// [`FailedCall`]
+    pub async fn timed_call<R: Request>(
+        &self,
+        target: Target<'_>,
+        versions: RangeInclusive<i16>,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<(R::Response, Duration), FailedCall> {
         let address = self.resolve(target, Limit::LOOKUP).await.map_err(unsent)?;
         let response = self
             .call_at(&address, &versions, request, Limit::Silence(timeout))

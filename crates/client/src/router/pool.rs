@@ -43,13 +43,19 @@ impl Pool {
         lock(&self.idle).remove(address);
     }
 
-    pub(super) fn take_idle(&self, address: &Address) -> Option<Connection> {
+    /// Takes an unused connection. One that Kafka has muted is for the client id that was throttled, and for no other.
+    pub(super) fn take_idle(&self, address: &Address, client_id: &str) -> Option<Connection> {
         let mut idle = lock(&self.idle);
         idle.retain(|_, all| {
             all.retain(|(_, since)| since.elapsed() < IDLE_MAX);
             !all.is_empty()
         });
-        Some(idle.get_mut(address)?.pop()?.0)
+        let all = idle.get_mut(address)?;
+        let own = all
+            .iter()
+            .position(|(one, _)| one.is_muted() && one.config.client_id == client_id);
+        let at = own.or_else(|| all.iter().rposition(|(one, _)| !one.is_muted()))?;
+        Some(all.remove(at).0)
     }
 
     pub(super) fn put_back(&self, connection: Connection) {
@@ -70,7 +76,7 @@ impl Pool {
         let mut opening = None;
         loop {
             let returned = self.returned.notified();
-            if let Some(connection) = self.take_idle(address) {
+            if let Some(connection) = self.take_idle(address, &config.client_id) {
                 return Ok(connection);
             }
             let opened = opening.get_or_insert_with(|| {

@@ -1,4 +1,4 @@
-//! A broker that is slow to accept connections.
+//! A broker that is slow to accept connections, or mutes them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,4 +59,27 @@ async fn a_relayed_login_waits_for_its_connection() {
     let cluster = Cluster::start(1, throttled::<0>);
     assert!(router(&cluster).connect_without_login().await.is_ok());
     assert_eq!(cluster.receivers(ApiKey::ApiVersions).len(), 1);
+}
+
+#[tokio::test]
+async fn a_muted_connection_serves_only_the_client_id_that_was_throttled() {
+    let cluster = Cluster::start(1, |asked| {
+        if asked.key != ApiKey::Metadata || asked.request.header.client_id.as_deref() != Some("greedy") {
+            return asked.usual();
+        }
+        let mut response = asked.metadata(0);
+        response.throttle_time_ms = 600_000;
+        asked.reply(&response)
+    });
+    let router = router(&cluster);
+    for (client_id, connections) in [
+        ("greedy", 1),
+        ("greedy", 1),
+        ("calm", 2),
+        ("greedy", 2),
+        ("other", 2),
+    ] {
+        assert!(succeeds(router.named(client_id).into(), MINUTE).await);
+        assert_eq!(cluster.receivers(ApiKey::ApiVersions).len(), connections);
+    }
 }
