@@ -18,14 +18,30 @@ use crate::{Failure, error_code};
 pub struct Cluster {
     router: Router,
     pub(crate) runtime: Runtime,
+    /// The rack from whose replicas records are read, if Kafka offers that.
+    pub(crate) rack: Option<String>,
 }
 
 impl Cluster {
     /// Creates a client with at most `requests_max` requests in flight. `bootstrap` must not be empty.
     pub fn new(bootstrap: &[Address], config: Config, requests_max: usize) -> Arc<Self> {
+        Self::in_rack(bootstrap, config, requests_max, None)
+    }
+
+    /// Creates a client as [`Self::new`] does, whose shards read from the replicas that Kafka prefers for a rack.
+    pub fn in_rack(
+        bootstrap: &[Address],
+        config: Config,
+        requests_max: usize,
+        rack: Option<String>,
+    ) -> Arc<Self> {
         let router = Router::new(bootstrap, config, crate::apis::METADATA, requests_max);
         let runtime = Runtime::default();
-        Arc::new(Self { router, runtime })
+        Arc::new(Self {
+            router,
+            runtime,
+            rack,
+        })
     }
 
     /// Creates a client of a model, which also gives time and tasks to all that use the client.
@@ -33,21 +49,26 @@ impl Cluster {
         Arc::new(Self {
             router: Router::new(&[], Config::default(), crate::apis::METADATA, 0),
             runtime: Runtime(Some(model)),
+            rack: None,
+        })
+    }
+
+    fn with_router(&self, router: Router) -> Arc<Self> {
+        Arc::new(Self {
+            router,
+            runtime: self.runtime.clone(),
+            rack: self.rack.clone(),
         })
     }
 
     /// See [`Router::separate`].
     pub fn separate(&self, requests_max: usize) -> Arc<Self> {
-        let router = self.router.separate(requests_max);
-        let runtime = self.runtime.clone();
-        Arc::new(Self { router, runtime })
+        self.with_router(self.router.separate(requests_max))
     }
 
     /// See [`Router::named`].
     pub fn named(&self, client_id: &str) -> Arc<Self> {
-        let router = self.router.named(client_id);
-        let runtime = self.runtime.clone();
-        Arc::new(Self { router, runtime })
+        self.with_router(self.router.named(client_id))
     }
 
     /// See [`Router::pipeline`]. A model has no pipelines.
@@ -62,9 +83,7 @@ impl Cluster {
 
     /// See [`Router::as_user`].
     pub fn as_user(&self, credentials: Credentials, requests_max: usize) -> Arc<Self> {
-        let router = self.router.as_user(credentials, requests_max);
-        let runtime = self.runtime.clone();
-        Arc::new(Self { router, runtime })
+        self.with_router(self.router.as_user(credentials, requests_max))
     }
 
     /// See [`Router::connect_without_login`].
@@ -89,6 +108,22 @@ impl Cluster {
             Some(model) => kafka::call(&**model, *versions.end(), request).await?,
             None => self.router.call(target, versions, request, timeout).await?,
         })
+    }
+
+    /// See [`Router::timed_call`]. A model's response arrives all at once.
+    pub(crate) async fn timed_call<R: Request>(
+        &self,
+        target: Target<'_>,
+        versions: RangeInclusive<i16>,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<(R::Response, Duration), Failure> {
+        let Some(model) = &self.runtime.0 else {
+            return Ok(self.router.timed_call(target, versions, request, timeout).await?);
+        };
+        let sent_at = self.runtime.now();
+        let response = kafka::call(&**model, *versions.end(), request).await?;
+        Ok((response, self.runtime.now() - sent_at))
     }
 
     /// See [`Router::metadata`].

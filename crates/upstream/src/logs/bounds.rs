@@ -56,7 +56,7 @@ fn follow_leader(
             offset,
         },
     };
-    partition.generation += 1;
+    partition.next_generation();
     let known = partition.bounds.unwrap_or_default();
     Ok(partition
         .epochs
@@ -182,7 +182,7 @@ impl Logs {
         });
         let (topic, index) = (&partition.topic, partition.index);
         tracing::warn!("Kafka has lost the records of {topic}-{index} from offset {offset} on");
-        partition.generation += 1;
+        partition.next_generation();
         partition.freshness.note_lost(self.now(), offset);
         self.truncations.fetch_add(1, Ordering::SeqCst);
         partition.tail = None;

@@ -1,7 +1,7 @@
 //! The upstream partitions that a shard serves: their bounds, and a cache of their batches.
 //!
 //! ```text
-//! Fetch, count --read--> cache (memory) --miss--> demand --> load: from the disk tier, or from the leader
+//! Fetch, count --read--> cache (memory) --miss--> demand --> load: from the disk tier, or from a replica
 //!                          ^   '--evicted, if split--> disk tier        |
 //!                          '----------- chunks <-- receive <------------+-- long poll per broker, at the ends of logs
 //! ```
@@ -16,12 +16,15 @@ mod cache;
 mod epochs;
 mod fetcher;
 mod freshness;
+mod loads;
 mod ranges;
 mod records;
+mod replicas;
 mod responses;
 mod spill;
 mod table;
 mod tail;
+mod throttling;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,6 +46,7 @@ pub(crate) use batches::has_valid_checksum;
 pub use batches::unmark;
 use spill::Spill;
 use table::{Partition, Table};
+pub use throttling::Throttle;
 
 use crate::cluster::Cluster;
 use crate::lock;
@@ -50,6 +54,9 @@ use crate::topics::LeaderReport;
 
 /// The longest that a count or a recall waits for batches.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Loads in flight to all brokers at most.
+const ALL_LOADS_MAX: usize = 256;
 
 /// The bytes per offset that are assumed before a partition was read.
 const OFFSET_BYTES: f64 = 1_000.0;
@@ -89,6 +96,8 @@ pub struct Usage {
 /// The upstream partitions of one shard.
 pub struct Logs {
     cluster: Arc<Cluster>,
+    /// The connections of loads, which Kafka mutes when a backlog exceeds a quota.
+    loader: Arc<Cluster>,
     table: Mutex<Table>,
     spill: Option<Spill>,
     observer: OnceLock<Box<dyn Observer>>,
@@ -119,6 +128,7 @@ impl Logs {
         });
         Arc::new(Self {
             paid_at: Mutex::new(cluster.runtime.now()),
+            loader: cluster.separate(ALL_LOADS_MAX),
             cluster,
             table: Mutex::new(Table::new(sizes.memory_bytes)),
             spill,
@@ -263,7 +273,15 @@ impl Logs {
     pub fn in_memory(&self) -> Reader<'_> {
         Reader {
             logs: self,
-            may_wait: false,
+            waits: Waits::Never,
+        }
+    }
+
+    /// Returns [`Self::in_memory`] for a thread that may wait for the spill of slices. It never waits for Kafka.
+    pub fn for_scans(&self) -> Reader<'_> {
+        Reader {
+            logs: self,
+            waits: Waits::ForDisk,
         }
     }
 
@@ -271,7 +289,7 @@ impl Logs {
     pub fn waiting(&self) -> Reader<'_> {
         Reader {
             logs: self,
-            may_wait: true,
+            waits: Waits::ForKafka,
         }
     }
 }
@@ -280,7 +298,14 @@ impl Logs {
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     logs: &'a Logs,
-    may_wait: bool,
+    waits: Waits,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Waits {
+    Never,
+    ForDisk,
+    ForKafka,
 }
 
 impl Source for Reader<'_> {
@@ -294,14 +319,15 @@ impl Source for Reader<'_> {
         if from >= upto {
             return Ok(Vec::new());
         }
+        let waits_for_kafka = self.waits == Waits::ForKafka;
         let began = self.logs.now();
         let mut table = self.logs.table();
         loop {
-            let read = table.read(self.logs.now(), log, from..upto, (bytes_max, !self.may_wait));
+            let read = table.read(self.logs.now(), log, from..upto, (bytes_max, !waits_for_kafka));
             if std::mem::take(&mut table.has_news) {
                 self.logs.news.notify_one();
             }
-            match (read, self.may_wait) {
+            match (read, waits_for_kafka) {
                 (Some(slices), _) => return Ok(slices),
                 (None, false) => return Err(SourceError::NeedsDisk),
                 (None, true) => {}
@@ -339,7 +365,7 @@ impl Source for Reader<'_> {
     }
 
     fn may_wait(&self) -> bool {
-        self.may_wait
+        self.waits != Waits::Never
     }
 
     fn is_aborted(&self, header: &BatchHeader) -> bool {

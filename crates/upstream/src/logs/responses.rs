@@ -44,6 +44,7 @@ pub(super) struct Sent {
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
     pub(super) bytes: usize,
+    pub(super) is_to_follower: bool,
 }
 
 impl Sent {
@@ -55,6 +56,15 @@ impl Sent {
             offset,
             leader_epoch: partition.epochs.current(),
             bytes,
+            is_to_follower: false,
+        }
+    }
+
+    /// Describes a partition in a Fetch that goes to its [`Partition::source`].
+    pub(super) fn to_source(lane: Lane, partition: &Partition, offset: Offset, bytes: usize) -> Self {
+        Self {
+            is_to_follower: partition.source(lane.is_unstable) != partition.leader,
+            ..Self::new(lane, partition, offset, bytes)
         }
     }
 
@@ -115,6 +125,7 @@ impl Logs {
     /// Kafka's or the configured rate demands.
     pub(super) async fn take(
         self: &Arc<Self>,
+        broker: i32,
         sent: &BTreeMap<(Uuid, i32), Sent>,
         sent_at: Instant,
         response: FetchResponse,
@@ -130,7 +141,7 @@ impl Logs {
                 match self.take_partition(sent, sent_at, data, &mut evicted) {
                     Ok(false) => continue,
                     Ok(true) => {}
-                    Err(ErrorCode::OffsetOutOfRange) => out_of_range.push(*sent),
+                    Err(ErrorCode::OffsetOutOfRange) if !sent.is_to_follower => out_of_range.push(*sent),
                     Err(error) => self.failed(sent, &Failure::Rejected(error)),
                 }
                 changed.push(sent.lane.log);
@@ -142,11 +153,17 @@ impl Logs {
         if !out_of_range.is_empty() {
             self.explain_out_of_range(&out_of_range).await;
         }
-        let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
-        let resume_at = self.pay(bytes).max(self.now() + throttle);
-        if resume_at > self.now() {
-            self.cluster.runtime.wait_until(resume_at).await;
+        for sent in sent
+            .values()
+            .filter(|sent| sent.is_to_follower && response.throttle_time_ms == 0)
+        {
+            if let Some(partition) = sent.partition(&mut self.table()) {
+                partition
+                    .replica
+                    .check_lag(self.now(), partition.bounds.unwrap_or_default().last_stable);
+            }
         }
+        self.pause(broker, bytes, response.throttle_time_ms).await;
         bytes
     }
 
@@ -199,16 +216,6 @@ impl Logs {
         logs
     }
 
-    /// Returns when the next read may start.
-    fn pay(&self, bytes: usize) -> Instant {
-        let mut paid_at = crate::lock(&self.paid_at);
-        if self.bytes_per_second > 0 {
-            let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-            *paid_at = self.now().max(*paid_at) + cost;
-        }
-        *paid_at
-    }
-
     /// Returns whether the partition has changed.
     fn take_partition(
         &self,
@@ -232,12 +239,18 @@ impl Logs {
         };
         partition.error = None;
         let is_news = partition.observe(ObservedBounds {
-            start: data.log_start_offset,
+            start: if sent.is_to_follower {
+                0
+            } else {
+                data.log_start_offset
+            },
             last_stable: data.last_stable_offset,
             high_watermark: data.high_watermark,
             end: sent.offset,
         });
-        if partition.freshness.confirm(self.now(), sent_at) {
+        if sent.is_to_follower {
+            partition.replica.note_last_stable(data.last_stable_offset);
+        } else if partition.freshness.confirm(self.now(), sent_at) {
             self.confirmations.send_replace(());
         }
         for (epoch, offset) in received.epochs {
@@ -318,6 +331,16 @@ impl Logs {
         let Some(partition) = sent.partition(&mut table) else {
             return;
         };
+        partition.tail.iter_mut().for_each(|tail| tail.is_live = false);
+        if sent.is_to_follower {
+            tracing::debug!(
+                "{}-{} is read from its leader, since its follower failed: {failure}",
+                partition.topic,
+                partition.index
+            );
+            partition.replica.fall_back(self.now(), failure);
+            return;
+        }
         let error = Some(failure.code_or(ErrorCode::KafkaStorageError)).filter(|_| !failure.is_transient());
         if error.is_some() && partition.error != error {
             let (topic, index) = (&partition.topic, partition.index);
@@ -329,7 +352,6 @@ impl Logs {
         let pause = if error.is_some() { RETRY_AFTER_ERROR } else { RETRY };
         (partition.leader, partition.error) = (None, error);
         partition.retry_at = Some(self.now() + pause);
-        partition.tail.iter_mut().for_each(|tail| tail.is_live = false);
         self.cluster.forget_leaders(&partition.topic);
         use ErrorCode::{FencedLeaderEpoch, InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
         if let Failure::Rejected(FencedLeaderEpoch | UnknownTopicId) = failure {
@@ -411,7 +433,7 @@ impl Logs {
             .and_then(|topic| topic.partitions.first());
         // A throttled response has no partitions.
         let code = data.map_or(ErrorCode::RequestTimedOut.code(), |data| data.error_code);
-        self.take(&BTreeMap::from([(sent.key, sent)]), sent_at, response)
+        self.take(leader, &BTreeMap::from([(sent.key, sent)]), sent_at, response)
             .await;
         match error_code(code) {
             ErrorCode::OffsetOutOfRange => Ok(()),

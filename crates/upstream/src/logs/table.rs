@@ -15,6 +15,8 @@ use super::cache::Cache;
 use super::epochs::Epochs;
 use super::freshness::Freshness;
 use super::ranges::Lane;
+use super::replicas::ReadReplica;
+use super::throttling::Throttle;
 
 /// The end of a log is followed for so long after a reader was there.
 const FOLLOW_FOR: Duration = Duration::from_secs(5);
@@ -39,6 +41,13 @@ pub(super) struct Demand {
     pub(super) bytes: usize,
 }
 
+/// How soon a broker is expected to respond to a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Speed {
+    Prompt,
+    Slow,
+}
+
 /// The long poll at the end of a log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tail {
@@ -59,12 +68,15 @@ pub(super) struct Partition {
     /// Counts truncations and changes of the leader epoch. A response to a request from before one is dropped.
     pub(super) generation: u64,
     pub(super) leader: Option<i32>,
+    pub(super) replica: ReadReplica,
     /// No fetch is sent before this moment, after one that failed.
     pub(super) retry_at: Option<Instant>,
     /// The error of the last fetch, if waiting does not cure it.
     pub(super) error: Option<ErrorCode>,
     pub(super) read_at: Option<Instant>,
     pub(super) split_at: Option<Instant>,
+    /// When a Fetch last found its batches missing.
+    pub(super) missed_at: Option<Instant>,
     /// When a client last read above the last stable offset.
     unstable_read_at: Option<Instant>,
     /// Where the last Fetch began, and when one last began before its predecessor: then there are several readers.
@@ -74,7 +86,10 @@ pub(super) struct Partition {
     passed: Option<Offset>,
     pub(super) tail: Option<Tail>,
     pub(super) demands: VecDeque<Demand>,
-    pub(super) is_loading: bool,
+    /// Its loads in flight: at most one of each speed.
+    pub(super) loading: Vec<(Speed, Offset)>,
+    /// Loads below this offset are taken for slow, since tiered storage has the beginning of a log.
+    pub(super) slow_below: Offset,
     /// When a load last brought batches, as a count of loads.
     pub(super) served: u64,
     /// Means of the last load; 0 before it.
@@ -93,21 +108,36 @@ impl Partition {
             freshness: Freshness::default(),
             generation: 0,
             leader: None,
+            replica: ReadReplica::default(),
             retry_at: None,
             error: None,
             read_at: None,
             split_at: None,
+            missed_at: None,
             unstable_read_at: None,
             read_from: 0,
             shared_at: None,
             passed: None,
             tail: None,
             demands: VecDeque::new(),
-            is_loading: false,
+            loading: Vec::new(),
+            slow_below: 0,
             served: 0,
             batch_bytes: 0,
             offset_bytes: 0.0,
         }
+    }
+
+    /// Returns the broker to read from; `None` while the leader is not known.
+    pub(super) fn source(&self, is_unstable: bool) -> Option<i32> {
+        let leader = self.leader?;
+        Some(self.replica.follower().filter(|_| !is_unstable).unwrap_or(leader))
+    }
+
+    /// Voids the requests in flight, and the choice of a follower, which may still have what the leader has lost.
+    pub(super) fn next_generation(&mut self) {
+        self.generation += 1;
+        self.replica = ReadReplica::default();
     }
 
     /// Returns whether a client has fetched it recently.
@@ -170,6 +200,8 @@ pub(super) struct Table {
     pub(super) unconfirmed: BTreeSet<LogId>,
     /// The size of the next load from each broker.
     pub(super) load_bytes: BTreeMap<i32, usize>,
+    /// The cause and the end of the last pause in the reads from each broker.
+    pub(super) pauses: BTreeMap<i32, (Throttle, Instant)>,
     pub(super) loads: u64,
     /// Whether there is something to do for the task that sends fetches.
     pub(super) has_news: bool,
@@ -186,6 +218,7 @@ impl Table {
             followed: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             load_bytes: BTreeMap::new(),
+            pauses: BTreeMap::new(),
             loads: 0,
             has_news: false,
             breadth: 1,
@@ -224,6 +257,9 @@ impl Table {
             self.cache.drop_below(lane, offsets.start.saturating_sub(kept));
         }
         let Some((slices, reached)) = self.cache.read(lane, offsets.clone(), bytes_max) else {
+            if goes_on {
+                partition.missed_at = Some(now);
+            }
             let bytes = if goes_on { portion } else { bytes_max.min(portion) };
             self.demand(Demand {
                 lane,

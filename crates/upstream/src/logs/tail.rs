@@ -1,4 +1,4 @@
-//! The long poll at the ends of the logs that one broker leads, in a fetch session (KIP-227).
+//! The long poll at the ends of the logs that are read from one broker, in a fetch session (KIP-227).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ const WAIT_MS: i32 = 100;
 pub(super) const PARTITION_BYTES: usize = 1 << 20;
 
 impl Logs {
-    /// Polls until the broker leads no followed log.
-    pub(super) async fn poll_tails(self: &Arc<Self>, leader: i32) {
+    /// Polls until no followed log is read from the broker.
+    pub(super) async fn poll_tails(self: &Arc<Self>, broker: i32) {
         let (mut session_id, mut epoch, mut is_stuck) = (0, 0, false);
         let mut in_session = BTreeMap::<(Uuid, i32), Sent>::new();
         loop {
-            let wanted = self.tails_of(leader);
+            let wanted = self.tails_of(broker);
             if wanted.is_empty() {
                 break;
             }
@@ -58,7 +58,7 @@ impl Logs {
             let sent_at = self.now();
             let response = self
                 .cluster
-                .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
+                .call(Target::Broker(broker), FETCH_VERSIONS, &request, TIMEOUT)
                 .await;
             let failure = match response {
                 Ok(response) if response.error_code == 0 => {
@@ -66,8 +66,8 @@ impl Logs {
                     epoch = if session_id == 0 { 0 } else { epoch % i32::MAX + 1 };
                     // A session leaves out the partitions that have not changed, and a throttled response all of them.
                     let confirmed_at = (response.throttle_time_ms == 0).then_some(sent_at);
-                    self.take(&wanted, sent_at, response).await;
-                    self.note_polled(&wanted, leader, confirmed_at);
+                    self.take(broker, &wanted, sent_at, response).await;
+                    self.note_polled(&wanted, broker, confirmed_at);
                     is_stuck = request.min_bytes > 0 && self.has_left_out(&wanted);
                     in_session = wanted;
                     continue;
@@ -94,24 +94,24 @@ impl Logs {
             // Kafka evicts the session later if this fails.
             let _ = self
                 .cluster
-                .call(Target::Broker(leader), FETCH_VERSIONS, &close, TIMEOUT)
+                .call(Target::Broker(broker), FETCH_VERSIONS, &close, TIMEOUT)
                 .await;
         }
     }
 
     /// Polls once at the high watermarks of logs with open transactions. Their records do not end the other poll,
     /// which reads only committed ones.
-    pub(super) async fn poll_unstable(self: &Arc<Self>, leader: i32, all: &[Sent]) {
+    pub(super) async fn poll_unstable(self: &Arc<Self>, broker: i32, all: &[Sent]) {
         let (mut request, sent_at) = (fetch_request(all.iter(), true), self.now());
         (request.max_wait_ms, request.min_bytes) = (WAIT_MS, 1);
         let response = self
             .cluster
-            .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
+            .call(Target::Broker(broker), FETCH_VERSIONS, &request, TIMEOUT)
             .await;
         match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
             Ok(response) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
-                self.take(&sent, sent_at, response).await;
+                self.take(broker, &sent, sent_at, response).await;
             }
             Err(failure) => all.iter().for_each(|sent| self.failed(sent, &failure)),
         }
@@ -128,32 +128,33 @@ impl Logs {
         })
     }
 
-    fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, leader: i32, confirmed_at: Option<Instant>) {
+    fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, broker: i32, confirmed_at: Option<Instant>) {
         let mut table = self.table();
         for sent in polled.values() {
             if let Some(partition) = sent.partition(&mut table)
+                && let source = partition.source(false)
                 && let Some(tail) = &mut partition.tail
             {
-                tail.is_live = partition.leader == Some(leader);
-                if let Some(sent_at) = confirmed_at.filter(|_| tail.is_live) {
+                tail.is_live = source == Some(broker);
+                if let Some(sent_at) = confirmed_at.filter(|_| tail.is_live && !sent.is_to_follower) {
                     self.confirm(&mut table, sent.lane.log, sent_at);
                 }
             }
         }
     }
 
-    fn tails_of(&self, leader: i32) -> BTreeMap<(Uuid, i32), Sent> {
+    fn tails_of(&self, broker: i32) -> BTreeMap<(Uuid, i32), Sent> {
         let (now, table) = (self.now(), self.table());
         let tails = table.followed.iter().filter_map(|log| {
             let partition = table.partitions.get(log)?;
             let tail = partition
                 .tail
-                .filter(|_| partition.leader == Some(leader) && partition.may_fetch(now))?;
+                .filter(|_| partition.source(false) == Some(broker) && partition.may_fetch(now))?;
             let lane = Lane {
                 log: *log,
                 is_unstable: false,
             };
-            let sent = Sent::new(
+            let sent = Sent::to_source(
                 lane,
                 partition,
                 tail.offset,
