@@ -108,6 +108,7 @@ fn judge(metrics: &str) -> Vec<Finding> {
                 format!("the compacted topic {:?} is from an older version and keeps all its records", sample.label("topic")),
                 "start the broker once with log.cleaner.enable=true to have it compacted",
             )),
+            "anabranch_group_bottleneck" => findings.push(bottleneck(group, sample.label("cause"))),
             "process_open_fds" => open = sample.value,
             "process_max_fds" => most = sample.value,
             _ => {}
@@ -121,6 +122,26 @@ fn judge(metrics: &str) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+fn bottleneck(group: &str, cause: &str) -> Finding {
+    let (limit, remedy) = match cause {
+        "kafka-quota" => (
+            "a quota in Kafka",
+            "raise the quota of the node's service account and client id",
+        ),
+        "read-rate" => ("the node's read rate", "raise upstream.read.bytes.per.second"),
+        "cpu" => (
+            "the broker's CPU",
+            "give it more cores, or a faster disk if its cores are idle",
+        ),
+        other => (other, "`anabranch group explain` says what helps"),
+    };
+    Finding::warning(
+        "broker",
+        format!("group {group:?} is limited by {limit}, so more members do not help"),
+        remedy,
+    )
 }
 
 #[cfg(test)]
@@ -137,6 +158,15 @@ mod tests {
         };
         assert_eq!(open_for(60), []);
         assert!(open_for(200)[0].message.contains("t-3 for 200 s"));
+    }
+
+    #[test]
+    fn the_bottleneck_of_a_group_is_named() {
+        let found = judge("anabranch_group_bottleneck{consumergroup=\"g\",cause=\"kafka-quota\"} 1\n");
+        assert!(
+            found[0].message.contains("\"g\" is limited by a quota"),
+            "{found:?}"
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
 use anabranch_engine::GroupClock;
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
-use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
+use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Scan, Source, size};
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::broker::fetch_wait::Parked;
+use crate::broker::scan_pool::ScanTurn;
 use crate::net::connection::Close;
 use crate::net::throttle::Meter;
 use crate::security::{Principal, RelayedClient};
@@ -173,8 +174,8 @@ fn advance<'a>(broker: &'a Broker, client: &Client, progress: &mut Progress) -> 
     })
 }
 
-/// Reads what was seen: from memory at once, or else on a thread that may wait for the disk. Also returns whether the
-/// cache of upstream mode lacked batches.
+/// Reads what was seen: at once if that is quick, a backlog of slices in the scan pool, and the rest on a thread that
+/// may wait for the disk. Also returns whether the cache of upstream mode lacked batches.
 async fn read(
     broker: &Arc<Broker>,
     fetch: &Arc<Fetch>,
@@ -184,6 +185,12 @@ async fn read(
     let Some(expected) = fetch.bytes_expected(look) else {
         return ((fetch.nothing(look), false), None);
     };
+    // Before the permit, so that the queue holds no memory that other clients need.
+    let turn = if fetch.scan(look) == Scan::Long {
+        Some(broker.scan_pool.turn().await)
+    } else {
+        None
+    };
     let permit = match broker.responses.try_take(expected) {
         Some(permit) => permit,
         None => {
@@ -191,12 +198,12 @@ async fn read(
             broker.responses.take(expected).await
         }
     };
-    let (reads, has_missed) = match timed_read(broker, fetch, look, Source::Memory, meter) {
+    let at_once = turn
+        .is_none()
+        .then(|| timed_read(broker, fetch, look, Source::Memory, meter));
+    let (reads, has_missed) = match at_once.flatten() {
         Some(reads) => reads,
-        None => {
-            broker.shared.metrics.fetches_from_disk.inc();
-            (read_from_disk(broker, fetch, look, meter.cloned()).await, false)
-        }
+        None => read_on_thread(broker, fetch, look, meter.cloned(), turn).await,
     };
     let size = size(&reads);
     ((reads, has_missed), permit.shrink_to(size))
@@ -218,21 +225,30 @@ fn timed_read(
     reads
 }
 
-async fn read_from_disk(
+async fn read_on_thread(
     broker: &Arc<Broker>,
     fetch: &Arc<Fetch>,
     look: &Look,
     meter: Option<Arc<Meter>>,
-) -> Reads {
+    turn: Option<ScanTurn>,
+) -> (Reads, bool) {
     let count = look.len();
     let (broker, fetch, look) = (Arc::clone(broker), Arc::clone(fetch), look.clone());
-    let read = move || timed_read(&broker, &fetch, &look, Source::Disk, meter.as_ref());
+    let began = std::time::Instant::now();
+    let read = move || {
+        let from = |source| timed_read(&broker, &fetch, &look, source, meter.as_ref());
+        let Some(turn) = turn else {
+            return from(Source::Disk);
+        };
+        let reads = from(Source::Memory).or_else(|| from(Source::Disk));
+        broker.scan_pool.finish(turn, began);
+        reads
+    };
+    let failed = |_| Err(FetchError::Refused(ErrorCode::KafkaStorageError));
     match tokio::task::spawn_blocking(read).await {
-        Ok(Some((reads, _))) => reads,
+        Ok(Some(reads)) => reads,
         // The thread panicked, or the runtime ends.
-        _ => (0..count)
-            .map(|_| Err(FetchError::Refused(ErrorCode::KafkaStorageError)))
-            .collect(),
+        _ => ((0..count).map(failed).collect(), false),
     }
 }
 

@@ -24,6 +24,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::bottleneck::Bottleneck;
 use super::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
@@ -99,6 +100,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the entry that the response to a Fetch waits for, whatever it has read.
     fn fetch_waits_for(&self, _fetch: &Fetch) -> Lsn {
         Lsn(0)
+    }
+
+    /// Returns what has recently kept the readers of a log waiting for another cluster.
+    fn bottleneck(&self, _log: LogId) -> Option<Bottleneck> {
+        None
     }
 
     /// Watches the logs at whose end a Fetch waits.

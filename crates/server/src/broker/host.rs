@@ -19,6 +19,7 @@ use anabranch_core::config::BrokerSettings;
 use anabranch_core::group::{Caller, Coordinator, Effects, Token, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
+use anabranch_core::log::Log;
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_engine::counting::Counting;
 use anabranch_engine::journal::Appender;
@@ -110,6 +111,18 @@ impl EngineHost {
             decided: Notify::new(),
             counting: Mutex::default(),
             fatal: watch::Sender::new(None),
+        }
+    }
+
+    /// Sizes the spill, and drops the scanned batches of deleted records. Call it every second; it may block.
+    pub(crate) fn tick_scans(&self, spill_bytes_max: u64, spare_bytes: u64) {
+        let configured = self.with(|core| core.node().settings().spill_bytes_max);
+        self.scans.tick(spill_bytes_max.min(configured), spare_bytes);
+        for log in self.scans.logs() {
+            match self.with(|core| core.node().log(log).map(Log::start)) {
+                Some(start) => self.scans.forget_below(log, start),
+                None => self.scans.forget(log),
+            }
         }
     }
 

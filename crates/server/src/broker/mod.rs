@@ -2,6 +2,7 @@
 
 pub(crate) mod backend;
 pub(crate) mod background;
+pub(crate) mod bottleneck;
 pub(crate) mod cluster;
 mod failing_records;
 pub(crate) mod fetch_wait;
@@ -11,6 +12,7 @@ mod planner;
 pub(crate) mod portions;
 pub(crate) mod progress;
 mod queues;
+pub(crate) mod scan_pool;
 #[expect(
     clippy::redundant_closure_for_method_calls,
     reason = "a method path is not generic over its type's lifetime"
@@ -37,6 +39,7 @@ use crate::support::budget::Budget;
 use crate::support::log_limit::LogLimit;
 use backend::Backend;
 pub(crate) use host::{BrokerJournal, Core, EngineHost, Update};
+use scan_pool::ScanPool;
 pub(crate) use shares::ShareView;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
@@ -54,6 +57,7 @@ pub(crate) struct Broker {
     pub(crate) turns: Arc<Semaphore>,
     /// Turns of the HTTP API's reads. They may wait for a schema registry, so no Kafka request shares them.
     pub(crate) http_turns: Arc<Semaphore>,
+    pub(crate) scan_pool: ScanPool,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,
     pub(crate) throttle: Throttle,
@@ -80,6 +84,7 @@ impl Broker {
             responses: Budget::new(host.shared.limits.response_budget_bytes),
             turns: Arc::new(Semaphore::new(TURNS)),
             http_turns: Arc::new(Semaphore::new(TURNS)),
+            scan_pool: ScanPool::new(),
             logins: Logins::default(),
             rights: Rights::new(security.authorizer(), identity.hidden_prefix),
             throttle: Throttle::new(security.quotas()),

@@ -52,6 +52,8 @@ pub struct NodeOptions {
     pub spread_delay: std::time::Duration,
     /// The names of the listeners, in their order. One without a name goes by its protocol.
     pub listener_names: Vec<Option<String>>,
+    /// The rack from whose replicas the node reads; `None` leaves that to `client.rack` of the service account.
+    pub rack: Option<String>,
 }
 
 impl Default for UpstreamConfig {

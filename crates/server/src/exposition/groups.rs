@@ -7,6 +7,8 @@ use anabranch_core::limits::{METRIC_SERIES_MAX, reached};
 use super::row::{Family, Row, Value, level, rows};
 use super::scrape::{Group, Place, Scrape};
 use super::trend::{OfTopic, Outlook};
+use crate::broker::Broker;
+use crate::broker::bottleneck::PartitionLag;
 
 rows! {
     MEMBERS: Gauge "kafka_consumergroup_members" ["consumergroup"] "Members of the group";
@@ -15,7 +17,8 @@ rows! {
     LAG: Gauge "kafka_consumergroup_lag" ["consumergroup", "topic", "partition"] "Records from the committed offset to the end of the partition";
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a slice of one";
-    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read what is unread, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; 0 if there is nothing to read";
+    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read what is unread, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; no more than it has while `anabranch_group_bottleneck` is set; 0 if there is nothing to read";
+    BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of a `kafka-quota`, its own `read-rate` or its `cpu`; else absent";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
     GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
@@ -24,6 +27,20 @@ rows! {
     SHARING: Gauge "anabranch_group_sharing_members" ["consumergroup", "topic", "partition"] "Members that share a split partition; absent while it is unsplit";
     MOVING: Gauge "anabranch_group_moving_slots" ["consumergroup", "topic", "partition"] "Of the 4,096 slots of a split partition, those in transit from one member to another";
     LEFT_OUT: Gauge "anabranch_metric_series_left_out" [] "Series by group and partition, and of ages, standstills and hottest slots by group and topic, that are left out because there are too many; lag and offsets by topic are always there";
+}
+
+/// Lists the groups that the broker holds up.
+pub(super) fn find_bottlenecks(broker: &Broker, scrape: &Scrape, outlook: &mut Outlook) {
+    for group in scrape.groups.iter().filter(|group| group.members > 0) {
+        let lags = group.places.iter().map(|place| PartitionLag {
+            log: place.log,
+            records: place.lag.unsigned_abs(),
+            is_split: place.division.is_some(),
+        });
+        if let Some(cause) = broker.bottleneck(lags) {
+            outlook.note_bottleneck(group, cause);
+        }
+    }
 }
 
 pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
@@ -59,6 +76,12 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
                 .desired
                 .iter()
                 .map(|(group, desired)| (vec![group.clone()], Value::Count(*desired))),
+        ),
+        BOTTLENECK.with(
+            outlook
+                .bottlenecks
+                .iter()
+                .map(|(group, cause)| (vec![group.clone(), cause.name().to_owned()], level(1))),
         ),
         GAIN_RECORDS.with(gains().map(|(group, gain)| (vec![group.clone()], Value::Count(gain.records)))),
         GAIN_SECONDS.with(gains().filter_map(|(group, gain)| {

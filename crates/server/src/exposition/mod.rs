@@ -109,6 +109,7 @@ pub(crate) async fn handle(
         } else {
             Outlook::default()
         };
+        groups::find_bottlenecks(&broker, &scrape, &mut outlook);
         outlook.desired.extend(desired_share_members(&admin));
         let mut families = families(&broker, &scrape, &outlook, is_serving);
         remove_denied(&mut families, &visible);

@@ -18,9 +18,10 @@ rows! {
     TAIL_CACHE: Gauge "anabranch_tail_cache_bytes" [] "Memory that holds the newest records";
     READ_CACHE: Gauge "anabranch_read_cache_bytes" [] "Memory that holds records read from the disk";
     SCAN_CACHE: Gauge "anabranch_scan_cache_bytes" [] "Memory that holds batches with their records found, for readers of slices";
+    SCAN_LOAD: Gauge "anabranch_scan_pool_load" [] "Fraction of the last seconds for which the threads that filter and compress backlogs were in use, 0 to 1";
     SLICE_READ: Counter "anabranch_slice_read_bytes_total" [] "Bytes that the store and the spill gave for reading and counting slices";
     SLICE_OPENED: Counter "anabranch_slice_opened_bytes_total" [] "Bytes of records that were walked for that, decompressed";
-    SLICE_DELIVERED: Counter "anabranch_slice_delivered_bytes_total" [] "Bytes of batches handed to readers of slices";
+    SLICE_DELIVERED: Counter "anabranch_slice_delivered_bytes_total" [] "Bytes of batches delivered to readers of slices, before the broker compresses them";
     AMPLIFICATION: Gauge "anabranch_slice_read_amplification" [] "Bytes read for slices for each byte delivered, over the last minute; absent if none was delivered";
     SPILL: Gauge "anabranch_slice_spill_bytes" [] "Disk space that holds records for members that are far behind others of their partition; see `slice.spill.bytes`";
     SPILL_WRITTEN: Counter "anabranch_slice_spill_written_bytes_total" [] "Bytes written to the spill";
@@ -46,6 +47,7 @@ pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape, statistics: &Stati
         TAIL_CACHE.with([(Vec::new(), level(usage.cache_bytes))]),
         READ_CACHE.with([(Vec::new(), level(usage.read_cache_bytes))]),
         SCAN_CACHE.with([(Vec::new(), level(broker.scans.bytes()))]),
+        SCAN_LOAD.with([(Vec::new(), broker.scan_pool.load().into())]),
         SLICE_READ.alone(slices.read),
         SLICE_OPENED.alone(slices.opened),
         SLICE_DELIVERED.alone(slices.delivered),

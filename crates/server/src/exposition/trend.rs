@@ -10,6 +10,7 @@ use anabranch_core::elastic::Workload;
 use anabranch_core::ids::{LogId, Now, Offset};
 
 use super::scrape::{Group, Place, Scrape};
+use crate::broker::bottleneck::Bottleneck;
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
 const WINDOW_MS: u64 = 15_000;
@@ -87,8 +88,20 @@ pub(super) struct Outlook {
     pub(super) topics: BTreeMap<(String, String), OfTopic>,
     /// Members that each group should have, unless it has committed nothing.
     pub(super) desired: BTreeMap<String, u64>,
+    /// The groups that the broker itself holds up.
+    pub(super) bottlenecks: Vec<(String, Bottleneck)>,
     /// What was not in memory.
     pub(super) wanted: Vec<Wanted>,
+}
+
+impl Outlook {
+    /// Notes that the broker holds a group up, and asks for no more members than it has.
+    pub(super) fn note_bottleneck(&mut self, group: &Group, cause: Bottleneck) {
+        self.bottlenecks.push((group.id.clone(), cause));
+        if let Some(desired) = self.desired.get_mut(&group.id) {
+            *desired = (*desired).min(group.members as u64);
+        }
+    }
 }
 
 /// What is told about a topic of a group.

@@ -261,3 +261,14 @@ fn what_is_gone_is_forgotten() {
     world.trends.look(world.now, &nobody, |_| None);
     assert!(world.trends.groups.is_empty());
 }
+
+#[test]
+fn a_group_that_the_broker_holds_up_is_to_get_no_more_members() {
+    let mut world = World::new(2);
+    world.group.member_per_s = Some(1.0);
+    world.work(10_000, 0);
+    let mut outlook = world.look();
+    assert_eq!(outlook.desired["g"], 4);
+    outlook.note_bottleneck(&world.group, Bottleneck::Cpu);
+    assert_eq!(outlook.desired["g"], 2);
+}

@@ -493,4 +493,5 @@ pub static ITEMS: &[Item] = &[
     upstream::CACHE,
     upstream::DISK,
     upstream::RATE,
+    upstream::RACK,
 ];

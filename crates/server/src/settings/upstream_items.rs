@@ -155,9 +155,9 @@ pub(super) const DISK: Item = Item {
     name: "upstream.cache.disk.bytes",
     kind: Kind::SizeBytes(0, 1 << 40),
     default: "8GiB",
-    summary: "disk space in `data` for batches of split partitions that memory has no room for",
-    details: "While the fastest and the slowest member are no further apart, each batch is read from Kafka once. At most \
-              half of the free space is used, in a file that ends with the process. 0 turns it off.",
+    summary: "disk space in `data` for records of split partitions that memory has no room for",
+    details: "A quarter is for Kafka's batches, and the rest for the spill, up to slice.spill.bytes. At most half of the \
+              free space is used, in files that end with the process. 0 turns it off.",
     set: |settings, item, texts| item.size(texts).map(|bytes| settings.upstream.disk_bytes = bytes),
     get: |settings| format_size_bytes(settings.upstream.disk_bytes),
     ..NAME
@@ -174,5 +174,19 @@ pub(super) const RATE: Item = Item {
             .map(|bytes| settings.upstream.bytes_per_second = bytes)
     },
     get: |settings| format_size_bytes(settings.upstream.bytes_per_second),
+    ..NAME
+};
+
+pub(super) const RACK: Item = Item {
+    name: "upstream.rack",
+    default: "none",
+    summary: "the node's zone; it reads from the replicas that Kafka prefers for this rack",
+    details: "Without it, client.rack in upstream.config applies. Kafka needs broker.rack and replica.selector.class.",
+    set: |settings, item, texts| {
+        let rack = item.one(texts)?;
+        settings.node.rack = (rack != "none").then(|| rack.to_owned());
+        Ok(())
+    },
+    get: |settings| settings.node.rack.as_deref().unwrap_or("none").to_owned(),
     ..NAME
 };

@@ -2,6 +2,7 @@
 //!
 //! Hidden topics are left out before anything is summed or worded.
 
+mod bottleneck;
 mod diagnosis;
 mod failing_records;
 mod hot_keys;
@@ -141,6 +142,7 @@ pub(super) async fn take(
     let mut health = facts.into_health();
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
+    bottleneck::describe(&mut health, &broker, &visible);
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);

@@ -18,6 +18,9 @@ pub struct Health {
     pub summary: String,
     /// What helps; `None` if nothing needs to be done.
     pub action: Option<String>,
+    /// What keeps the broker from delivering the backlog faster: `kafka-quota`, `read-rate` or `cpu`; else absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bottleneck: Option<String>,
     /// Records that are not yet processed.
     pub unread: u64,
     /// An estimate of the records of split partitions that deletions have cost the group since this process began to serve it.

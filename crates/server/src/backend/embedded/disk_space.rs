@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::{DISK_FULL_WAIT_MS_MAX, reached};
-use anabranch_core::log::Log;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -58,14 +57,7 @@ pub(crate) async fn watch(broker: Arc<Embedded>) {
 
 fn tick(broker: &Embedded) {
     broker.store.tick();
-    let spill_bytes_max = broker.with(|core| core.node().settings().spill_bytes_max);
-    broker.scans.tick(spill_bytes_max, broker.store.spare_bytes());
-    for log in broker.scans.logs() {
-        match broker.with(|core| core.node().log(log).map(Log::start)) {
-            Some(start) => broker.scans.forget_below(log, start),
-            None => broker.scans.forget(log),
-        }
-    }
+    broker.tick_scans(u64::MAX, broker.store.spare_bytes());
 }
 
 pub(crate) async fn keep_up(broker: Arc<Embedded>, upkeep: Arc<Notify>) {

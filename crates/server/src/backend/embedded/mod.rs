@@ -68,6 +68,9 @@ impl Backend for Embedded {
     }
 
     fn read(&self, fetch: &Fetch, look: &Look, source: Source) -> Option<(Reads, bool)> {
+        if source == Source::Disk {
+            self.shared.metrics.fetches_from_disk.inc();
+        }
         Some((fetch.read(&self.store, &self.scans, look, source)?, false))
     }
 

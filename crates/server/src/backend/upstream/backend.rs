@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_core::share::TimeTask;
-use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
+use anabranch_engine::fetch::{Fetch, Look, Reads, Scan, Source};
 use anabranch_engine::produce::Appended;
 use anabranch_engine::records::Records;
 use anabranch_engine::rights::Denied;
@@ -14,7 +14,7 @@ use anabranch_engine::share::ShareFetch;
 use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::directory::Item;
-use anabranch_upstream::logs::unmark;
+use anabranch_upstream::logs::{Throttle, unmark};
 use anabranch_upstream::shard::{bounds, release, shares, spread};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout};
 use super::skip::HeldGroup;
 use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
 use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
+use crate::broker::bottleneck::Bottleneck;
 use crate::broker::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
@@ -59,8 +60,24 @@ impl Backend for Shard {
         Box::new(self.logs.waiting())
     }
 
-    fn read(&self, fetch: &Fetch, look: &Look, _: Source) -> Option<(Reads, bool)> {
-        Some(fetch.read_cached(&self.logs.in_memory(), &self.host.0.scans, look))
+    fn read(&self, fetch: &Fetch, look: &Look, source: Source) -> Option<(Reads, bool)> {
+        let read = |cache| fetch.read_cached(&cache, &self.host.0.scans, look);
+        match (source, fetch.scan(look)) {
+            (Source::Disk, _) => Some(read(self.logs.for_scans())),
+            (Source::Memory, Scan::None) => Some(read(self.logs.in_memory())),
+            // The spill may have what is missing.
+            (Source::Memory, Scan::Short) => {
+                Some(read(self.logs.in_memory())).filter(|(_, has_missed)| !has_missed)
+            }
+            (Source::Memory, _) => None,
+        }
+    }
+
+    fn bottleneck(&self, log: LogId) -> Option<Bottleneck> {
+        Some(match self.logs.throttle(log)? {
+            Throttle::Quota => Bottleneck::KafkaQuota,
+            Throttle::Rate => Bottleneck::ReadRate,
+        })
     }
 
     fn find_by_time(&self, log: LogId, _: Option<i64>, _: Range<Offset>) -> TimeLookup {

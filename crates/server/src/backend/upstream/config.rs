@@ -10,6 +10,8 @@ use super::{Auth, UpstreamConfig, lock};
 use crate::Config;
 use crate::settings::client_properties;
 
+const RACK: &str = "client.rack";
+
 impl UpstreamConfig {
     /// Reads the files and applies the rules that the start of a node would, without connecting to Kafka.
     ///
@@ -37,6 +39,19 @@ impl UpstreamConfig {
         }
         self.check_listeners(server, &client)?;
         Ok(client)
+    }
+
+    /// Reads `client.rack` from the properties of the service account.
+    pub(super) fn client_rack(&self) -> Result<Option<String>, String> {
+        let Some(path) = &self.properties else {
+            return Ok(None);
+        };
+        let last = client_properties(path)?
+            .into_iter()
+            .rfind(|(name, _)| name == RACK);
+        Ok(last
+            .map(|(_, rack)| rack.trim().to_owned())
+            .filter(|rack| !rack.is_empty()))
     }
 
     fn check_listeners(&self, server: &Config, client: &anabranch_client::Config) -> Result<(), String> {
@@ -154,7 +169,7 @@ fn parse_properties(path: &Path, pairs: Vec<(String, String)>) -> Result<anabran
             Effect::Tls | Effect::Sasl if !settings.uses(effect) => {
                 return Err(format!("{name} has no effect with this security.protocol"));
             }
-            Effect::Unknown => tracing::warn!("{name:?} in upstream.config has no effect"),
+            Effect::Unknown if name != RACK => tracing::warn!("{name:?} in upstream.config has no effect"),
             _ => {}
         }
     }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::disk_cache::{self, DiskBudget};
 use super::peers::Peers;
 use super::{Auth, Context, Shard, api};
 use crate::admin::nodes::Relayed;
@@ -49,6 +50,7 @@ pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: 
         standby: None,
         owner: None,
         seen: (None, 0),
+        disk: DiskBudget::default(),
     };
     let (view, stop) = (node.view.clone(), node.stop.subscribe());
     let ended = match node.spreading.clone() {
@@ -83,6 +85,8 @@ struct Brokers<'a> {
     owner: Option<Instance>,
     /// The snapshot and the number of entries whose users and ACLs the standby has.
     seen: (Option<Bytes>, usize),
+    /// As of the last claim.
+    disk: DiskBudget,
 }
 
 impl Brokers<'_> {
@@ -124,7 +128,9 @@ impl Brokers<'_> {
             // What a standby changes in its copy of the state is never written.
             Durable::new(Lsn(u64::MAX))
         });
-        let host = Arc::new(EngineHost::new(engine, shared, clock, &config.data_dir));
+        let mut host = EngineHost::new(engine, shared, clock, &config.data_dir);
+        host.scans = disk_cache::with_spill(host.scans, &config.data_dir);
+        let host = Arc::new(host);
         let shard = Arc::new(Shard {
             rules: state.on(ShardHost(Arc::clone(&host))),
             node: Arc::clone(self.node),
@@ -168,16 +174,8 @@ impl Driver for Brokers<'_> {
 
     fn claimed(&mut self, _term: i64) -> (Options, Sizes) {
         let ((options, mut sizes), directory) = (self.options(), &self.sockets.config.data_dir);
-        let mut bytes = self.node.config.disk_bytes;
-        // A failure shows when the file is created.
-        if bytes > 0
-            && std::fs::create_dir_all(directory).is_ok()
-            && let Ok(disk) = rustix::fs::statvfs(directory)
-        {
-            bytes = bytes.min(disk.f_bavail.saturating_mul(disk.f_frsize) / 2);
-        }
-        bytes /= u64::from(self.settings.shards);
-        sizes.disk = (bytes > 0).then(|| (directory.clone(), bytes));
+        self.disk = DiskBudget::of(&self.node.config, directory);
+        sizes.disk = (self.disk.batches > 0).then(|| (directory.clone(), self.disk.batches));
         (options, sizes)
     }
 
@@ -190,6 +188,8 @@ impl Driver for Brokers<'_> {
         let Some(owner) = &mut self.owner else { return };
         self.standby = None;
         owner.tasks.extend(background::spawn_for_groups(&owner.broker));
+        let spill = disk_cache::maintain_spill(Arc::clone(&owner.broker), self.disk.spill);
+        owner.tasks.push(tokio::spawn(spill));
         owner.serve(&self.sockets);
         self.owns.send_replace(true);
     }

@@ -10,6 +10,7 @@
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `profile` | what it announces of its listeners and settings |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
+//! | `disk_cache` | the disk space for batches and for the spill |
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shared_logins` | the connections that clients with the same credentials share |
 //! | `peers` | requests to the other nodes |
@@ -24,6 +25,7 @@ mod backend;
 mod check;
 mod commands;
 mod config;
+mod disk_cache;
 mod http;
 mod instance;
 mod liveness;

@@ -112,7 +112,11 @@ impl Node {
         }
         let has_identity = super::config::has_identity(&client);
         let login = client.service_login.clone();
-        let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
+        let rack = options
+            .rack
+            .clone()
+            .or(upstream.client_rack().map_err(NodeError::Upstream)?);
+        let cluster = Cluster::in_rack(&upstream.bootstrap, client, FORWARDS_MAX, rack);
         let described = super::check::describe(&cluster, &metadata_request(&[]))
             .await
             .map_err(|why| {

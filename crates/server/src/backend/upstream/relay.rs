@@ -39,6 +39,9 @@ const REMEMBERED_MAX: usize = 1_000;
 /// Requests that are in flight as one client, beside those on its first connection.
 const FORWARDS_MAX: usize = 16;
 
+/// How long a client waits for a connection of its own, before it stays on the muted one.
+const OWN_CONNECTION_WAIT: Duration = Duration::from_secs(2);
+
 /// A resource that rights are about.
 pub(crate) type Resource = (ResourceType, String);
 
@@ -46,6 +49,8 @@ pub(crate) type Resource = (ResourceType, String);
 #[derive(Default)]
 pub(crate) struct Relay {
     connection: Arc<Slot>,
+    /// Takes the place of a shared `connection` while Kafka throttles the user.
+    own_connection: Slot,
     /// Opens further connections as the client. SCRAM does not allow that.
     pub(super) as_client: Option<Arc<Cluster>>,
     /// Whether the service account writes for the client, whose permissions on transactions then matter.
@@ -109,7 +114,7 @@ impl Relay {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Failure> {
-        let mut slot = self.connection.lock().await;
+        let (mut slot, is_own) = self.slot().await;
         let mut connection = match (slot.take(), &self.as_client) {
             (Some(connection), _) => connection,
             // Another client's request has failed or was cancelled.
@@ -123,8 +128,31 @@ impl Relay {
             }
             response => response.map_err(Failure::NotSent),
         };
-        *slot = Some(connection);
+        *slot = (!is_own || connection.is_muted()).then_some(connection);
         response
+    }
+
+    /// Locks the connection for the next request, and returns whether it is [`Self::own_connection`]. On a muted one
+    /// that is shared, each client would wait for the throttle times of all others, and its session would expire.
+    async fn slot(&self) -> (tokio::sync::MutexGuard<'_, Option<Connection>>, bool) {
+        let mut own = self.own_connection.lock().await;
+        if own.is_some() {
+            return (own, true);
+        }
+        let shared = self.connection.lock().await;
+        let is_muted = shared.as_ref().is_some_and(Connection::is_muted);
+        let Some(as_client) = self.as_client.as_ref().filter(|_| is_muted) else {
+            return (shared, false);
+        };
+        drop(shared);
+        // A token may have expired since the login, and Kafka may limit new connections.
+        let connected = tokio::time::timeout(OWN_CONNECTION_WAIT, as_client.connect()).await;
+        *own = connected.ok().and_then(Result::ok);
+        if own.is_some() {
+            (own, true)
+        } else {
+            (self.connection.lock().await, false)
+        }
     }
 
     /// Asks for the rights on those of these resources that are not known and current.
@@ -405,6 +433,7 @@ async fn log_in(
     };
     let relay = Relay {
         connection,
+        own_connection: Slot::default(),
         is_written_for: credentials.is_none() && node.options.writes_for_scram,
         as_client: credentials.map(|credentials| node.cluster.as_user(credentials, FORWARDS_MAX)),
         rights: Mutex::default(),

@@ -339,3 +339,21 @@ async fn own_rules_narrow_the_service_account_and_never_open_the_state() {
     grant(&mut admin, &[(Topic, Read)]).await;
     assert_eq!(values(&client.fetch("t", 0, 0, 15_000).await), ["secret"]);
 }
+
+#[tokio::test]
+async fn a_client_leaves_the_shared_connection_of_a_throttled_user() {
+    let (kafka, node) = relaying().await;
+    let mut client = ann_at(node.addresses()[1]).await;
+    let quota = super::quotas::alteration("user", Some("ann"), "request_percentage", Some(1e-9));
+    assert_eq!(
+        kafka.client().await.call(1, &quota).await.entries[0].error_code,
+        0
+    );
+    let accepted = || kafka.running.metrics().connections_accepted.get();
+    let before = accepted();
+    // The node asks Kafka for the permissions on each new group.
+    for group in ["a", "b"] {
+        assert_eq!(client.call(7, &request::all_offsets(group)).await.error_code, 30);
+    }
+    assert!(accepted() > before);
+}

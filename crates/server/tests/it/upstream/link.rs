@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{Incoming, encode_response};
 use anabranch_wire::msg::*;
-use anabranch_wire::prim::{Request, Uuid};
+use anabranch_wire::prim::{Records, Request, Uuid};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -24,8 +24,22 @@ pub(super) struct Election {
     pub(super) epoch_end: i64,
 }
 
+const FOLLOWER_ID: i32 = 77;
+
+/// A second broker, which the leader prefers for any rack.
+#[derive(Clone, Copy)]
+struct Follower {
+    port: u16,
+    /// Makes its response from the leader's.
+    change: fn(&mut fetch::PartitionData),
+    sent_bytes: usize,
+}
+
 #[derive(Clone, Copy, Default)]
 pub(super) struct Faults {
+    follower: Option<Follower>,
+    /// The topic whose reads exceed a quota.
+    pub(super) throttled: Option<Uuid>,
     pub(super) election: Option<Election>,
     /// Returns the error for a commit that is not to be stored.
     pub(super) commit_error: Option<fn(&offset_commit::OffsetCommitRequestPartition) -> Option<ErrorCode>>,
@@ -60,13 +74,8 @@ impl Link {
             config.listeners[0].advertise = Some(Advertised { host, port });
         })
         .await;
-        let (behind, faults) = (kafka.address(), Arc::default());
-        let shared = Arc::clone(&faults);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(relay(stream, behind, Arc::clone(&shared)));
-            }
-        });
+        let faults = Arc::default();
+        tokio::spawn(accept(listener, kafka.address(), Arc::clone(&faults)));
         Self {
             kafka,
             address,
@@ -80,18 +89,74 @@ impl Link {
             .unwrap()
     }
 
+    pub(super) async fn add_follower(&self, change: fn(&mut fetch::PartitionData)) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        self.set(|faults| {
+            faults.follower = Some(Follower {
+                port,
+                change,
+                sent_bytes: 0,
+            })
+        });
+        tokio::spawn(accept(listener, self.kafka.address(), Arc::clone(&self.faults)));
+    }
+
+    pub(super) fn follower_bytes(&self) -> usize {
+        self.faults.lock().unwrap().follower.unwrap().sent_bytes
+    }
+
     pub(super) fn set(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.faults.lock().unwrap());
     }
 }
 
+async fn accept(listener: TcpListener, kafka: SocketAddr, faults: Arc<Mutex<Faults>>) {
+    while let Ok((stream, _)) = listener.accept().await {
+        tokio::spawn(relay(stream, kafka, Arc::clone(&faults)));
+    }
+}
+
+async fn fetch_as_follower(kafka: &mut Client, incoming: &Incoming, faults: &Mutex<Faults>) -> Bytes {
+    exchange(
+        kafka,
+        incoming,
+        |_: &mut FetchRequest| {},
+        |response| {
+            let mut faults = faults.lock().unwrap();
+            let follower = faults.follower.as_mut().unwrap();
+            for data in response
+                .responses
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+            {
+                (follower.change)(data);
+                follower.sent_bytes += data.records.as_ref().map_or(0, Records::len);
+            }
+        },
+    )
+    .await
+}
+
 async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>>) -> Option<()> {
     let lag = faults.lock().unwrap().fetch_lag;
+    let port = node.local_addr().ok()?.port();
+    let is_follower = faults
+        .lock()
+        .unwrap()
+        .follower
+        .is_some_and(|one| one.port == port);
     let mut kafka = Client::connect(kafka).await;
     loop {
         let mut frame = vec![0; node.read_u32().await.ok()? as usize];
         node.read_exact(&mut frame).await.ok()?;
         let incoming = Incoming::parse(frame.clone().into()).unwrap();
+        if is_follower && incoming.header.api_key == ApiKey::Fetch {
+            node.write_all(&fetch_as_follower(&mut kafka, &incoming, &faults).await)
+                .await
+                .ok()?;
+            continue;
+        }
         let faults = *faults.lock().unwrap();
         if faults.rejects_writes && incoming.header.api_key == ApiKey::Produce {
             return None;
@@ -164,6 +229,22 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
             };
             exchange(kafka, incoming, |_: &mut ApiVersionsRequest| {}, cap).await
         }
+        (ApiKey::Metadata, _) => {
+            let port = faults.follower?.port.into();
+            exchange(
+                kafka,
+                incoming,
+                |_: &mut MetadataRequest| {},
+                |response| {
+                    response.brokers.push(metadata::MetadataResponseBroker {
+                        node_id: FOLLOWER_ID,
+                        port,
+                        ..response.brokers[0].clone()
+                    });
+                },
+            )
+            .await
+        }
         (ApiKey::CreateTopics, _) => {
             let request: CreateTopicsRequest = incoming.decode().unwrap();
             if faults.policy?(&request.topics[0]) {
@@ -187,9 +268,18 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                     *epoch = i32::from(*epoch == 0);
                 }
             };
-            let is_hasty = incoming.decode::<FetchRequest>().unwrap().max_wait_ms < 1_000;
+            let request: FetchRequest = incoming.decode().unwrap();
+            let is_hasty = request.max_wait_ms < 1_000;
             let after = |response: &mut FetchResponse| {
                 for topic in &mut response.responses {
+                    if faults.follower.is_some() && !request.rack_id.is_empty() {
+                        topic.partitions[0].preferred_read_replica = FOLLOWER_ID;
+                        topic.partitions[0].records = None;
+                    }
+                    if faults.throttled == Some(topic.topic_id) {
+                        response.throttle_time_ms = 100;
+                        topic.partitions.clear();
+                    }
                     if is_hasty && faults.tiered == Some(topic.topic_id) {
                         topic.partitions[0].records = None;
                     }

@@ -8,6 +8,7 @@ mod link;
 mod mirror;
 mod owners;
 mod passage;
+mod reads;
 mod records;
 mod requests;
 mod restrictions;

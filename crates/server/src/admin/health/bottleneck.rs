@@ -1,0 +1,41 @@
+//! Says that the broker is what limits a group with a backlog.
+
+use crate::admin::model::Health;
+use crate::admin::visibility::Visibility;
+use crate::broker::bottleneck::{Bottleneck, PartitionLag};
+use crate::broker::{Broker, progress};
+
+pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibility) {
+    // Members that get no records look stalled.
+    if !["backlog", "falling-behind", "partition-waiting", "stalled"].contains(&health.condition.as_str()) {
+        return;
+    }
+    let lags = broker.with(|core| {
+        let shown = progress::of(core.node(), &health.group, ..).filter(|one| visible.topic(&one.topic.name));
+        Vec::from_iter(shown.map(PartitionLag::from))
+    });
+    let Some(bottleneck) = broker.bottleneck(lags) else {
+        return;
+    };
+    let (sentence, remedy) = match bottleneck {
+        Bottleneck::KafkaQuota => (
+            "A quota in Kafka throttles the node's reads.",
+            "Raise the quota of the node's service account and client id, which all its groups share.",
+        ),
+        Bottleneck::ReadRate => (
+            "The node reads from Kafka as fast as it is allowed to.",
+            "Raise upstream.read.bytes.per.second.",
+        ),
+        Bottleneck::Cpu => (
+            "The broker's CPU is the limit: all threads that filter and compress slices are busy.",
+            "Give the broker more cores, or a faster disk if its cores are idle.",
+        ),
+    };
+    health.bottleneck = Some(bottleneck.name().to_owned());
+    health.summary = format!("{} {sentence}", health.summary);
+    let rest = health.action.as_deref().filter(|_| !health.stalls.is_empty());
+    health.action = Some(format!(
+        "{remedy} {}",
+        rest.unwrap_or("More members do not help.")
+    ));
+}

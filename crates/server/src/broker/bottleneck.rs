@@ -1,0 +1,63 @@
+//! Finds out whether the broker, and not its members, limits a group.
+
+use anabranch_core::cursor::Cursor;
+use anabranch_core::ids::LogId;
+
+use super::Broker;
+use super::progress::Progress;
+
+/// What keeps the broker from delivering faster. More members do not help then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Bottleneck {
+    KafkaQuota,
+    ReadRate,
+    Cpu,
+}
+
+impl Bottleneck {
+    /// Returns its name in metrics and JSON.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::KafkaQuota => "kafka-quota",
+            Self::ReadRate => "read-rate",
+            Self::Cpu => "cpu",
+        }
+    }
+}
+
+/// The lag of a group in one partition.
+pub(crate) struct PartitionLag {
+    pub(crate) log: Option<LogId>,
+    pub(crate) records: u64,
+    pub(crate) is_split: bool,
+}
+
+impl From<Progress<'_>> for PartitionLag {
+    fn from(progress: Progress<'_>) -> Self {
+        Self {
+            log: progress.log,
+            records: progress.lag(),
+            is_split: matches!(progress.cursor, Cursor::Divided(_)),
+        }
+    }
+}
+
+impl Broker {
+    /// Returns what holds up a quarter or more of a group's lag. A member may work through one partition at a time, so
+    /// not all of them need have waited.
+    pub(crate) fn bottleneck(&self, lags: impl IntoIterator<Item = PartitionLag>) -> Option<Bottleneck> {
+        let cpu = self.scan_pool.is_saturated().then_some(Bottleneck::Cpu);
+        let mut total = 0_u64;
+        let mut held_up = 0_u64;
+        let mut largest = None;
+        for lag in lags.into_iter().filter(|lag| lag.records > 0) {
+            total = total.saturating_add(lag.records);
+            let of_source = lag.log.and_then(|log| self.backend.bottleneck(log));
+            if let Some(cause) = of_source.or(cpu.filter(|_| lag.is_split)) {
+                held_up = held_up.saturating_add(lag.records);
+                largest = largest.max(Some((lag.records, cause)));
+            }
+        }
+        largest.filter(|_| held_up >= total / 4).map(|(_, cause)| cause)
+    }
+}
