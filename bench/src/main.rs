@@ -119,7 +119,7 @@ struct RunArgs {
     /// Write the results into this folder. Without it only the default run writes them, into bench
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
-    /// Where I1, N1 and N2 install their clients, if not in .cache/compat
+    /// Where I1, I2, N1 and N2 install their clients, if not in .cache/compat
     #[arg(long, value_name = "FOLDER")]
     cache: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is

@@ -1,4 +1,4 @@
-//! The cases that are Python scripts, because they use compat's clients and nodes: I1, N1 and N2. Each script measures
+//! The cases that are Python scripts, because they use compat's clients and nodes: I1, I2, N1 and N2. Each script measures
 //! both sides.
 
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::Numbers;
 use crate::broker::Places;
 
 /// The ids of the scripts that print a table of their own. A run has each once, after its rounds.
-pub(crate) const TABLES: [&str; 2] = ["I1", "N2"];
+pub(crate) const TABLES: [&str; 3] = ["I1", "I2", "N2"];
 
 /// The cases of upstream.py that make up N2.
 const NODE_CASES: [&str; 9] = [
@@ -50,6 +50,8 @@ fn output(places: &Places, script: &str, args: &[&str]) -> Result<String> {
 pub(crate) fn table(places: &Places, id: &str, is_quick: bool) -> Result<String> {
     let text = if id == "I1" {
         output(places, "incidents/run.py", &[])?
+    } else if id == "I2" {
+        output(places, "incidents/large.py", &[])?
     } else {
         let mut args = NODE_CASES.map(|case| ["--only", case]).concat();
         args.extend(is_quick.then_some("--quick"));
