@@ -189,7 +189,7 @@ pub const PROGRAMS: &[Program] = &[
         )
     },
     Program {
-        settings: "for `asyncAcks`, use 3.3.14",
+        settings: "`asyncAcks` work with 3.3.14, where a handover can repeat a few records",
         run_version: Some("3.3.4, 3.3.14 and 4.2.0"),
         ..row(
             "Spring Kafka",
