@@ -97,7 +97,7 @@ impl Link {
                 port,
                 change,
                 sent_bytes: 0,
-            })
+            });
         });
         tokio::spawn(accept(listener, self.kafka.address(), Arc::clone(&self.faults)));
     }
