@@ -353,6 +353,10 @@ limits! {
             "The least that a member must have left for its slice to be split again, unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
         HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
+        MOVE_COOLDOWN_MS_MIN: u64 = 5_000, "move.cooldown.ms.min", "milliseconds",
+            "Unless `elastic.split.cooldown.ms` is set, the planner leaves a member alone for so long after its first move. Each further move doubles that.";
+        MOVE_COOLDOWN_MS_MAX: u64 = 120_000, "move.cooldown.ms.max", "milliseconds",
+            "The longest cooldown of a member. Each five minutes without a move take one doubling back, and a join or leave all of them.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
             "A member is stalled when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",

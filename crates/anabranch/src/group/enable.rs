@@ -11,6 +11,7 @@ use crate::{checklist, programs};
 
 const MODE: &str = "slices";
 const CONNECTOR_KEY: &str = "elastic.connector";
+const STANDING_KEY: &str = "elastic.split.standing";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -20,6 +21,9 @@ pub(super) struct Args {
     /// What the application needs of a partition. key: the order of each key, and nothing else. none: nothing, so even one key is spread over the members.
     #[arg(long, default_value = "key", value_parser = ["key", "none"])]
     order: String,
+    /// Give members without a partition a slice before there is a backlog, and keep the split. Help then comes at once, but members always see slice offsets.
+    #[arg(long)]
+    standing: bool,
     /// For a Kafka Connect sink: its connector.class. One that is never safe is rejected.
     #[arg(long, value_name = "CLASS", value_parser = connector::class)]
     connector: Option<String>,
@@ -37,6 +41,8 @@ struct Declaration<'a> {
     group: &'a str,
     mode: &'a str,
     order: &'a str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    standing: bool,
     vouched_for: Vec<&'static str>,
     dry_run: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,6 +68,7 @@ pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
         group,
         mode: MODE,
         order: &args.order,
+        standing: args.standing,
         vouched_for: checklist::requirements(&args.order),
         dry_run: args.dry_run,
         connector: args.connector.as_deref(),
@@ -133,6 +140,7 @@ fn store(admin: &Admin, args: &Args) -> Outcome {
     let group = &args.group;
     let mut settings = vec![("elastic.mode", MODE), ("elastic.order", args.order.as_str())];
     settings.extend(args.connector.as_deref().map(|class| (CONNECTOR_KEY, class)));
+    settings.extend(args.standing.then_some((STANDING_KEY, "true")));
     let changes = Vec::from_iter(settings.into_iter().map(|(name, value)| ConfigChange {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -152,6 +160,7 @@ impl Declaration<'_> {
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
+        lines.extend(self.standing_line());
         lines.push(format!(
             "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
         ));
@@ -161,6 +170,16 @@ impl Declaration<'_> {
         lines
     }
 
+    fn standing_line(&self) -> Option<String> {
+        self.standing.then(|| {
+            format!(
+                "With {STANDING_KEY}=true, members without a partition get a slice once the group has committed, and keep it. \
+                 `anabranch group config {} {STANDING_KEY}=false` ends that.",
+                output::argument(self.group)
+            )
+        })
+    }
+
     fn dry_run_lines(&self, signs: &Signs) -> Vec<String> {
         let Self { group, order, .. } = self;
         let mut lines = vec![format!(
@@ -168,6 +187,7 @@ impl Declaration<'_> {
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
+        lines.extend(self.standing_line());
         lines.extend(signs.lines());
         lines.push(format!(
             "In staging, `anabranch group drill {}` puts most items to the test.",

@@ -168,6 +168,26 @@ fn the_start_up_text_names_the_checklist_unless_the_mode_is_off() {
 }
 
 #[test]
+fn a_standing_group_is_split_without_a_backlog() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &[]);
+    server.run("topic create jobs -p 1").expect(0);
+    server.run_with("produce jobs", b"a job\n").expect(0);
+    server
+        .run("group reset billing --topic jobs --to-earliest --execute")
+        .expect(0);
+    let text = server.run("group enable billing --standing").expect(0).text();
+    assert!(
+        text.contains("group config billing elastic.split.standing=false"),
+        "{text}"
+    );
+    let mut members = ["one", "two"].map(|id| Member::connect(&server.kafka, "billing", "jobs", id).unwrap());
+    work_until(&mut members, "the split", || {
+        server.get("/api/v1/groups/billing").contains("\"divided\"")
+    });
+}
+
+#[test]
 fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path(), &[]);

@@ -42,6 +42,7 @@ pub fn has_adaptive_default(name: &str) -> bool {
     matches!(
         name,
         "consumer.heartbeat.interval.ms"
+            | "elastic.split.cooldown.ms"
             | "elastic.split.min.remaining"
             | "elastic.split.transactional"
             | "elastic.steal.min.ms"

@@ -45,6 +45,7 @@ impl Coordinator {
                 elastic.plan_hand_over(group, snapshot, member_id)
             });
             for decision in decisions {
+                self.inner.parts_mut().1.control.exempt(group, &decision.change);
                 self.apply_decision(&mut step, group, decision, &Uncounted);
             }
         }

@@ -187,6 +187,7 @@ impl Coordinator {
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             for decision in &result.decisions {
+                self.inner.parts_mut().1.control.exempt(group, &decision.change);
                 self.apply_decision(&mut step, group, decision.clone(), counts);
             }
         }
@@ -303,6 +304,7 @@ impl Coordinator {
         self.change(step, group, |elastic, group| {
             elastic.delivery.check_gaps(group, &mut elastic.ownership)
         });
+        self.change(step, group, Elastic::undo_stalled_split);
         if self.inner.awaits_leader(group) || self.model().view(group).is_returning() {
             return BTreeSet::new();
         }
@@ -314,6 +316,9 @@ impl Coordinator {
                 .control
                 .observe(group.view(), &elastic.ownership, &snapshot);
             elastic.delivery.limit_fetches(group, &snapshot);
+            elastic
+                .ownership
+                .set_held_up(group.id, snapshot.held_up_receivers());
         });
         let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
@@ -325,7 +330,8 @@ impl Coordinator {
         if self.defer_plan(step, group, &snapshot, &mut plan) {
             return BTreeSet::new();
         }
-        for decision in plan.decisions {
+        let control = &mut self.inner.parts_mut().1.control;
+        for decision in control.admit(group, &snapshot, plan.decisions) {
             self.apply_decision(step, group, decision, counts);
         }
         self.inner.with_hooks(step, group, |elastic, group| {

@@ -44,7 +44,12 @@ impl Hooks for Elastic {
             }
             Event::AssignmentChanged { member_id, before } => {
                 self.ownership.assignment_changed(group, member_id, before);
-                self.delivery.assignment_changed(group, member_id);
+                self.delivery.assignment_changed(group, member_id, before);
+                self.delivery.slow_start.assigned_by_kafka(group);
+                let member = group.view().member(member_id);
+                if member.is_some_and(|state| !before.partitions().is_subset(&state.current.partitions())) {
+                    self.control.revoked(group, member_id);
+                }
             }
             Event::MemberRemoved {
                 member_id,
@@ -131,6 +136,9 @@ impl Hooks for Elastic {
         report: OwnershipReport<'_>,
     ) -> Rebalance {
         if let OwnershipReport::Join { before, owns_nothing } = report {
+            if owns_nothing && !before.assigned.is_empty() {
+                self.control.revoked(group, member_id);
+            }
             // A client that keeps its positions over a rejoin has revoked nothing by it. Its proof is a heartbeat
             // in a generation without the partition.
             let member = group.view().member(member_id);
@@ -148,6 +156,18 @@ impl Hooks for Elastic {
 
     fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {
         self.awaits_commits(group, member_id, now_ms)
+    }
+
+    /// Java's cooperative consumer works on a poll between JoinGroup and SyncGroup, and sends no heartbeat then. A
+    /// rebalance that Kafka would not have had must not cost it its place.
+    fn awaits_sync(&self, group: GroupView<'_>, member_id: &str) -> bool {
+        group
+            .consumer()
+            .is_some_and(|consumer| !consumer.shared.is_empty())
+            && self.clients.is_connected(group.id, member_id)
+            && group.member(member_id).is_some_and(|state| {
+                state.member.is_cooperative() && state.member.habits().family == Family::JavaClassic
+            })
     }
 
     fn heartbeat_interval_ms(&self, group: GroupView<'_>, topics: &dyn Topics, configured_ms: i32) -> i32 {

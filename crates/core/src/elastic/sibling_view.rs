@@ -158,6 +158,7 @@ fn add_slice(sum: &mut ShareView, other: ShareView) {
     });
     sum.remaining = sum.remaining.saturating_add(other.remaining);
     sum.handed_out = sum.handed_out.saturating_add(other.handed_out);
+    sum.mean_log_records = sum.mean_log_records.saturating_add(other.mean_log_records);
     sum.underestimate_max = sum.underestimate_max.saturating_add(other.underestimate_max);
     sum.chain_full |= other.chain_full;
     sum.rewound |= other.rewound;

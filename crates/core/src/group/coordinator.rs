@@ -224,6 +224,8 @@ impl<H: Hooks> GroupCoordinator<H> {
                 retried.push(key.group);
             } else if self.barriers.contains_key(&key.group) {
                 self.barrier_timer(&mut step, &key);
+            } else if key.kind == TimerKind::Session && self.is_sync_awaited(&key.group, &key.member) {
+                self.restart_session(now.mono_ms, &key.group, &key.member);
             } else {
                 step.notice(
                     &key.group,

@@ -75,6 +75,11 @@ pub(crate) trait Hooks {
         false
     }
 
+    /// Returns whether a classic member that has joined and not synced stays beyond its session timeout.
+    fn awaits_sync(&self, _group: GroupView<'_>, _member_id: &str) -> bool {
+        false
+    }
+
     /// Returns the heartbeat interval for KIP-848 members, in milliseconds.
     fn heartbeat_interval_ms(&self, _group: GroupView<'_>, _topics: &dyn Topics, configured_ms: i32) -> i32 {
         configured_ms

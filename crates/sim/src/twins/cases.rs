@@ -7,6 +7,7 @@ use super::application::{
 use super::history::{History, percentile};
 use super::input::{Record, arrived_by};
 use super::oracles::{HelpRule, Oracle};
+use super::settings::{STANDING, Setting};
 use super::time::{micros, seconds};
 
 pub(super) struct Case {
@@ -33,7 +34,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(super) const ALL: [Case; 18] = [
+pub(super) const ALL: [Case; 21] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -62,39 +63,34 @@ pub(super) const ALL: [Case; 18] = [
     Case {
         measure: Some(last_busy_minute),
         seeds: 6,
-        known_failures: &[
-            Oracle::NeverSlower,
-            Oracle::Ends,
-            Oracle::Settles,
-            Oracle::FewMoves,
-        ],
         ..case("cold_cache", cold_cache)
     },
     Case {
         measure: Some(last_busy_minute),
         seeds: 6,
-        known_failures: &[
-            Oracle::NeverSlower,
-            Oracle::Ends,
-            Oracle::Settles,
-            Oracle::FewMoves,
-        ],
         ..case("assignment_4s_librdkafka", assignment_4s_librdkafka)
     },
     Case {
         help_rule: HelpRule::AnyLength,
-        known_failures: &[Oracle::Help],
         ..case("first_record_slow", first_record_slow)
     },
     Case {
         help_rule: HelpRule::Usual,
-        known_failures: &[Oracle::Retention],
         ..case("retention_race", retention_race)
     },
     Case {
         help_rule: HelpRule::AnyLength,
         known_failures: &[Oracle::Help],
         ..case("back_from_zero", back_from_zero)
+    },
+    case("hot_key_on_slow_machine", hot_key_on_slow_machine),
+    Case {
+        help_rule: HelpRule::AnyLength,
+        ..case("standing_librdkafka", standing)
+    },
+    Case {
+        help_rule: HelpRule::AnyLength,
+        ..case("standing_java", |seed| java(standing(seed)))
     },
 ];
 
@@ -439,5 +435,32 @@ fn retention_race(seed: u64) -> Application {
         value_bytes: 100,
         batch_bytes: 16_384,
         ..java(group(seed, 4, 1, vec![burst(0.0, 200_000, 0.002_5)]))
+    }
+}
+
+/// One key needs 0.4 of a usual member, and its owner becomes five times as slow.
+fn hot_key_on_slow_machine(seed: u64) -> Application {
+    let hot = Stream {
+        keys: Keys::Uniform(1),
+        ..steady(1, 130.0, 8.0, 0.05)
+    };
+    Application {
+        is_declared: true,
+        slowdowns: vec![Slowdown {
+            member: Some(0),
+            from_s: 10.0,
+            to_s: f64::INFINITY,
+            factor: 5.0,
+        }],
+        ..group(seed, 4, 4, vec![hot, steady(4, 130.0, 16.0, 0.05)])
+    }
+}
+
+/// The README's backlog is the first of a group with a standing split.
+fn standing(seed: u64) -> Application {
+    Application {
+        is_declared: true,
+        settings: vec![Setting::new(STANDING, "true")],
+        ..group(seed, 8, 1, vec![burst(0.0, 3_600, 0.1)])
     }
 }

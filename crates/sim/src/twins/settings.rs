@@ -10,6 +10,7 @@ use super::application::Application;
 use super::run::Twin;
 
 const MERGE_DELAY: &str = "elastic.merge.delay.ms";
+pub(super) const STANDING: &str = "elastic.split.standing";
 
 /// A setting of the elastic twin's group. One that groups cannot have goes to the brokers of both twins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,14 @@ impl Setting {
             application.merge_delay_s = Some(delay_ms / 1e3);
         }
         application.settings.push(self.clone());
+    }
+}
+
+impl Application {
+    /// Returns whether the operator has asked for a standing split.
+    pub(super) fn is_standing(&self) -> bool {
+        let last = self.settings.iter().rfind(|setting| setting.key == STANDING);
+        self.is_declared && last.is_some_and(|setting| setting.value == "true")
     }
 }
 

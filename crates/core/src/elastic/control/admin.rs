@@ -108,6 +108,7 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
         Order::Split(tp) | Order::Merge(tp) => tp,
     };
     snapshot.paused = false;
+    snapshot.settings.is_standing = false;
     snapshot.unrevocable.clear();
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;

@@ -1,8 +1,10 @@
 //! When the planner runs for a group, what it sees, and the record of what it decides.
 //!
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
-//! - `snapshot`: the planner's view of a group.
+//! - `snapshot` and `slice_view`: the planner's view of a group.
 //! - `gains`: what splitting would gain where it is switched off.
+//! - `gate`: how often the planner may interrupt a member.
+//! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `throughput`: whether more members made a group faster.
 //! - `traffic`: when and how fast records arrive in each partition, and how they spread over its slots.
@@ -13,8 +15,11 @@
 
 mod admin;
 mod gains;
+mod gate;
 mod planted;
+mod price;
 mod revocations;
+mod slice_view;
 mod snapshot;
 mod throughput;
 mod traffic;
@@ -76,6 +81,8 @@ struct GroupPlanning {
     repeats: BTreeMap<u64, u64>,
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
+    gate: gate::Gate,
+    prices: price::Prices,
     revocations: Revocations,
     throughput: throughput::Throughput,
 }
@@ -88,6 +95,8 @@ struct SplitTimes {
     unowned_since_ms: Option<u64>,
     /// When the planner last replaced a receiver of such slots.
     granted_ms: u64,
+    /// When a planning round last had its records counted.
+    counted_ms: Option<u64>,
 }
 
 impl Control {
@@ -174,6 +183,9 @@ impl Control {
                     let times = self.splits.get_or_default(group.id, tp);
                     times.quiet_since_ms = since(times.quiet_since_ms, is_quiet);
                     times.unowned_since_ms = since(times.unowned_since_ms, split.has_loose());
+                    if split.is_counted() {
+                        times.counted_ms = Some(snapshot.now.mono_ms);
+                    }
                 }
             }
         }
@@ -204,6 +216,35 @@ impl Control {
     /// Returns the number of members beyond which a group has not become faster, while that holds.
     pub(crate) fn downstream_limit(&self, group: &str) -> Option<u64> {
         self.groups.get(group)?.throughput.limit()
+    }
+
+    /// Returns those decisions of a planning round that may be applied.
+    pub(crate) fn admit(
+        &mut self,
+        group: &str,
+        snapshot: &Snapshot,
+        decisions: Vec<Decision>,
+    ) -> Vec<Decision> {
+        let state = self.group_mut(group);
+        let admitted = state.gate.admit(snapshot, decisions);
+        state.prices.decided(snapshot, &admitted);
+        admitted
+    }
+
+    /// Notes that an operator has asked for a change, so that the gate does not count it.
+    pub(crate) fn exempt(&mut self, group: &str, change: &Change) {
+        self.group_mut(group).gate.exempt(change);
+    }
+
+    /// Notes that a member has revoked partitions.
+    pub(super) fn revoked(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
+        if let Some((state, consumer)) = self.groups.get_mut(group.id).zip(group.view().consumer()) {
+            let now_ms = group.now().mono_ms;
+            state
+                .gate
+                .set_members(now_ms, consumer.members.keys(), !consumer.shared.is_empty());
+            state.gate.revoked(now_ms, member_id, !consumer.shared.is_empty());
+        }
     }
 
     /// Adds a decision to the decision log. Returns its id.

@@ -5,17 +5,20 @@ use std::ops::Range;
 
 use anabranch_wire::slot::{Slot, SlotRule};
 
+use super::slice_view::{estimate, mean_log_records, slice_view};
 use super::traffic::Traffic;
 use super::{Control, Revocations};
-use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound, SliceId};
+use crate::cursor::{ChainState, Cursor, Divided, Pieces, Record, SliceId};
 use crate::elastic::clients::{Admission, Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::estimator::Work;
-use crate::elastic::inference::{exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode};
+use crate::elastic::inference::{
+    Inference, exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode,
+};
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
-    PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
+    PlainView, Progress, Reading, SetAside, SlotCounts, Snapshot, TopicView, Transit,
 };
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -123,11 +126,30 @@ impl Control {
         revocations.describe(view, ownership, &mut snapshot);
         delivery.draining.describe(view.id, &mut snapshot);
         self.describe_grants(view, &mut snapshot);
+        self.describe_partitions(view, ownership, &mut snapshot);
         snapshot.estimate_loads();
+        if let Some(state) = self.groups.get_mut(view.id) {
+            state.gate.describe(&mut snapshot, ownership.has_splits(view.id));
+            state.prices.describe(&mut snapshot);
+        }
         snapshot.downstream_limit = self.downstream_limit(view.id);
         describe_outdated_splits(group, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
+    }
+
+    /// Sets [`Snapshot::counted_ms`] and [`Snapshot::uncommitted`].
+    fn describe_partitions(&self, group: GroupView<'_>, ownership: &Ownership, snapshot: &mut Snapshot) {
+        for (topic, view) in &snapshot.topics {
+            for tp in view.partitions.keys().map(|partition| (*topic, *partition)) {
+                if group.is_split(tp) {
+                    let counted_ms = self.splits.get(group.id, tp).and_then(|times| times.counted_ms);
+                    snapshot.counted_ms.extend(counted_ms.map(|at_ms| (tp, at_ms)));
+                } else if ownership.positions(group).lowest(tp).is_none() {
+                    snapshot.uncommitted.insert(tp);
+                }
+            }
+        }
     }
 }
 
@@ -167,9 +189,11 @@ impl Sources<'_> {
         let ids: BTreeSet<TopicId> = subscribed.chain(committed.map(|(topic, _)| *topic)).collect();
         // Only the assignor places queues.
         let splits_queues = ids.iter().any(|id| self.splits_queues(*id));
+        let mut settings = self.topics.elastic_group(group.id);
+        settings.is_standing = settings.is_standing && Inference::of(group, self.topics).is_none();
         Snapshot {
             now: self.now,
-            settings: self.topics.elastic_group(group.id),
+            settings,
             balanced_ms: self
                 .control
                 .groups
@@ -259,7 +283,8 @@ impl Sources<'_> {
             remaining: self.topics.records_from(tp.0, tp.1, from),
             counts: self
                 .counts
-                .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp)),
+                .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp))
+                .map(SlotCounts::smoothed),
             ..PlainView::default()
         }
     }
@@ -282,6 +307,9 @@ impl Sources<'_> {
             .filter(|chain| chain.state == ChainState::Held)
         {
             let mut slice = slice_view(chain, end, &count);
+            if let Some(chain) = split.chain(chain.chain) {
+                slice.mean_log_records = mean_log_records(&chain.tail().pieces, slice.position..end);
+            }
             // A drained queue may never get another record, so its merge cannot wait for a further commit.
             slice.rewound &= !is_queue || slice.remaining > 0;
             slice.returned_ms = self.ownership.returned_ms(group.id, tp, &chain.member);
@@ -315,9 +343,14 @@ impl Sources<'_> {
     /// Returns the records of the pieces by slot, or `None` if they were not counted.
     fn count_pieces(&self, tp: TopicPartition, pieces: &Pieces) -> Option<SlotCounts> {
         let rule = self.group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
-        let mut each = pieces
-            .iter()
-            .map(|(from, slots)| Some(self.counts.records_by_rule(tp, from, rule)?.only(slots)));
+        let mut each = pieces.iter().map(|(from, slots)| {
+            Some(
+                self.counts
+                    .records_by_rule(tp, from, rule)?
+                    .smoothed()
+                    .only(slots),
+            )
+        });
         let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
         each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
     }
@@ -429,50 +462,4 @@ impl Load {
             () => MemberState::Busy,
         }
     }
-}
-
-fn slice_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<SlotCounts>) -> ShareView {
-    let by_slot = chain.undone.by_slot.iter();
-    let handed_out = by_slot.map(|(slot, records)| (*slot, u64::from(*records)));
-    let listed: u64 = handed_out.clone().map(|(_, records)| records).sum();
-    let undone = listed.saturating_add(chain.undone.unlisted);
-    let is_done = undone == 0 && !chain.undone.and_more && chain.undone_from.is_none_or(|from| from >= end);
-    let counts = count(&chain.movable);
-    let movable = match is_done {
-        true => 0,
-        false => estimate(&chain.movable, end, counts.as_ref()),
-    };
-    let estimated_from = chain.movable.lowest().filter(|_| counts.is_none() && !is_done);
-    let movable_max = estimated_from.and_then(|from| u64::try_from(end.saturating_sub(from)).ok());
-    let position = chain.undone_from.unwrap_or(end).min(end);
-    ShareView {
-        slots: chain.movable.slots(),
-        remaining: movable.saturating_add(undone),
-        handed_out: undone,
-        position,
-        log_records: end.abs_diff(position),
-        underestimate_max: movable_max.map_or(0, |most| most.saturating_sub(movable)),
-        counts: counts.map(|movable| ShareCounts {
-            movable,
-            handed_out: SlotCounts::exact(handed_out),
-        }),
-        chain_full: !chain.has_room,
-        rewound: chain.rewound != Rewound::No,
-        blind: chain.is_blind,
-        returned_ms: None,
-        holds_suspect: false,
-        stuck: None,
-    }
-}
-
-/// Returns the number of records in the pieces. Without counts, assumes that all slots have equally many.
-fn estimate(pieces: &Pieces, end: Offset, counted: Option<&SlotCounts>) -> u64 {
-    if let Some(counted) = counted {
-        return counted.total();
-    }
-    let of_all = anabranch_wire::slot::SLOTS as u64;
-    pieces.iter().fold(0, |sum, (from, slots)| {
-        let records = u64::try_from(end.saturating_sub(from)).unwrap_or(0);
-        sum.saturating_add(records.saturating_mul(slots.len() as u64).div_ceil(of_all))
-    })
 }

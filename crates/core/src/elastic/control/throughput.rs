@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::elastic::Snapshot;
+use crate::elastic::{MemberState, Snapshot};
 
 /// The least time and the fewest records that show the throughput of a group.
 const WINDOW_MS: u64 = 15_000;
@@ -32,6 +32,9 @@ type Worked = BTreeMap<String, (u64, u64)>;
 pub(super) struct Throughput {
     /// When the present window began, and what the members had worked then.
     window: Option<(u64, Worked)>,
+    /// The planning rounds in it, and the sum of the members that were at work on a backlog in each.
+    rounds: u64,
+    working: u64,
     /// The fewest members that were as fast as any number has been.
     best: Option<Level>,
     limited_since_ms: Option<u64>,
@@ -51,7 +54,9 @@ impl Throughput {
             return;
         };
         let best = *self.best.get_or_insert(level);
-        if level.per_s >= best.per_s * GAIN_MIN {
+        // Each further step of members must show its own gain.
+        let steps = (level.members / best.members.max(1.0)).log(MORE_MEMBERS).max(1.0);
+        if level.per_s >= best.per_s * GAIN_MIN.powf(steps) {
             (self.best, self.limited_since_ms) = (Some(level), None);
         } else if level.members >= best.members.max(1.0) * MORE_MEMBERS {
             self.limited_since_ms.get_or_insert(now_ms);
@@ -76,6 +81,12 @@ impl Throughput {
                 worked().map(|(id, worked)| (id.clone(), worked)).collect(),
             )
         };
+        let working = snapshot.members.values().filter(|member| {
+            member.state == MemberState::Busy
+                && (member.progress.is_behind || member.progress.has_lag || member.commits.seen == 0)
+        });
+        self.working += working.count() as u64;
+        self.rounds += 1;
         let (since_ms, before) = self.window.get_or_insert_with(begin);
         let passed_ms = now_ms.saturating_sub(*since_ms);
         let (ms, records) = worked().fold((0, 0), |sum: (u64, u64), (id, (ms, records))| {
@@ -89,9 +100,11 @@ impl Throughput {
             return None;
         }
         self.window = Some(begin());
+        // A member is not measured just after a move. It counts all the same, at the speed of the others.
+        let members = std::mem::take(&mut self.working) as f64 / std::mem::take(&mut self.rounds) as f64;
         Some(Level {
-            members: ms as f64 / passed_ms as f64,
-            per_s: records as f64 * 1e3 / passed_ms as f64,
+            members,
+            per_s: members * records as f64 * 1e3 / ms.max(1) as f64,
         })
     }
 
@@ -117,6 +130,9 @@ mod tests {
     impl Group {
         /// Runs so many members that are behind, and that do so many records a second together.
         fn run(&mut self, seconds: u64, members: u64, per_s: u64) -> Option<u64> {
+            self.snapshot
+                .members
+                .retain(|id, _| id.parse::<u64>().unwrap() < members);
             for _ in 0..seconds {
                 self.snapshot.now.mono_ms += 1_000;
                 for number in 0..members {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
-use crate::elastic::{PartitionTraffic, Snapshot};
+use crate::elastic::{PartitionTraffic, STANDARD_ERRORS, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
 use crate::limits::{LOAD_HORIZON_MS, MEASURED_OVER_MS_MIN, SPLIT_FIRST_WORK_MS};
@@ -12,7 +12,11 @@ use crate::limits::{LOAD_HORIZON_MS, MEASURED_OVER_MS_MIN, SPLIT_FIRST_WORK_MS};
 /// Intervals that a rate is measured over.
 const INTERVALS: usize = 10;
 
-/// The steady rate leaves out so many of them with the most records. One burst may fall into two.
+/// While the rate does not change, it is measured over up to so many, until they have so many records.
+const INTERVALS_MAX: usize = 60;
+const RECORDS_WANTED: u64 = 400;
+
+/// The steady rate leaves out up to so many of them with far more records. One burst may fall into two.
 const BURST_INTERVALS: usize = 2;
 
 /// The most log ends that are remembered of a partition. Beyond it every other one is forgotten.
@@ -30,6 +34,7 @@ struct Meter {
     last: Option<(u64, Offset)>,
     /// Records a minute in each interval, oldest first.
     rates: VecDeque<u64>,
+    steady_per_min: u64,
     /// Log ends that the group has not committed, ascending, each with when it was first seen.
     ends: VecDeque<(Offset, u64)>,
     /// The log end in the first planning round after a time without any.
@@ -63,6 +68,7 @@ impl Traffic {
                 {
                     (meter.unwatched_end, meter.last) = (end, None);
                     meter.rates.clear();
+                    meter.steady_per_min = 0;
                 }
                 meter.sample(now_ms, end);
                 meter.note_end(now_ms, lowest.unwrap_or(0), end);
@@ -148,22 +154,50 @@ impl Meter {
         if passed_ms < MEASURED_OVER_MS_MIN {
             return;
         }
-        if self.rates.len() == INTERVALS {
-            self.rates.pop_front();
-        }
         let records = u64::try_from(end.saturating_sub(before)).unwrap_or(0);
         self.rates.push_back(records.saturating_mul(60_000) / passed_ms);
+        if let Some(earlier) = self
+            .rates
+            .len()
+            .checked_sub(INTERVALS)
+            .filter(|earlier| *earlier > 0)
+        {
+            let in_intervals = |per_min: u64, intervals: usize| {
+                per_min.saturating_mul(intervals as u64).saturating_mul(passed_ms) / 60_000
+            };
+            let all_per_min = steady_per_min(self.rates.iter());
+            let expected = in_intervals(all_per_min, INTERVALS) as f64;
+            let latest = in_intervals(steady_per_min(self.rates.range(earlier..)), INTERVALS) as f64;
+            // The square root of a count of random arrivals has a standard deviation of a half.
+            if 2.0 * (latest.sqrt() - expected.sqrt()).abs() > STANDARD_ERRORS {
+                self.rates.drain(..earlier);
+            } else if self.rates.len() > INTERVALS_MAX
+                || in_intervals(all_per_min, self.rates.len()) > RECORDS_WANTED
+            {
+                self.rates.drain(..earlier.min(2));
+            }
+        }
+        // A stream that has begun or risen too little to notice counts in full sooner.
+        self.steady_per_min = steady_per_min(self.rates.iter())
+            .max(steady_per_min(self.rates.iter().rev().take(2 * INTERVALS)));
         self.last = Some((now_ms, end));
     }
 
     fn traffic(&self) -> PartitionTraffic {
-        let mut rates: Vec<u64> = self.rates.iter().copied().collect();
-        rates.sort_unstable();
-        rates.truncate(rates.len().saturating_sub(BURST_INTERVALS));
         PartitionTraffic {
-            steady_per_min: rates.iter().copied().fold(0, u64::saturating_add) / rates.len().max(1) as u64,
+            steady_per_min: self.steady_per_min,
             latest_per_min: self.rates.back().copied().unwrap_or(0),
             hottest_permille: self.hottest.map(|(share, _)| share),
         }
     }
+}
+
+/// Returns the mean of the rates, without bursts.
+fn steady_per_min<'a>(rates: impl Iterator<Item = &'a u64>) -> u64 {
+    let mut rates = Vec::from_iter(rates.copied());
+    rates.sort_unstable();
+    let highest = rates.iter().nth_back(BURST_INTERVALS).copied().unwrap_or(0);
+    // Leaving out those that are only a little higher would make a busy member seem to have time.
+    rates.retain(|rate| *rate <= highest.saturating_mul(2));
+    rates.iter().copied().fold(0, u64::saturating_add) / rates.len().max(1) as u64
 }

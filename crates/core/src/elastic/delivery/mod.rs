@@ -153,12 +153,20 @@ impl Delivery {
     }
 
     /// Notes that a member has got other partitions. None of their records are processed yet.
-    pub(super) fn assignment_changed(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
-        if group.view().member(member_id).is_some() {
+    pub(super) fn assignment_changed(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        member_id: &str,
+        before: &Current,
+    ) {
+        if let Some(state) = group.view().member(member_id) {
             let estimator = self
                 .estimators
                 .get_or_start(group.now().mono_ms, group.id, member_id);
             estimator.assigned(group.now().mono_ms);
+            if state.current.partitions() != before.partitions() {
+                estimator.interrupted(group.now().mono_ms);
+            }
         }
     }
 
@@ -229,7 +237,7 @@ impl Delivery {
 
     /// Notes which responses are limited until the next planning round.
     pub(crate) fn limit_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
-        self.slow_start.observe(group.id, snapshot);
+        self.slow_start.observe(group, snapshot);
         self.flows.note_settings(group.id, snapshot);
         self.gaps.note_settings(group, snapshot);
     }

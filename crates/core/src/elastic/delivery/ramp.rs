@@ -14,7 +14,8 @@ const LIMIT_MAX: u64 = 4_096;
 /// Their commits show the member's speed, and a split need not wait for a long poll.
 const OPENING_RESPONSES: u64 = 3;
 
-/// The costs are trusted for responses of up to so many times the records of one that was timed.
+/// A response has at most so many times the records of the largest one that was timed. One slow record can make
+/// all others seem free.
 const GROWTH_MAX: u64 = 10;
 
 /// One look at one partition of a Fetch.
@@ -155,13 +156,7 @@ impl Ramp {
             true => 1,
             false => records.div_ceil(self.in_work.limited.max(1)),
         };
-        // Far beyond the sizes that were timed, the cost of a record may be too low.
         let least = self.timer.costs().least_records();
-        let untimed = if self.timer.costs().may_be_chance() {
-            0
-        } else {
-            least / 2
-        };
         let is_opening = fetch.at.slice().is_none()
             && !self.timer.costs().is_warm_up
             && self.short_responses < OPENING_RESPONSES
@@ -170,10 +165,19 @@ impl Ramp {
             true => least / (POLL_COST_FACTOR / 2),
             false => least,
         };
-        let least = least.min(self.timer.most_records().saturating_mul(GROWTH_MAX).max(untimed));
-        let usual = share(self.timer.records().max(least).max(1));
+        let most = self.timer.largest().saturating_mul(GROWTH_MAX);
+        let usual = share(self.timer.records().max(least).min(most).max(1));
         match (self.timer.stage(), self.in_work.trial) {
-            (Stage::Known(_), _) => (usual, false),
+            // Its next Fetch times the larger response that it works on, which saves a costly poll at each size.
+            (Stage::Known(_), _)
+                if least > most
+                    && self.in_work.records > self.timer.largest()
+                    && fetch.is_in_poll
+                    && self.timer.poll_cost_ms() > fetch.wait_ms =>
+            {
+                (0, true)
+            }
+            (Stage::Known(_), _) => (usual, least > most),
             (Stage::Unknown, Some(1)) => (3, true),
             (Stage::Unknown, _) => (1, true),
             // The client is busy for longer than this Fetch waits, and its next one shows both costs.

@@ -52,16 +52,29 @@ fn the_partitions_of_a_response_share_that_second() {
 }
 
 #[test]
-fn a_fast_application_has_no_limit_after_five_responses() {
-    let all = polls(1, 10, |_, records| records / 200);
-    assert!(all[5..].iter().all(|records| *records == 100_000), "{all:?}");
+fn a_fast_application_has_no_limit_after_nine_responses() {
+    let all = polls(1, 14, |_, records| records / 200);
+    assert_eq!(all[..8], [1, 3, 10, 30, 100, 300, 1_000, 3_000]);
+    assert!(all[9..].iter().all(|records| *records == 100_000), "{all:?}");
 }
 
 #[test]
-fn a_cost_for_each_poll_ends_the_limit_after_two_polls() {
-    assert_eq!(polls(1, 4, |_, _| 1_000), [1, 3, 100_000, 100_000]);
-    let warming_up = polls(1, 3, |nth, _| if nth == 0 { 1_150 } else { 1_000 });
-    assert!(warming_up[2] >= 500, "{warming_up:?}");
+fn a_cost_for_each_poll_lets_responses_grow_tenfold_until_the_limit_ends() {
+    assert_eq!(polls(1, 6, |_, _| 1_000), [1, 3, 30, 300, 3_000, 100_000]);
+    let warming_up = polls(1, 7, |nth, _| if nth == 0 { 1_150 } else { 1_000 });
+    assert!(warming_up[4] >= 500, "{warming_up:?}");
+}
+
+#[test]
+fn a_first_record_as_slow_as_the_next_three_does_not_make_records_seem_free() {
+    for first_ms in [290, 300, 320] {
+        let all = polls(
+            1,
+            30,
+            |nth, records| if nth == 0 { first_ms } else { records * 100 },
+        );
+        assert!(all.iter().all(|records| *records <= 50), "{all:?}");
+    }
 }
 
 #[test]
@@ -84,7 +97,7 @@ fn one_slow_record_does_not_make_polls_long_for_good() {
 #[test]
 fn a_large_backlog_begins_with_short_polls_although_each_has_a_cost() {
     let all = polls(1, 8, |_, records| 2_000 + records * 100);
-    assert_eq!(all[..4], [1, 3, 40, 40]);
+    assert_eq!(all[..4], [1, 3, 30, 40]);
     assert_eq!(all[6..], [280, 280]);
 }
 

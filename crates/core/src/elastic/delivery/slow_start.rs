@@ -15,6 +15,7 @@ use crate::elastic::{Elastic, Eligibility, MemberView, Mode, Snapshot};
 use crate::group::assign::Plan;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
 use crate::group::{Caller, PartitionRequest, Topics};
+use crate::ids::TopicId;
 
 /// The partitions whose responses are limited, by group.
 #[derive(Debug, Default)]
@@ -25,34 +26,52 @@ pub(crate) struct SlowStart {
 
 impl SlowStart {
     /// Notes the partitions that a planning round could split.
-    pub(super) fn observe(&mut self, group: &str, snapshot: &Snapshot) {
+    pub(super) fn observe(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
         // A new member is not eligible until it has asked for its offsets, directly before its first Fetch.
         let objects = |member: &MemberView| member.eligibility != Eligibility::Yes && member.commits.seen > 0;
         let may_split = !snapshot.paused && !snapshot.members.values().any(objects);
         let topics = snapshot.topics.iter();
-        let topics = topics
-            .filter(|(_, view)| may_split && view.settings.mode == Mode::Slices && view.excluded.is_none());
+        // What keeps a node from taking a declared group ends when its members have joined, which is too late.
+        let is_expected =
+            group.view().passed().is_some() && Inference::of(group.view(), group.topics()).is_none();
+        let topics = topics.filter(|(id, view)| {
+            may_split
+                && view.settings.mode == Mode::Slices
+                && (view.excluded.is_none() || (is_expected && allows_splits(group, **id)))
+        });
         let partitions =
             topics.flat_map(|(topic, view)| view.partitions.keys().map(|partition| (*topic, *partition)));
-        self.set(group, partitions.collect());
+        self.set(group.id, partitions.collect());
     }
 
-    /// Notes the assignment of a group that the planner does not watch. A declared group expects more members.
+    /// Notes an assignment that no planning round has seen yet. A declared group with one member expects more.
     pub(in crate::elastic) fn assigned(&mut self, group: &GroupEdit<'_, '_>, assignment: &Plan) {
-        let (view, topics) = (group.view(), group.topics());
-        if assignment.len() > 1 {
+        if assignment.len() > 1 && self.is_known(group.id) {
             return;
         }
-        let is_declared = Inference::of(view, topics).is_none();
-        let may_split = |tp: &TopicPartition| {
-            is_declared
-                && split_mode(view, topics, tp.0) == Mode::Slices
-                && exclusion(view, topics, tp.0).is_none()
-        };
+        let expects_split = assignment.len() > 1 || Inference::of(group.view(), group.topics()).is_none();
+        let may_split = |tp: &TopicPartition| expects_split && allows_splits(group, tp.0);
         let assigned = assignment.values().flatten();
         let partitions =
             assigned.flat_map(|(topic, numbers)| numbers.iter().map(|partition| (*topic, *partition)));
         self.set(group.id, partitions.filter(may_split).collect());
+    }
+
+    /// Notes what Kafka has assigned to a member, which fetches before the next planning round.
+    pub(in crate::elastic) fn assigned_by_kafka(&mut self, group: &GroupEdit<'_, '_>) {
+        let view = group.view();
+        if view.passed().is_some() && !self.is_known(group.id) {
+            let targets = view
+                .members()
+                .map(|state| (state.member.member_id.clone(), state.target.clone()));
+            self.assigned(group, &targets.collect());
+        }
+    }
+
+    fn is_known(&self, group: &str) -> bool {
+        self.by_group
+            .get(group)
+            .is_some_and(|partitions| !partitions.is_empty())
     }
 
     fn set(&mut self, group: &str, partitions: BTreeSet<TopicPartition>) {
@@ -69,6 +88,11 @@ impl SlowStart {
             self.by_partition.remove(&(tp, group.to_owned()));
         }
     }
+}
+
+fn allows_splits(group: &GroupEdit<'_, '_>, topic: TopicId) -> bool {
+    split_mode(group.view(), group.topics(), topic) == Mode::Slices
+        && exclusion(group.view(), group.topics(), topic).is_none()
 }
 
 impl Elastic {

@@ -9,7 +9,10 @@ use super::speed::{Recovery, Speed};
 use super::{Estimator, Timed, Work};
 use crate::elastic::planner::ROUGH_RECORDS_MAX;
 use crate::elastic::{ASSUMED_BUSY, MemberState, Progress, STANDARD_ERRORS, Snapshot};
-use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, LOAD_HORIZON_MS};
+
+/// The usual speed of a group weighs as much as so many records of a member that is about as fast.
+const PRIOR_RECORDS: f64 = 20.0;
 
 /// How fast a member works and how often it commits, for delivery. `None` means not known.
 #[derive(Clone, Copy, Debug, Default)]
@@ -179,6 +182,14 @@ impl Snapshot {
         )
     }
 
+    /// Returns the mean seconds of a record at the members' sustained speeds, or `None` if none is measured.
+    pub(in crate::elastic) fn usual_sustained_record_s(&self) -> Option<f64> {
+        let members = || self.members.values().map(|member| &member.progress);
+        let ms: f64 = members().map(|progress| progress.sustained_ms as f64).sum();
+        let records: f64 = members().map(|progress| progress.sustained_records as f64).sum();
+        (ms > 0.0 && records > 0.0).then(|| ms / 1e3 / records)
+    }
+
     /// Returns the mean seconds of all records that the members were measured on, or `None` if no member is
     /// measured or overdue.
     pub(in crate::elastic) fn usual_record_s(&self) -> Option<f64> {
@@ -208,6 +219,18 @@ impl Progress {
     /// Returns the seconds that a record is expected to take a member with `remaining` records, in a group
     /// whose records take `usual_s`. Its own speed counts only if that differs by more than chance.
     pub(in crate::elastic) fn expected_record_s(&self, usual_s: f64, remaining: u64) -> f64 {
+        // The measured members may be the slow ones.
+        let busy_max = if self.is_as_fast_as_usual {
+            1.0
+        } else {
+            ASSUMED_BUSY
+        };
+        let assumed_s = match self.kept_up_per_min() {
+            Some(per_min) if self.measured_records <= ROUGH_RECORDS_MAX => {
+                usual_s.min(busy_max * 60.0 / per_min.max(1) as f64)
+            }
+            _ => usual_s,
+        };
         match self.record_s() {
             own_s if self.is_overdue => own_s.unwrap_or(usual_s).max(self.overdue_record_s(remaining)),
             Some(own_s) if self.measured_records > 0 => {
@@ -216,17 +239,32 @@ impl Progress {
                 if is_enough && (own_s / usual_s).ln().abs() > error {
                     own_s
                 } else {
-                    usual_s
+                    assumed_s
                 }
             }
-            // The measured members may be the slow ones.
-            bound_s => {
-                let kept_up_s = self
-                    .keeping_up_per_min
-                    .map(|per_min| ASSUMED_BUSY * 60.0 / per_min.max(1) as f64);
-                bound_s.into_iter().chain(kept_up_s).fold(usual_s, f64::min)
-            }
+            bound_s => bound_s.map_or(assumed_s, |bound_s| bound_s.min(assumed_s)),
         }
+    }
+
+    /// Returns the seconds that a record is expected to take it over minutes. Its own speed counts the more, the
+    /// longer that was measured and the more it differs from `usual_s`.
+    pub(in crate::elastic) fn sustained_record_s(&self, usual_s: f64) -> f64 {
+        if self.sustained_records == 0 {
+            return usual_s;
+        }
+        let records = self.sustained_records as f64;
+        let difference = (self.sustained_ms.max(1) as f64 / 1e3 / records / usual_s).ln();
+        // A slow member shows that by the records that it has not got through.
+        let evidence = records * difference.exp().max(1.0) * (1.0 + (2.0 * difference).powi(2));
+        usual_s * (difference * evidence / (evidence + PRIOR_RECORDS)).exp()
+    }
+
+    /// Returns the records of a stream that it keeps up with in a minute. A sink seems to do more while it collects them.
+    pub(in crate::elastic) fn kept_up_per_min(&self) -> Option<u64> {
+        Some(
+            self.keeping_up_per_min?
+                .min(self.arrivals.saturating_mul(60_000) / LOAD_HORIZON_MS),
+        )
     }
 
     fn record_s(&self) -> Option<f64> {

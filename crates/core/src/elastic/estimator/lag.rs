@@ -19,7 +19,7 @@ use super::Work;
 use super::commits::{Commit, CommitHistory};
 use super::polls::Timed;
 use super::speed::{Average, BOUND_RECORDS_MIN, Period, Recovery, SpeedMeter};
-use crate::elastic::planner::{LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS};
+use crate::elastic::planner::{LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, ROUGH_RECORDS_MAX};
 use crate::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
 /// A backlog may wait for so many polls that were not full: one in work, and two short ones of a slow start.
@@ -93,6 +93,8 @@ pub(super) struct Lag {
     by_commits: Spell,
     by_fetches: Spell,
     is_overdue: bool,
+    /// Whether the latest commit left records waiting.
+    has_lag: bool,
     /// The sum of all exact samples.
     worked: Period,
     /// The latest [`SpeedMeter::keeping_up_per_min`].
@@ -111,6 +113,8 @@ pub(super) struct Lag {
     poll_cost_ms: u64,
     /// The time before which commits show no speed.
     valid_from_ms: u64,
+    /// When a member of its group last recovered. A commit for work that began before then may show the outage.
+    recovered_ms: Option<u64>,
     /// Since when the member has had its present work.
     since_ms: Option<u64>,
     /// [`Work::oldest_ms`] in the latest round.
@@ -132,6 +136,11 @@ impl Lag {
     pub(super) fn withheld(&mut self, now_ms: u64) {
         self.valid_from_ms = now_ms;
         self.polls = Period::default();
+    }
+
+    /// Notes that some member of the group has recovered.
+    pub(super) fn group_recovered(&mut self, now_ms: u64) {
+        self.recovered_ms = Some(now_ms);
     }
 
     /// Forgets that the member was behind, and measures it again.
@@ -192,7 +201,9 @@ impl Lag {
         self.kept_per_min = speed.keeping_up_per_min().unwrap_or(self.kept_per_min);
         let before = speed.smoothed();
         self.measure_commits(work, commits, speed);
-        let recovery = Recovery::between(before, speed.smoothed(), RECOVERY_FACTOR);
+        // Neither a rough measurement nor one of a few records shows a recovery.
+        let is_rough = (1..=ROUGH_RECORDS_MAX).contains(&speed.measured_records());
+        let recovery = Recovery::between(before, speed.smoothed(), RECOVERY_FACTOR).filter(|_| !is_rough);
         if let Some(work) = work {
             self.measure_fetches(work, speed);
             self.check_overdue(now_ms, work, commits);
@@ -213,6 +224,7 @@ impl Lag {
         let age_ms = |at_ms: Option<u64>| at_ms.map_or(0, |at_ms| end.at_ms.saturating_sub(at_ms));
         let lag_ms = age_ms(self.oldest_ms);
         let has_lag = self.is_lag(lag_ms, age_ms(start_ms));
+        self.has_lag = has_lag;
         let mut from_ms = start_ms;
         if has_lag {
             from_ms = from_ms
@@ -240,6 +252,9 @@ impl Lag {
         let Some(work) = work.filter(|_| has_lag) else {
             return speed.kept_up(period);
         };
+        if start_ms < self.recovered_ms {
+            return;
+        }
         // A forecast leaves room for the timer of a batch. Records that have waited so long need none.
         let hidden_ms = commits
             .summary()
@@ -253,10 +268,11 @@ impl Lag {
             hidden_ms: hidden_ms.unwrap_or(0),
         };
         if self.by_commits.add(sample, self.kept_per_min) {
-            speed.measured(self.by_commits.average, self.by_commits.is_exact);
             if sample.is_exact {
                 self.worked = self.worked.plus(period);
+                speed.worked(period, self.by_commits.average);
             }
+            speed.measured(self.by_commits.average, self.by_commits.is_exact);
         }
     }
 
@@ -302,7 +318,11 @@ impl Lag {
         let interval_ms = commits.summary().interval_ms;
         let patience_ms = interval_ms.map_or(LOAD_HORIZON_MS, |ms| ms.saturating_mul(2).max(SPLIT_WORK_MS));
         let late_ms = self.unseen_ms(now_ms, commits).saturating_sub(patience_ms);
-        self.is_overdue = late_ms.min(piling_ms) >= SPLIT_FIRST_WORK_MS;
+        self.is_overdue = late_ms.min(piling_ms) >= SPLIT_FIRST_WORK_MS && !self.by_fetches.is_working;
+    }
+
+    pub(super) fn has_lag(&self) -> bool {
+        self.has_lag
     }
 
     pub(super) fn is_behind(&self) -> bool {

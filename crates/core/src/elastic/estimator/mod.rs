@@ -94,6 +94,13 @@ impl Estimator {
         }
     }
 
+    /// Notes that the member runs rebalance callbacks, whose time is not that of its records.
+    pub(super) fn interrupted(&mut self, now_ms: u64) {
+        if self.speed.smoothed().is_some() {
+            self.lag.withheld(now_ms);
+        }
+    }
+
     /// Notes that records of a slice were delivered to the member.
     pub(super) fn delivered(&mut self, now_ms: u64) {
         self.commits.delivered(now_ms);
@@ -169,6 +176,7 @@ impl Estimator {
 
     /// Notes the recovery of any member of the group.
     fn recover(&mut self, now_ms: u64, recovery: Recovery) {
+        self.lag.group_recovered(now_ms);
         if self.speed.recover(recovery) {
             self.lag.restart(now_ms);
         }
@@ -235,6 +243,10 @@ impl Estimator {
             poll_ms: self.poll_ms,
             is_overdue,
             is_behind,
+            sustained_ms: self.speed.sustained().ms,
+            sustained_records: self.speed.sustained().records,
+            has_lag: self.lag.has_lag(),
+            committed_records: self.pace().committed_records,
             is_stalled: is_late && has_records && owes_commit && !may_be_sink,
             ..Progress::default()
         }

@@ -4,6 +4,8 @@
 //! and must get large responses all the same. A batch listener pays for each poll, which commits cannot tell
 //! from slow records.
 
+use std::collections::VecDeque;
+
 use super::speed::Period;
 use crate::limits::HANDED_OUT_AHEAD_MS;
 
@@ -21,6 +23,9 @@ const WARM_UP_PARTS: u64 = 6;
 
 /// The costs are measured again after so many short responses, since the time of one poll can mislead.
 const MEASURE_AFTER: u64 = 16;
+
+/// A measurement must agree with so many responses before it.
+const RECENT_POLLS: usize = 10;
 
 /// What a new Fetch shows of the client's work.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +71,17 @@ impl Costs {
         }
     }
 
+    /// Corrects the costs by further polls: none is faster than its cost, and the rest of their time is the records'.
+    fn fit(&mut self, polls: &VecDeque<Period>) {
+        let times_us = || polls.iter().map(|poll| poll.ms.saturating_mul(1_000));
+        self.poll_us = times_us().fold(self.poll_us, u64::min);
+        let records_us = times_us()
+            .map(|us| us - self.poll_us)
+            .fold(0, u64::saturating_add);
+        let records = polls.iter().map(|poll| poll.records).fold(0, u64::saturating_add);
+        self.record_us = self.record_us.max(records_us / records.max(1));
+    }
+
     /// Returns the fewest records that are worth a poll. That holds when the whole application slows down, too.
     pub(in crate::elastic) fn least_records(self) -> u64 {
         match self.poll_us < POLL_COST_US_MIN {
@@ -75,7 +91,7 @@ impl Costs {
     }
 
     /// Returns whether records that vary could have given these costs by chance.
-    pub(in crate::elastic) fn may_be_chance(self) -> bool {
+    fn may_be_chance(self) -> bool {
         self.poll_us < self.record_us.saturating_mul(POLL_COST_FACTOR)
     }
 }
@@ -94,14 +110,16 @@ pub(in crate::elastic) enum Stage {
 /// The timing of one connection's responses.
 #[derive(Debug, Default)]
 pub(in crate::elastic) struct PollTimer {
-    /// The latest response that was timed.
-    timed: Period,
+    /// The latest responses that were timed, oldest first.
+    recent: VecDeque<Period>,
     records: u64,
     stage: Stage,
     costs: Costs,
     /// The small response of the latest measurement.
     small: Option<Period>,
+    /// The most records in a response since the costs were measured, and in any that was timed.
     most_records: u64,
+    largest: u64,
     polls_since_measuring: u64,
 }
 
@@ -119,9 +137,9 @@ impl PollTimer {
         self.records
     }
 
-    /// Returns the most records in a response since the costs were measured.
-    pub(in crate::elastic) fn most_records(&self) -> u64 {
-        self.most_records
+    /// Returns the most records in a response that the client has got through.
+    pub(in crate::elastic) fn largest(&self) -> u64 {
+        self.largest
     }
 
     /// Returns the milliseconds that a poll may cost beyond its records.
@@ -134,6 +152,7 @@ impl PollTimer {
 
     /// Notes a response after which the client may have waited for records, so it is at least this fast.
     pub(in crate::elastic) fn waited(&mut self, poll: Period) {
+        self.largest = self.largest.max(poll.records);
         self.records = self
             .records
             .max(poll.records.saturating_mul(HANDED_OUT_AHEAD_MS) / poll.ms);
@@ -141,8 +160,19 @@ impl PollTimer {
 
     /// Notes a response that has kept the client busy. `is_short` says whether it left records behind.
     pub(in crate::elastic) fn time(&mut self, poll: Period, is_short: bool) {
+        self.largest = self.largest.max(poll.records);
         // With one poll alone, the sizes would swing for a client that does not fetch ahead.
-        let before = std::mem::replace(&mut self.timed, poll);
+        let before = self.recent.back().copied().unwrap_or_default();
+        // The whole application has slowed down.
+        if self.recent.iter().all(|earlier| {
+            poll.ms / 3 > earlier.ms && poll.records / 2 <= earlier.records.max(before.records)
+        }) {
+            self.recent.clear();
+        }
+        if self.recent.len() == RECENT_POLLS {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(poll);
         let records = poll.records.saturating_add(before.records);
         self.records = records.saturating_mul(HANDED_OUT_AHEAD_MS) / poll.ms.saturating_add(before.ms);
         self.stage = match self.stage {
@@ -157,9 +187,8 @@ impl PollTimer {
         let earlier = self.small.replace(small);
         (self.costs, self.most_records) = (Costs::of(small, large), large.records);
         self.polls_since_measuring = 0;
-        // No poll is faster than its cost, and one small response may have had a slow record.
-        if let Some(earlier) = earlier.filter(|_| self.costs.may_be_chance()) {
-            self.costs.poll_us = self.costs.poll_us.min(earlier.ms.saturating_mul(1_000));
+        if self.recent.len() > 2 {
+            self.costs.fit(&self.recent);
         }
         let least = self.costs.least_records();
         let is_doubtful = earlier.is_none() && self.costs.may_be_chance();

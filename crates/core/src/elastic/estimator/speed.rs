@@ -3,13 +3,23 @@
 //! Like a round-trip time it has a smoothed and a latest value. The *smoothed* one counts only periods in
 //! which the member had lag, so it says what the member can do; backlogs are dealt by it. The *latest* one is
 //! that of the last second of commits. It is known sooner, but is too low if the member ran out of records.
+//! The *sustained* one is the smoothed one over minutes, which keeps the slices of a long backlog together.
 
 use super::polls::Timed;
-use crate::elastic::planner::{LAG_MIN_MS, ROUGH_RECORDS_MAX};
+use crate::elastic::planner::{LAG_MIN_MS, ROUGH_RECORDS_MAX, STANDARD_ERRORS};
 use crate::limits::MEASURED_OVER_MS_MIN;
 
 /// A period counts half in an average after so many more milliseconds.
 const MEMORY_MS: u64 = 15_000;
+
+/// The same for the sustained speed. Slow records that vary need minutes to show it.
+const LONG_MEMORY_MS: u64 = 600_000;
+
+/// The sustained speed is measured again if the member becomes so many times as slow or fast, and not by chance.
+const CHANGE_FACTOR: f64 = 1.5;
+
+/// The sustained speed stands in for a smoothed one of fewer records.
+const FEW_RECORDS: f64 = 40.0;
 
 /// Fewer records do not show that a member has become faster.
 pub(super) const BOUND_RECORDS_MIN: u64 = 20;
@@ -73,9 +83,25 @@ pub(super) struct Average {
 
 impl Average {
     pub(super) fn add(&mut self, period: Period) {
-        let kept = MEMORY_MS as f64 / MEMORY_MS.saturating_add(period.ms) as f64;
-        self.ms = self.ms * kept + period.ms as f64;
-        self.records = self.records * kept + period.records as f64;
+        self.add_with_memory(period, MEMORY_MS);
+    }
+
+    fn add_with_memory(&mut self, period: Period, memory_ms: u64) {
+        self.fade(period.ms, memory_ms);
+        self.ms += period.ms as f64;
+        self.records += period.records as f64;
+    }
+
+    fn fade(&mut self, passed_ms: u64, memory_ms: u64) {
+        let kept = memory_ms as f64 / memory_ms.saturating_add(passed_ms) as f64;
+        self.ms *= kept;
+        self.records *= kept;
+    }
+
+    /// Returns the logarithm of how many times as long a record takes as in `other`; 0 if either has none.
+    fn slower_than(self, other: Self) -> f64 {
+        let speeds = self.speed().zip(other.speed());
+        speeds.map_or(0.0, |(own, other)| (own.record_us / other.record_us).ln())
     }
 
     pub(super) fn speed(self) -> Option<Speed> {
@@ -104,6 +130,9 @@ impl Recovery {
 pub(super) struct SpeedMeter {
     smoothed: Option<Speed>,
     measured_records: u64,
+    /// The periods with lag since the speed last changed, and those in a row in which it has seemed to.
+    sustained: Average,
+    differing: Period,
     /// The latest commits, until they span [`LAG_MIN_MS`], and those before them.
     current: Period,
     previous: Period,
@@ -134,15 +163,49 @@ impl SpeedMeter {
         }
     }
 
+    /// Notes a period in which the member had lag throughout. `recent` includes it.
+    pub(super) fn worked(&mut self, period: Period, recent: Average) {
+        let difference = recent.slower_than(self.sustained).abs();
+        // One period proves nothing, since a commit may cover records that are still in work.
+        let has_changed = self.differing.ms >= 2 * period.ms
+            && difference * (self.differing.records as f64).sqrt() > STANDARD_ERRORS;
+        if difference < CHANGE_FACTOR.ln() {
+            self.differing = Period::default();
+        } else if has_changed {
+            self.sustained = Average::default();
+            self.sustained.add(std::mem::take(&mut self.differing));
+        } else {
+            self.differing = self.differing.plus(period);
+        }
+        self.sustained.add_with_memory(period, LONG_MEMORY_MS);
+    }
+
+    /// Returns the time and the records that the sustained speed is measured on.
+    pub(super) fn sustained(&self) -> Period {
+        Period {
+            ms: self.sustained.ms as u64,
+            records: self.sustained.records.round() as u64,
+        }
+    }
+
     /// Takes the average of a time with lag as the smoothed speed.
     pub(super) fn measured(&mut self, average: Average, is_exact: bool) {
-        let records = average.records.ceil() as u64;
-        self.smoothed = average.speed();
-        self.measured_records = if is_exact {
-            records
+        let records = if is_exact {
+            average.records
         } else {
-            records.min(ROUGH_RECORDS_MAX)
+            average.records.min(ROUGH_RECORDS_MAX as f64)
         };
+        // A few slow records say less than the minutes before them, and a rough measurement errs on the fast side.
+        let difference = average.slower_than(self.sustained);
+        let is_chance =
+            difference.abs() * records.sqrt() <= STANDARD_ERRORS || (!is_exact && difference < 0.0);
+        if is_chance && records < FEW_RECORDS.min(self.sustained.records) {
+            self.smoothed = self.sustained.speed();
+            self.measured_records = self.sustained.records.ceil() as u64;
+        } else {
+            self.smoothed = average.speed();
+            self.measured_records = records.ceil() as u64;
+        }
         self.keeping_up = Average::default();
         self.keeping_up_by_fetches = Average::default();
     }
@@ -150,6 +213,7 @@ impl SpeedMeter {
     /// Notes a period without lag. The member may have waited for records, so this can only raise its speed.
     pub(super) fn kept_up(&mut self, period: Period) {
         self.keeping_up.add(period);
+        self.sustained.fade(period.ms, LONG_MEMORY_MS / 4);
         let least = self.keeping_up.speed();
         if self.keeping_up.records >= BOUND_RECORDS_MIN as f64
             && least.map(Speed::record_us) < self.smoothed.map(Speed::record_us)
@@ -167,6 +231,7 @@ impl SpeedMeter {
         let was_as_slow = self.smoothed.is_some_and(|own| alike.contains(&own.record_us()));
         if was_as_slow {
             self.smoothed = Some(recovery.after);
+            self.sustained = Average::default();
             self.measured_records = 0;
         }
         was_as_slow

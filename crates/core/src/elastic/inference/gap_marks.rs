@@ -8,6 +8,9 @@ use crate::limits::GAP_MARK_MS;
 /// The words by which the stored reason of such a mark is known, also one of release 0.2.0.
 pub(super) const AT_GAP: &str = "at the gap in its slice";
 
+/// The same for a split in which no member has advanced.
+pub(super) const NO_PROGRESS: &str = "have stopped at the first records of their slices";
+
 /// The marks of one group. A restart of the broker begins the time again.
 #[derive(Debug, Default)]
 pub(super) struct GapMark {
@@ -26,7 +29,9 @@ impl GapMark {
     /// Clears the mark once the splits have ended, if its time is over or the group has been declared.
     pub(super) fn review(&mut self, group: &mut GroupEdit<'_, '_>) {
         let (view, now_ms) = (group.view(), group.now().mono_ms);
-        let is_marked = view.never_split().is_some_and(|reason| reason.contains(AT_GAP));
+        let is_marked = view
+            .never_split()
+            .is_some_and(|reason| reason.contains(AT_GAP) || reason.contains(NO_PROGRESS));
         self.since_ms = is_marked.then(|| self.since_ms.unwrap_or(now_ms));
         let is_over = |since_ms| {
             let is_due = now_ms.saturating_sub(since_ms) >= self.duration_ms();
@@ -34,7 +39,7 @@ impl GapMark {
         };
         if self.since_ms.is_some_and(is_over) {
             (self.since_ms, self.ended) = (None, self.ended.saturating_add(1));
-            group.notice("the group may be split again: its mark for a stall at a gap has ended".to_owned());
+            group.notice("the group may be split again: its mark for a stall has ended".to_owned());
             group.record(GroupChange::NeverSplit {
                 group: group.id.to_owned(),
                 reason: None,

@@ -370,6 +370,12 @@ impl GapStalls {
         self.groups.remove(group);
     }
 
+    /// Returns how long a mark would last, while a group has read slices and no member has committed in one.
+    pub(super) fn first_mark_ms(&self, group: &str) -> Option<u64> {
+        let gaps = self.groups.get(group)?;
+        (gaps.members.is_empty() && !gaps.chains.is_empty()).then(|| gaps.mark.duration_ms())
+    }
+
     pub(in crate::elastic) fn is_stalling(&self, group: &str) -> bool {
         self.groups.get(group).is_some_and(|gaps| gaps.is_stalling)
     }

@@ -10,6 +10,7 @@
 //! | members need log offsets | queue mode | [`split_mode`] |
 //! | members join records across topics | the range assignor | `sibling_gate`, `lulls`, `lull` |
 //! | commits cannot cross gaps | commits that stand at a gap | `gap_stalls`, `gap_marks` |
+//! | members cannot use slice offsets | a split in which all stop at once | `stalled_split` |
 //! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `pauses` |
 //! | a member has finished records beyond its commit | the commit's metadata | `pauses` |
 //!
@@ -23,6 +24,7 @@ mod lulls;
 mod partition_state;
 mod pauses;
 mod sibling_gate;
+mod stalled_split;
 
 pub use gap_stalls::GapLimit;
 pub(super) use gap_stalls::GapStalls;

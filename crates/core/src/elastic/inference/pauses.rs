@@ -81,11 +81,11 @@ impl Inference<'_> {
                 view.state = MemberState::Paused;
             }
         }
-        // Without a member that needs work, slots that need an owner or slices to merge, the planner revokes nothing.
+        // Without a member that needs work, slots that need an owner or several slices, the planner revokes nothing.
         let unowned = with_unowned_slots(snapshot);
         if unowned.is_empty()
             && !snapshot.members.values().any(MemberView::could_take_work)
-            && !may_merge(snapshot)
+            && !has_slices(snapshot)
         {
             return;
         }
@@ -151,15 +151,14 @@ impl Inference<'_> {
     }
 }
 
-/// Returns whether some partition has several slices and no need of them, or is a queue whose declaration was taken back.
-fn may_merge(snapshot: &Snapshot) -> bool {
+/// Returns whether some partition has several slices, or is a queue whose declaration was taken back.
+fn has_slices(snapshot: &Snapshot) -> bool {
     snapshot.topics.values().any(|topic| {
         topic.partitions.values().any(|partition| {
             let Reading::Divided(split) = &partition.reading else {
                 return false;
             };
-            topic.settings.mode == Mode::Queues
-                || (partition.quiet_since_ms.is_some() && split.shares.len() > 1)
+            topic.settings.mode == Mode::Queues || split.shares.len() > 1
         })
     })
 }

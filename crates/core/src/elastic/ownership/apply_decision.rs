@@ -171,6 +171,8 @@ impl Ownership {
         needed.retain(|member_id, sharing| {
             *sharing == Sharing::Yields
                 || sharers.len() == 1
+                // A single receiver would get the partition unsplit, and the assignor would give it back.
+                || !group.is_split(tp)
                 || group.held_chain(tp, member_id).is_some()
                 || !self.grants.of_member(group.id, tp, member_id).is_empty()
         });

@@ -4,16 +4,20 @@
 //! partition. Until then the grant is pending. Pending grants are volatile: when the planner finds slots without
 //! an owner and without a pending grant, it decides again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::sharers::shared;
 use crate::elastic::partition_map::PartitionMap;
-use crate::group::model::TopicPartition;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::Sharing;
 use crate::slots::SlotSet;
 
 /// The slots that each member is to get. Within a partition the sets are disjoint, and none is empty.
 #[derive(Debug, Default)]
 pub(in crate::elastic) struct PendingGrants {
     partitions: PartitionMap<BTreeMap<String, SlotSet>>,
+    /// The receivers of each group that take what is free, since a source holds up the rest.
+    held_up: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl PendingGrants {
@@ -55,6 +59,37 @@ impl PendingGrants {
             .map(|(_, member)| member.clone())
     }
 
+    pub(super) fn set_held_up(&mut self, group: &str, receivers: BTreeSet<String>) {
+        if receivers.is_empty() {
+            self.held_up.remove(group);
+        } else {
+            self.held_up.insert(group.to_owned(), receivers);
+        }
+    }
+
+    /// Returns whether a receiver waits for another member to revoke, so that one assignment brings all its slots.
+    pub(super) fn awaits_source(&self, group: GroupView<'_>, member_id: &str) -> bool {
+        if group.is_returning()
+            || self
+                .held_up
+                .get(group.id)
+                .is_some_and(|all| all.contains(member_id))
+        {
+            return false;
+        }
+        shared(group).any(|(tp, sharers)| {
+            let grants = self.partitions.get(group.id, *tp);
+            grants
+                .and_then(|grants| grants.get(member_id))
+                .is_some_and(|pending| {
+                    let mut sources = sharers
+                        .iter()
+                        .filter(|(id, sharing)| **sharing == Sharing::Yields && *id != member_id);
+                    sources.any(|(id, _)| holds_any(group, *tp, id, pending))
+                })
+        })
+    }
+
     /// Adds a pending grant. It replaces the pending grants of the same slots to other members.
     pub(super) fn add(&mut self, group: &str, tp: TopicPartition, member_id: &str, slots: &SlotSet) {
         if slots.is_empty() {
@@ -93,5 +128,14 @@ impl PendingGrants {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.partitions.remove_group(group);
+        self.held_up.remove(group);
+    }
+}
+
+/// Returns whether a member still holds one of these slots.
+fn holds_any(group: GroupView<'_>, tp: TopicPartition, member_id: &str, slots: &SlotSet) -> bool {
+    match group.held_chain(tp, member_id) {
+        Some((_, chain)) => !chain.slots().is_disjoint(slots),
+        None => !group.is_split(tp) && group.is_owner(tp, member_id),
     }
 }

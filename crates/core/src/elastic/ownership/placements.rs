@@ -128,6 +128,10 @@ pub(in crate::elastic) fn whole_owner(group: GroupView<'_>, tp: TopicPartition) 
     });
     let owners = group.owners(tp);
     match target {
+        // It is about to be split, and in the targets of its receivers.
+        Some(_) if group.sharers(tp).is_some_and(|sharers| sharers.len() > 1) && owners.is_some() => {
+            (owners.and_then(BTreeSet::first).cloned(), true)
+        }
         Some((id, _)) => {
             let has_it = owners.is_some_and(|owners| owners.len() == 1 && owners.contains(id));
             (Some(id.clone()), !has_it)

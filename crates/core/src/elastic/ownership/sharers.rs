@@ -131,8 +131,8 @@ impl Ownership {
 
     /// Returns whether a member may get a partition of its target assignment now.
     ///
-    /// It may get a shared one if it holds a chain of it already, or if a part of its pending grant is free.
-    /// Before the first split, that is as soon as no member owns the whole partition.
+    /// It may get a shared one if it holds a chain of it already, or if a part of its pending grant is free
+    /// and no more is about to be. Before the first split, that is when no member owns the whole partition.
     pub(in crate::elastic) fn may_take(
         &self,
         group: GroupView<'_>,
@@ -159,7 +159,8 @@ impl Ownership {
         is_alone
             || group.cursor(tp).is_none()
             || group.held_chain(tp, member_id).is_some()
-            || !self.grantable(group, tp, member_id).is_empty()
+            || !(self.grantable(group, tp, member_id).is_empty()
+                || self.grants.awaits_source(group, member_id))
     }
 
     /// Makes a member revoke a shared partition and its siblings and get these slots again, so that it fetches its
@@ -183,7 +184,8 @@ impl Ownership {
 
     /// Revokes a partition from each owner whose pending grant is free and can only come with an assignment.
     ///
-    /// Free slots without unread records wait for the rest of the grant, so that one revocation brings them all.
+    /// Free slots wait for the rest of the grant, so that one revocation brings them all. Those with unread records
+    /// wait only for sources that respond.
     /// The grant of an owner that may have paused waits until it consumes again.
     pub(super) fn reassign_receivers(
         &mut self,
@@ -210,7 +212,9 @@ impl Ownership {
             let own = own.unwrap_or_default();
             let free = split.grantable(live).restricted(pending);
             let is_complete = free.slots() == pending.difference(&own);
-            if free.lowest().is_some_and(|from| is_complete || from < log_end) {
+            if free.lowest().is_some_and(|from| is_complete || from < log_end)
+                && !self.grants.awaits_source(view, member_id)
+            {
                 let kept = own.difference(&self.grants.of_others(group.id, tp, member_id));
                 due.push((member_id.clone(), kept));
             }
@@ -237,6 +241,11 @@ impl Ownership {
             }
         }
         waiting
+    }
+
+    /// Replaces a group's list of the receivers that do not wait for all their sources any more.
+    pub(crate) fn set_held_up(&mut self, group: &str, receivers: BTreeSet<String>) {
+        self.grants.set_held_up(group, receivers);
     }
 
     /// Replaces a group's list of the waiting holders that may have paused.

@@ -4,6 +4,9 @@ use anabranch_wire::slot::{SLOTS, Slot};
 
 use crate::slots::SlotSet;
 
+/// A slot of a sample is hot if it is so many standard deviations above the average.
+const HOT_DEVIATIONS: f64 = 6.0;
+
 /// How the records of a [`SlotCounts`] were counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
@@ -117,6 +120,40 @@ impl SlotCounts {
         self.precision
     }
 
+    /// Returns the counts of a whole partition without the noise of their sample.
+    ///
+    /// A sample has about one record of each slot, so even keys look uneven, and slices that are cut by it differ.
+    /// Slots keep only the part of their difference from the mean that chance does not explain. Hot ones keep all.
+    #[must_use]
+    pub(in crate::elastic) fn smoothed(mut self) -> Self {
+        let Precision::Sampled { looked_at, .. } = self.precision else {
+            return self;
+        };
+        let total = self.total() as f64;
+        // The records that one of the sample stands for. `looked_at` may understate the sample by half.
+        let weight = total / (2 * looked_at.max(1)) as f64;
+        let average = total / SLOTS as f64;
+        let hot = average + HOT_DEVIATIONS * (weight * average.max(weight)).sqrt();
+        let usual = || {
+            self.records
+                .iter()
+                .map(|records| *records as f64)
+                .filter(|records| *records < hot)
+        };
+        let slots = usual().count().max(1) as f64;
+        let mean = usual().sum::<f64>() / slots;
+        let variance = usual().map(|records| (records - mean).powi(2)).sum::<f64>() / slots;
+        let kept = (1.0 - weight * mean / variance.max(f64::MIN_POSITIVE)).max(0.0);
+        // Rounding each by itself would change the sum.
+        let mut carried = 0.5;
+        for records in self.records.iter_mut().filter(|records| (**records as f64) < hot) {
+            carried += mean + (*records as f64 - mean) * kept;
+            *records = carried as u64;
+            carried = carried.fract();
+        }
+        self
+    }
+
     /// The counts of these slots alone.
     #[must_use]
     pub fn only(&self, slots: &SlotSet) -> Self {
@@ -199,6 +236,28 @@ mod tests {
             );
             assert!(bound < of / 50, "{width} slots: the bound {bound} says nothing");
         }
+    }
+
+    #[test]
+    fn smoothing_evens_out_chance_and_keeps_a_hot_slot() {
+        let slot_of =
+            |i: u64| slot((anabranch_wire::slot::murmur2(&i.to_be_bytes()).unsigned_abs() % 4096) as u16);
+        let seen = (0..4_000)
+            .map(|i| (slot_of(i), 1_000))
+            .chain([(slot(0), 400_000)]);
+        let sample = SlotCounts::estimated(seen, 2_200, 4_400_000);
+        let smoothed = sample.clone().smoothed();
+        assert_eq!(smoothed.get(slot(0)), sample.get(slot(0)));
+        assert!(smoothed.total().abs_diff(sample.total()) <= 1);
+        let worst = |counts: &SlotCounts| {
+            let slices = (1..64).map(|at| counts.total_of(&(at * 64..at * 64 + 64).map(slot).collect()));
+            slices.map(|records| records.abs_diff(62_500)).max().unwrap()
+        };
+        assert!(
+            worst(&sample) > 12_000 && worst(&smoothed) < 3_000,
+            "{}",
+            worst(&smoothed)
+        );
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::slots::SlotSet;
 const PARTS_OF_A_SIDE: u64 = 64;
 /// The most slots of an atom, however few records they have: records to come shall be dealt evenly, too.
 const WIDTH_MAX: usize = 64;
+/// The slots of an atom where no records are weighed: an eighth of a side if 64 members share a partition.
+pub(super) const EMPTY_WIDTH: u16 = 8;
 /// A side is heavy if it exceeds an even one by one of so many parts. Nearly every cut leaves some side a little above even.
 const HEAVY_BY_PARTS: u64 = 4;
 
@@ -80,6 +82,21 @@ pub fn weigh(slots: &SlotSet, counts: &SlotCounts, sides: usize) -> Weights {
         slots: slots.clone(),
         atoms,
         error,
+    }
+}
+
+/// Weighs slots that are to be dealt by their number alone.
+pub(super) fn weigh_empty(slots: &SlotSet) -> Weights {
+    let firsts = (0..SLOTS as u16).step_by(EMPTY_WIDTH.into());
+    let atoms = firsts.map(|first| Atom {
+        first,
+        width: EMPTY_WIDTH,
+        records: 0,
+    });
+    Weights {
+        slots: slots.clone(),
+        atoms: atoms.collect(),
+        error: 0,
     }
 }
 
@@ -198,7 +215,7 @@ pub(super) fn deal_in_parts(weights: &Weights, kept: u64, parts: &[u64]) -> Vec<
         // The owner wins a near tie, since it is at work on the largest atom.
         let fullness = |(at, part): (usize, &u64)| {
             let part = *part as f64
-                * if at == 0 && atom.records as f64 >= per_part * *part as f64 {
+                * if at == 0 && per_part > 0.0 && atom.records as f64 >= per_part * *part as f64 {
                     1.25
                 } else {
                     1.0

@@ -17,13 +17,18 @@ use super::split::{obstacle, refuses};
 use super::thresholds::{by_time, goes_by_number, part_records};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
+pub(super) use deal::Cuts;
 pub(in crate::elastic) use in_flight::is_unresponsive;
 
 mod candidates;
 mod capacity;
+mod cooldowns;
+mod deal;
+mod drift;
 pub(super) mod even;
 mod in_flight;
 mod slow;
+mod standing;
 
 /// A partition, for the planner.
 pub(super) type Place = (TopicId, i32);
@@ -323,7 +328,11 @@ impl<'a> Gather<'a> {
     fn goes_by_number(&self, holding: &candidates::Holding<'_>) -> bool {
         let owner = self.snapshot.members.get(holding.owner);
         // A split that exists goes on without a speed too.
-        let has_no_speed = |owner: &super::MemberView| owner.progress.is_stalled || !self.has_speed;
+        let has_no_speed = |owner: &super::MemberView| {
+            // A stalled member cannot revoke, and may only be in a callback.
+            !self.has_speed
+                || (owner.progress.is_stalled && holding.view.settings.handover == Handover::Seamless)
+        };
         owner.is_some_and(|owner| {
             goes_by_number(&holding.view.settings, owner) || (holding.share.is_some() && has_no_speed(owner))
         })
@@ -356,6 +365,19 @@ impl<'a> Gather<'a> {
         }
     }
 
+    /// Returns whether the merge delay of some partition is running. Merges wait for it, for up to one more delay, so
+    /// that one revocation ends all slices of a member.
+    fn has_merge_ahead(&self) -> bool {
+        self.snapshot.topics.values().any(|topic| {
+            topic.partitions.values().any(|view| {
+                matches!(&view.reading, Reading::Divided(split) if split.shares.len() > 1)
+                    && view
+                        .quiet_since_ms
+                        .is_some_and(|since_ms| self.age(since_ms) < topic.settings.merge_delay_ms)
+            })
+        })
+    }
+
     /// The question whether a divided partition flows together, or becomes plain; none: it is in motion, or has no need to.
     pub(super) fn fold(
         &self,
@@ -375,12 +397,19 @@ impl<'a> Gather<'a> {
             let is_revoked = view.settings.handover == Handover::Revoke;
             is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
         };
-        if !settled || !divided.shares.values().all(steady) {
+        let stands = self.snapshot.settings.is_standing && mode == Mode::Slices;
+        if stands || !settled || !divided.shares.values().all(steady) {
             return None;
         }
         let quiet_since = view.partitions.get(&partition)?.quiet_since_ms;
         let quiet_for_ms = quiet_since.map(|since| self.age(since));
         let merge_delay_ms = view.settings.merge_delay_ms;
+        let may_wait = mode == Mode::Slices
+            && view.settings.adaptive.cooldown
+            && quiet_for_ms < Some(merge_delay_ms.saturating_mul(2));
+        if may_wait && quiet_for_ms >= Some(merge_delay_ms) && self.has_merge_ahead() {
+            return None;
+        }
         let of = of(topic, view, partition);
         // A merge revokes the partition from all. Only a split that has to end does so against a pause.
         let is_kept = |id: &MemberId| {

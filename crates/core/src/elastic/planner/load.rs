@@ -8,7 +8,9 @@ use anabranch_wire::slot::SLOTS;
 
 use super::counts::SlotCounts;
 use super::settings::ElasticSettings;
-use super::snapshot::{DividedView, MemberState, MemberView, PartitionView, Reading, ShareView, Snapshot};
+use super::snapshot::{
+    DividedView, MemberState, MemberView, PartitionView, Progress, Reading, ShareView, Snapshot,
+};
 use crate::group::model::TopicPartition;
 use crate::limits::{HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
@@ -128,9 +130,26 @@ impl Capacity {
         self.arrivals_per_s * self.record_s
     }
 
+    /// Returns whether more records arrive than a member gets through, by more than chance explains.
+    pub(super) fn is_overloaded(self, progress: &Progress) -> bool {
+        // A slow stream is measured for longer.
+        let arrived = self.arrivals_per_s * LOAD_HORIZON_MS as f64 / 2e3;
+        let measured = if progress.is_overdue {
+            ROUGH_RECORDS_MAX
+        } else {
+            progress.measured_records
+        };
+        exceeds_one(self.busy(), arrived.min(measured as f64))
+    }
+
     pub(super) fn backlog_s(self) -> f64 {
         self.backlog * self.record_s
     }
+}
+
+/// Returns whether a ratio that was measured on so many records is above 1 by more than chance.
+fn exceeds_one(ratio: f64, records: f64) -> bool {
+    ratio.ln() * records.sqrt() >= STANDARD_ERRORS
 }
 
 impl MemberView {
@@ -177,7 +196,6 @@ impl Snapshot {
     /// Works out from [`Snapshot::traffic`] what arrives for each member, and which members have time for more.
     pub(in crate::elastic) fn estimate_loads(&mut self) {
         let (holdings, usual_s) = (self.holdings(), self.usual_record_s());
-        let mut capacities = Vec::new();
         for (id, member) in &mut self.members {
             let held = holdings.get(id).copied().unwrap_or_default();
             let progress = &mut member.progress;
@@ -194,9 +212,35 @@ impl Snapshot {
                 true => 0,
                 false => within((progress.unseen_ms.min(LOAD_HORIZON_MS) + HANDED_OUT_AHEAD_MS) * 3 / 2),
             };
-            if let Some(usual_s) = usual_s {
-                capacities.push(member.capacity(usual_s, held.remaining));
-            }
+        }
+        let is_overloaded = |member: &MemberView| {
+            member.progress.is_behind
+                && usual_s.is_some_and(|usual_s| member.capacity(usual_s, 1).is_overloaded(&member.progress))
+        };
+        let kept_per_min = Vec::from_iter(
+            self.members
+                .values()
+                .filter_map(|member| member.progress.kept_up_per_min()),
+        );
+        let mean_per_s = kept_per_min
+            .iter()
+            .map(|per_min| *per_min as f64 / 60.0)
+            .sum::<f64>()
+            / kept_per_min.len().max(1) as f64;
+        let measured = self
+            .members
+            .values()
+            .map(|member| member.progress.measured_records)
+            .max()
+            .unwrap_or(0);
+        let are_others_faster =
+            usual_s.is_some_and(|usual_s| exceeds_one(mean_per_s * usual_s, measured as f64));
+        let is_usual_typical = !are_others_faster && !self.members.values().any(is_overloaded);
+        let mut capacities = Vec::new();
+        for (id, member) in &mut self.members {
+            member.progress.is_as_fast_as_usual = is_usual_typical;
+            let remaining = holdings.get(id).map_or(0, |held| held.remaining);
+            capacities.extend(usual_s.map(|usual_s| member.capacity(usual_s, remaining)));
         }
         if self.members.values().any(|member| member.progress.is_behind) {
             for member in self.members.values_mut() {
@@ -205,7 +249,8 @@ impl Snapshot {
         }
         let longest_s = capacities.iter().map(|one| one.backlog_s()).fold(0.0, f64::max);
         for (member, capacity) in self.members.values_mut().zip(capacities) {
-            // Until it is nearly done, a move would gain nothing that a later one does not.
+            member.progress.backlog_ms = (capacity.backlog_s() * 1e3) as u64;
+            // Until it is nearly done it takes more only of its own partition, which `drift` deals.
             let soon_ms = member
                 .commits
                 .interval_ms

@@ -3,7 +3,8 @@
 //! It is a pure function, [`plan`], from a [`Snapshot`] of one group to a [`Plan`]. It runs every
 //! `elastic.interval.ms`, and when the group's assignment changes. It measures nothing: the snapshot has each
 //! member's speed and commit interval, and whether it is behind or stalled, from the `estimator`. It moves
-//! nothing either: `ownership` turns each [`Move`] into revocations and grants.
+//! nothing either: the gate in `control` admits each decision, and `ownership` turns its [`Move`]s into revocations
+//! and grants.
 //!
 //! # One plan
 //!
@@ -17,6 +18,8 @@
 //! | balance | whole partitions | They move where that saves a split | `balance.rs` |
 //! | split by time | a member that is behind | Members with time get parts, sized so that all finish together | `gather/capacity.rs` |
 //! | split by number | a backlog above a threshold that is set, or one without a known speed | Members without work get even parts | `split.rs` |
+//! | standing split | members without a partition, under `elastic.split.standing` | They get even slices | `gather/standing.rs` |
+//! | deal by speed | slices that have drifted apart | Those that are behind give slots to those that are ahead | `gather/drift.rs` |
 //! | merge | a partition that one member could have read for `elastic.merge.delay.ms` | Its slices go to one member | `merge.rs` |
 //!
 //! For a split, `load.rs` turns records into seconds of work, `thresholds.rs` says from what size it pays,

@@ -2,7 +2,7 @@
 
 use super::decide;
 use super::decision::{Decision, Outcome, Refusal};
-use super::gather::Gather;
+use super::gather::{Cuts, Gather};
 use super::inputs::{DivideInputs, Inputs};
 use super::settings::Mode;
 use super::snapshot::{DividedView, Eligibility, MemberId, Reading, Snapshot, TopicView};
@@ -52,9 +52,11 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.give_away(snapshot);
     planning.isolate(snapshot);
     planning.place(snapshot);
-    planning.deal();
+    planning.cut(planning.gather.deal_by_capacity());
     planning.divide(snapshot);
     if !snapshot.paused {
+        planning.cut(planning.gather.deal_standing());
+        planning.keep_together(snapshot);
         planning.calm_down(snapshot);
     }
     planning.plan
@@ -66,7 +68,7 @@ struct Planning<'a> {
     plan: Plan,
 }
 
-impl Planning<'_> {
+impl<'a> Planning<'a> {
     /// Asks; a change is noted, and its effect on loads and partitions kept in mind.
     fn ask(&mut self, inputs: Inputs) -> Outcome {
         let outcome = decide(&inputs);
@@ -170,16 +172,22 @@ impl Planning<'_> {
         }
     }
 
-    /// Backlogs are dealt to the members that have time for them.
-    fn deal(&mut self) {
-        let (cuts, uncounted) = self.gather.deal_by_capacity();
-        for inputs in cuts {
+    /// Makes the cuts of a deal, or asks for its counts.
+    fn cut(&mut self, cuts: Cuts) {
+        for inputs in cuts.questions {
             self.ask(Inputs::Divide(Box::new(inputs)));
         }
-        for one in &uncounted {
-            self.gather.hold((one.topic, one.partition));
+        for (topic, partition) in cuts.uncounted {
+            self.gather.hold((topic, partition));
+            self.count(topic, partition, None);
         }
-        self.plan.uncounted.extend(uncounted);
+    }
+
+    /// Deals the slots of partitions whose slices have drifted apart.
+    fn keep_together(&mut self, snapshot: &'a Snapshot) {
+        for (topic, view, partition, split) in self.decidable(snapshot) {
+            self.cut(self.gather.deal_by_speed((topic, partition), view, split));
+        }
     }
 
     /// Shares are divided for members without work: step (a) of the operation, and on, until nobody is without work or

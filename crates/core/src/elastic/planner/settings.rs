@@ -98,6 +98,8 @@ pub struct Adaptive {
     pub steal_records: bool,
     /// `elastic.steal.min.ms`: more work is needed if a steal costs revocations.
     pub steal_ms: bool,
+    /// `elastic.split.cooldown.ms`: each member also has a cooldown, which doubles with its moves.
+    pub cooldown: bool,
 }
 
 /// What a group goes by as a whole.
@@ -107,6 +109,8 @@ pub struct GroupElasticSettings {
     pub interval_ms: u64,
     /// `elastic.balance.cooldown.ms`, milliseconds.
     pub balance_cooldown_ms: u64,
+    /// `elastic.split.standing`. In a snapshot it is false unless the group is declared.
+    pub is_standing: bool,
 }
 
 /// The keys of a topic with its overrides in a group with others, to be read one by one.
@@ -215,6 +219,7 @@ impl<'a> ElasticKeys<'a> {
                 split_records: self.is_default("elastic.split.min.remaining"),
                 steal_records: self.is_default("elastic.steal.min.remaining"),
                 steal_ms: self.is_default("elastic.steal.min.ms"),
+                cooldown: self.is_default("elastic.split.cooldown.ms"),
             },
         }
     }
@@ -231,6 +236,10 @@ impl GroupElasticSettings {
         Self {
             interval_ms: read.count("elastic.interval.ms"),
             balance_cooldown_ms: read.count("elastic.balance.cooldown.ms"),
+            is_standing: read
+                .text("elastic.split.standing")
+                .trim()
+                .eq_ignore_ascii_case("true"),
         }
     }
 }

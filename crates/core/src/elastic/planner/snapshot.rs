@@ -29,6 +29,8 @@ pub struct Snapshot {
     pub dealt_by_number: bool,
     /// How long a move by revocation usually takes in this group, in milliseconds; none: not measured yet.
     pub handover_ms: Option<u64>,
+    /// The working time that a move has recently cost a member, in milliseconds; none: there was no such move.
+    pub move_price_ms: Option<u64>,
     /// Partitions that must not be revoked from a member now, each with the reason, for people.
     pub unrevocable: BTreeMap<(MemberId, TopicId, i32), String>,
     /// What was measured of each partition.
@@ -39,6 +41,10 @@ pub struct Snapshot {
     pub ending: BTreeSet<(TopicId, i32)>,
     /// Since when the receivers of each partition's slots without an owner have been able to take them.
     pub granted_ms: BTreeMap<(TopicId, i32), u64>,
+    /// When a planning round last had the records of each split partition counted.
+    pub counted_ms: BTreeMap<(TopicId, i32), u64>,
+    /// The partitions in which the group has committed no offset at which they could be split.
+    pub uncommitted: BTreeSet<(TopicId, i32)>,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.
@@ -105,6 +111,10 @@ pub struct Progress {
     pub worked_ms: u64,
     /// The records that it processed in that time.
     pub worked_records: u64,
+    /// The milliseconds of its present backlog that show its speed, mostly those of the last ten minutes.
+    pub sustained_ms: u64,
+    /// The records that it processed in that time.
+    pub sustained_records: u64,
     /// For how many milliseconds it may have worked on records that it has not committed.
     pub unseen_ms: u64,
     /// The records in each of its commits, if it commits by count or in full batches; else 0.
@@ -128,6 +138,19 @@ pub struct Progress {
     pub usual_uncommitted: u64,
     /// Whether it keeps up and has time left, while another member has a backlog.
     pub has_spare_capacity: bool,
+    /// Whether its latest commit left records waiting.
+    pub has_lag: bool,
+    /// Whether it counts as no faster than the measured members while it is not measured: those are catching up, so
+    /// nothing suggests that they are the slow ones.
+    pub is_as_fast_as_usual: bool,
+    /// All records that it has committed.
+    pub committed_records: u64,
+    /// For how many more milliseconds the planner has to leave it alone.
+    pub cooldown_ms: u64,
+    /// How often the broker has made it revoke in the last hour.
+    pub revocations_in_hour: u64,
+    /// The milliseconds that its backlog is expected to take it.
+    pub backlog_ms: u64,
 }
 
 /// One member.
@@ -233,6 +256,8 @@ pub struct ShareView {
     pub position: Offset,
     /// The records of all slots from there on, at most.
     pub log_records: u64,
+    /// The same from where its average slot is. That is less while it catches up on slots that it has taken over.
+    pub mean_log_records: u64,
     /// Where nothing was counted, `remaining` goes by the number of slots: the share may have up to so many records more.
     pub underestimate_max: u64,
     /// Per slot, if they were counted.
@@ -320,6 +345,11 @@ pub struct SetAside {
 }
 
 impl DividedView {
+    /// Returns whether the records of all slices were counted by slot.
+    pub(in crate::elastic) fn is_counted(&self) -> bool {
+        self.shares.values().all(|slice| slice.counts.is_some())
+    }
+
     /// Whether slots are between two members. Those that are set aside are not: they may wait for long.
     pub fn has_loose(&self) -> bool {
         self.loose.iter().any(|loose| loose.set_aside.is_none())

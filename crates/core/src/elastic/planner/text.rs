@@ -19,6 +19,12 @@ impl Decision {
         let owner = first.and_then(|moved| moved.from.clone()).unwrap_or_default();
         let to = first.map_or("", |moved| &moved.to);
         match change.kind {
+            Kind::Split if before(change) == 0 && has_parts(&self.inputs) => format!(
+                "split {of} for the standing split: {} {} of {owner}{}",
+                takers(change),
+                slot_count(grants(change).iter().map(|moved| moved.slots.len()).sum()),
+                means(change, &owner),
+            ),
             Kind::Split if before(change) == 0 => format!(
                 "split {of} into {} even parts, for {}{}",
                 change.shares.len(),
@@ -101,7 +107,9 @@ impl WhyNot {
                 number(*needed_ms)
             ),
             Self::Cooldown { left_ms } => {
-                format!("the topic was just split; the cooldown ends in {left_ms} ms")
+                format!(
+                    "keys of this topic or these members were moved recently; the cooldown ends in {left_ms} ms"
+                )
             }
             Self::SlicesMax { max } => format!("it already has {max} owners (elastic.slices.max)"),
             Self::IdsExhausted => format!(
@@ -214,6 +222,11 @@ fn slot_count(count: usize) -> String {
         1 => "1 slot".to_owned(),
         many => format!("{} slots", number(many as u64)),
     }
+}
+
+/// Returns whether a cut was asked for with a part for each member.
+fn has_parts(inputs: &Inputs) -> bool {
+    matches!(inputs, Inputs::Divide(inputs) if inputs.needy.iter().any(|one| one.arrivals > 0))
 }
 
 fn before(change: &Change) -> u64 {

@@ -6,7 +6,10 @@
 use super::inputs::Candidate;
 use super::settings::{ElasticSettings, Handover};
 use super::snapshot::{MemberView, Snapshot};
-use crate::limits::{HANDOVER_ASSUMED_MS, HANDOVER_COUNTED_MS_MAX, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
+use crate::limits::{
+    COMMIT_INTERVAL_ASSUMED_MS, HANDOVER_ASSUMED_MS, HANDOVER_COUNTED_MS_MAX, SPLIT_FIRST_WORK_MS,
+    SPLIT_WORK_MS,
+};
 
 /// One record is in work, and two can be shared.
 pub(super) const RECORDS_MIN: u64 = 3;
@@ -120,6 +123,16 @@ pub(super) fn handover_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
         .min(HANDOVER_COUNTED_MS_MAX)
         .max(record_ms)
         .max(member.progress.poll_ms / 2)
+}
+
+/// Returns the milliseconds for which a healthy member may not react: those of a long poll, call or batch.
+pub(super) fn step_ms(member: &MemberView) -> u64 {
+    // Only its commits show the calls of a librdkafka application. The default interval is no sign of long ones.
+    let interval_ms = member.commits.interval_ms.unwrap_or(0);
+    member
+        .progress
+        .poll_ms
+        .max(interval_ms.saturating_sub(COMMIT_INTERVAL_ASSUMED_MS))
 }
 
 /// Returns whether a member with `load` records will be done before slots could reach it.

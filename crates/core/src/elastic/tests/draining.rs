@@ -9,6 +9,7 @@ use super::sharers::{half, moves};
 use super::steering::fetch_at;
 use crate::cursor::SliceOffset;
 use crate::elastic::How;
+use crate::group::Token;
 use crate::group::elastic::Screening;
 use crate::group::step::Step;
 use crate::group::tests::fixture::{Bench, classic};
@@ -190,5 +191,33 @@ fn a_member_is_given_the_time_for_a_large_response_unless_that_is_too_long() {
             is_told(&mut room, &a)
         });
         assert_eq!(polls.map(|polls| polls * 200), Some(expected_ms), "{records}");
+    }
+}
+
+#[test]
+fn a_long_poll_between_join_and_sync_does_not_end_the_session_of_a_connected_member() {
+    for (assignor, stays) in [("cooperative-sticky", true), ("range", false)] {
+        let (mut room, [a, b]) = with_two_members(assignor);
+        share(&mut room, How::Divide, [&a, &b]);
+        let request = classic(&a, assignor, &["t"]);
+        let bench = &mut room.bench;
+        let effects = bench.coordinator.join(
+            bench.now,
+            &bench.topics,
+            [9; 16],
+            Token(9),
+            &Bench::caller_of("a"),
+            &request,
+        );
+        bench.take(effects);
+        let mut is_member_after = |ms: i32| {
+            for _ in 0..=ms / 1_000 {
+                room.bench.pass(1_000);
+                room.enter(&Bench::caller_of("b"), classic(&b, assignor, &["t"]));
+            }
+            room.bench.coordinator.is_member("g", &a)
+        };
+        assert_eq!(is_member_after(request.session_timeout_ms), stays);
+        assert!(!is_member_after(request.rebalance_timeout_ms));
     }
 }

@@ -424,3 +424,18 @@ fn a_stall_between_two_slices_of_all_slots_is_noticed() {
         assert!(mark(&world).is_some(), "{restarts}");
     }
 }
+
+#[test]
+fn a_split_at_which_all_members_pause_is_undone_for_a_time() {
+    for (paused, is_undone) in [(vec!["a", "b"], true), (vec!["a"], false)] {
+        let (mut world, mut readers) = split(1_000);
+        for reader in &mut readers {
+            reader.fetch(&mut world, 500);
+        }
+        world.paused = paused;
+        world.live(125);
+        assert_eq!(mark(&world).is_some() && world.is_plain(), is_undone);
+        world.live(GAP_MARK_MS / 1_000);
+        assert_eq!(mark(&world), None);
+    }
+}

@@ -175,6 +175,8 @@ fn an_old_offset_with_an_id_that_is_in_use_again_does_not_move_the_group() {
 fn slices_stay_between_bursts_once_ids_are_short_except_in_a_queue() {
     let mut world = committed_at(&["a", "b", "c", "d", "e", "f", "g", "h"], 100);
     world.bench.topics.elastic.merge_delay_ms = 1_000;
+    // Only a cooldown that is set allows a split every few seconds.
+    world.bench.topics.elastic.adaptive.cooldown = false;
     for round in 0..60 {
         world.append(2_000);
         world.wait(3);

@@ -2,12 +2,12 @@
 
 use super::moves::World;
 use super::planning::Log;
-use super::steering::{fetcher, poll};
+use super::steering::{fetch_at, fetcher, poll};
 use crate::cursor::SliceOffset;
 use crate::elastic::{Change, Entry, Mode, SlotCounts};
-use crate::group::PartitionRequest;
 use crate::group::elastic::Counts;
-use crate::group::tests::fixture::{Bench, fetch, t};
+use crate::group::tests::fixture::{Bench, alive, fetch, t};
+use crate::group::{ConsumerHeartbeat, Observed, PartitionRequest};
 use crate::ids::{Offset, TopicId};
 
 fn first_change(bench: &Bench) -> Option<Change> {
@@ -140,20 +140,50 @@ fn a_first_response_is_short_only_in_a_group_that_may_be_split() {
         let mut world = World::with_backlog(names, 130);
         world.bench.topics.elastic.mode = mode;
         world.live(1);
-        let (key, bench) = (world.key(), &mut world.bench);
-        let request = PartitionRequest {
-            key,
-            offset: 100,
-            arrived_ms: 0,
-            until_ms: 0,
-        };
-        assert_eq!(
-            bench
-                .coordinator
-                .response_limit(bench.now, &bench.topics, &fetcher("a"), request),
-            expected
-        );
+        assert_eq!(first_limit(&mut world.bench), expected);
     }
+}
+
+fn first_limit(bench: &mut Bench) -> Option<usize> {
+    let request = PartitionRequest {
+        key: (bench.topics.id("t"), 0),
+        offset: 100,
+        arrived_ms: 0,
+        until_ms: 0,
+    };
+    bench
+        .coordinator
+        .response_limit(bench.now, &bench.topics, &fetcher("a"), request)
+}
+
+#[test]
+fn a_first_response_is_short_directly_after_an_assignment_by_kafka() {
+    let mut bench = Bench::new(&[("t", 1)]);
+    let topic = bench.topics.id("t");
+    bench.topics.elastic.mode = Mode::Slices;
+    bench.topics.ends.insert((topic, 0), 2_400);
+    bench.coordinator.pass_through("g");
+    for (member, epoch, partitions) in [("a", 0, vec![]), ("b", 0, vec![]), ("a", 1, vec![0])] {
+        let (_, effects) = bench
+            .coordinator
+            .plan(bench.now, &bench.topics, &Log { end: 2_400 });
+        bench.take(effects);
+        let observed = Observed::ConsumerHeartbeat {
+            caller: &Bench::caller_of(member),
+            request: &ConsumerHeartbeat {
+                topic_names: Some(vec!["t".to_owned()]),
+                ..alive(member, epoch, None)
+            },
+            epoch: epoch + 1,
+            assignment: Some(&[(topic, partitions)]),
+            is_withheld: false,
+        };
+        let effects = bench.coordinator.observe(bench.now, &bench.topics, "g", observed);
+        bench.take(effects);
+        bench.pass(1_000);
+    }
+    fetch_at(&mut bench, "a", (topic, 0), 100);
+    assert_eq!(first_limit(&mut bench), Some(1));
 }
 
 /// One key has nine records of ten.

@@ -2,6 +2,7 @@
 
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
+use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
 
@@ -9,6 +10,14 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back.
     pub(super) fn blocks_rebalance(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
         self.must_rejoin(group, member_id) || self.delays_hand_back(topics, group, member_id)
+    }
+
+    /// Returns whether a silent member has until its deadline for SyncGroup.
+    pub(in crate::group) fn is_sync_awaited(&self, group: &str, member_id: &str) -> bool {
+        self.timers
+            .get(&TimerKey::new(group, member_id, TimerKind::Sync))
+            .is_some()
+            && self.hooks.awaits_sync(self.model.view(group), member_id)
     }
 
     /// Whether a member has to catch up with the group's epoch, so that a client can lead the group again.

@@ -120,6 +120,7 @@ pub(super) struct Comparison {
     pub(super) drift: Drift,
     /// Whether records are deleted, and no member is killed.
     pub(super) races_retention: bool,
+    pub(super) is_standing: bool,
 }
 
 fn healthy_wait_s(application: &Application) -> f64 {
@@ -258,6 +259,7 @@ impl Comparison {
             settling: Settling::of(application, records, off, elastic),
             drift: Drift::of(application, records, elastic),
             races_retention: application.retention.is_some() && !is_killed,
+            is_standing: application.is_standing(),
         }
     }
 
@@ -275,6 +277,7 @@ impl Comparison {
         match oracle {
             // An off twin that has skipped records is no measure.
             Oracle::NeverSlower | Oracle::Settles | Oracle::Retention if self.off.expired > 0 => false,
+            Oracle::Untouched | Oracle::Ends if self.is_standing => false,
             Oracle::Untouched => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
             Oracle::Help => self.efficiency().is_some(),
             Oracle::Ends => self.elastic.shared_until_s.is_some(),

@@ -50,6 +50,7 @@ fn healthy() -> Comparison {
         settling: None,
         drift: Drift::Unmeasured,
         races_retention: false,
+        is_standing: false,
     }
 }
 

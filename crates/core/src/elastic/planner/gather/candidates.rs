@@ -32,6 +32,12 @@ pub(super) struct Holding<'a> {
     pub(super) remaining: u64,
 }
 
+impl Holding<'_> {
+    pub(super) fn place(&self) -> Place {
+        (self.topic, self.partition)
+    }
+}
+
 impl<'a> Gather<'a> {
     /// Everything that members hold of the partitions that `wanted` picks, most records first.
     pub(super) fn holdings(&self, wanted: impl Fn(Place) -> bool) -> Vec<Holding<'a>> {
@@ -179,6 +185,7 @@ impl<'a> Gather<'a> {
         {
             candidate.facts.ineligible.get_or_insert((key.0, text.clone()));
         }
+        self.apply_cooldowns(&mut candidate, needy, settings);
         candidate
     }
 
@@ -247,10 +254,28 @@ impl<'a> Gather<'a> {
 
     /// The next question about whole partitions; none: there are none that could move.
     pub(crate) fn balance(&self, snapshot: &Snapshot) -> Option<BalanceInputs> {
-        let plain = self.plain();
+        let mut plain = self.plain();
         if plain.is_empty() || snapshot.dealt_by_number {
             return None;
         }
+        // Partitions without an owner wait for no cooldown, so they get a question of their own.
+        let is_read = |topic| {
+            snapshot
+                .members
+                .values()
+                .any(|member| member.takes() && member.topics.contains(&topic))
+        };
+        let places_unowned = plain
+            .iter()
+            .any(|item| item.owner.is_none() && is_read(item.topic))
+            && snapshot
+                .members
+                .values()
+                .any(|member| member.progress.cooldown_ms > 0);
+        plain.retain(|item| {
+            item.owner
+                .is_none_or(|id| !places_unowned && self.cooldown_ms(id, &item.view.settings) == 0)
+        });
         let members = self.balance_members(&plain);
         let at: BTreeMap<&str, u16> = members
             .iter()
@@ -268,6 +293,7 @@ impl<'a> Gather<'a> {
                 let may = members.iter().zip(0..).filter(|(load, _)| {
                     let member = snapshot.members.get(&load.id);
                     member.is_some_and(|member| member.topics.contains(&item.topic))
+                        && (places_unowned || self.cooldown_ms(&load.id, &item.view.settings) == 0)
                 });
                 topics.push(ItemTopic {
                     topic: item.topic,

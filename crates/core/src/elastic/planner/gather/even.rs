@@ -58,11 +58,7 @@ impl Gather<'_> {
             for_ms: 0,
             arrivals: 0,
         }));
-        let mut candidate = self.candidate(widest, &needy);
-        candidate.remaining = 0;
-        candidate.handed_out = 0;
-        candidate.hottest = None;
-        candidate.rules.split_min_remaining = 0;
+        let mut candidate = self.without_backlog(widest, &needy);
         candidate.rules.cooldown_ms = 0;
         (!needy.is_empty()).then(|| DivideInputs {
             paused: false,

@@ -3,27 +3,80 @@
 //! The planner waits for a move while its source responds. A source that is stalled, or has not revoked in time,
 //! holds up only its own slots: the receiver is served from another member, and keeps its pending grant.
 
+use std::collections::BTreeSet;
+
 use super::{Gather, Place};
 use crate::elastic::planner::inputs::{DivideInputs, IdleMember, NEEDY_MAX, Receiver};
 use crate::elastic::planner::settings::Handover;
 use crate::elastic::planner::snapshot::{
     DividedView, Loose, MemberId, MemberState, MemberView, PartitionView, Reading, Snapshot,
 };
-use crate::elastic::planner::thresholds::{handover_ms, is_finishing};
-use crate::limits::SLOW_STILL_MS_MIN;
+use crate::elastic::planner::thresholds::{handover_ms, is_finishing, step_ms};
+use crate::limits::{LOAD_HORIZON_MS, SLOW_STILL_MS_MIN};
+
+/// A receiver is given so many milliseconds for rebalance callbacks whose time is not known.
+const CALLBACKS_MS: u64 = 20_000;
 
 /// Returns whether a member is stalled, or is overdue with a revocation.
 pub(in crate::elastic) fn is_unresponsive(snapshot: &Snapshot, member_id: &str) -> bool {
     snapshot.members.get(member_id).is_some_and(|member| {
-        let patience_ms = patience_ms(snapshot, member);
-        let is_overdue = |since_ms| snapshot.now.mono_ms.saturating_sub(since_ms) >= patience_ms;
-        member.progress.is_stalled || member.progress.revoking_since_ms.is_some_and(is_overdue)
+        let Some(since_ms) = member.progress.revoking_since_ms else {
+            return member.progress.is_stalled;
+        };
+        // A rebalance callback looks like a stall.
+        let limit_ms = if member.progress.is_stalled {
+            negligible_ms(snapshot, member)
+        } else {
+            patience_ms(snapshot, member)
+        };
+        snapshot.now.mono_ms.saturating_sub(since_ms) >= limit_ms
     })
 }
 
 /// Returns the milliseconds within which a member is expected to follow a new assignment.
 fn patience_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
-    handover_ms(snapshot, member).saturating_add(SLOW_STILL_MS_MIN)
+    let price_ms = snapshot.move_price_ms.unwrap_or(0);
+    handover_ms(snapshot, member)
+        .saturating_add(price_ms)
+        .saturating_add(step_ms(member).saturating_mul(2))
+        .saturating_add(SLOW_STILL_MS_MIN)
+        .max(negligible_ms(snapshot, member))
+}
+
+/// Returns a wait that is short beside a member's backlog, in milliseconds. Dealing around it would cost more.
+fn negligible_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
+    // Under a threshold that is set, idle members do not wait.
+    if snapshot
+        .topics
+        .values()
+        .any(|topic| !topic.settings.adaptive.split_records)
+    {
+        return 0;
+    }
+    (member.progress.backlog_ms / 20).min(2 * LOAD_HORIZON_MS)
+}
+
+impl Snapshot {
+    /// Returns the receivers that should not wait for all their sources. One with a backlog of its own loses
+    /// nothing by waiting, so it waits longer.
+    pub(crate) fn held_up_receivers(&self) -> BTreeSet<MemberId> {
+        let is_long_overdue = |source: &MemberId| {
+            self.members.get(source).is_some_and(|source| {
+                let since_ms = source.progress.revoking_since_ms.unwrap_or(u64::MAX);
+                self.now.mono_ms.saturating_sub(since_ms)
+                    >= patience_ms(self, source).saturating_add(LOAD_HORIZON_MS)
+            })
+        };
+        let held_up = self.members.iter().filter(|(_, receiver)| {
+            let mut sources = receiver.progress.waits_for.iter();
+            if receiver.progress.is_behind {
+                sources.any(is_long_overdue)
+            } else {
+                sources.any(|source| is_unresponsive(self, source))
+            }
+        });
+        held_up.map(|(id, _)| id.clone()).collect()
+    }
 }
 
 impl<'a> Gather<'a> {
@@ -112,13 +165,34 @@ impl<'a> Gather<'a> {
     /// It has as long as the slots had been without an owner before. That time doubles with each receiver, so
     /// it outgrows any rebalance callback.
     fn is_grant_recent(&self, place: Place, loose: &Loose, receiver: &MemberView) -> bool {
+        // Slots without an owner pass no gate, so each further receiver is a revocation that nothing bounds.
+        let is_gated = self.snapshot.topics.get(&place.0).is_some_and(|topic| {
+            topic.settings.adaptive.cooldown && topic.settings.handover == Handover::Revoke
+        });
+        let usual_ms = patience_ms(self.snapshot, receiver);
         let least_ms = match receiver.state {
-            MemberState::Idle | MemberState::Drained | MemberState::Busy => {
-                patience_ms(self.snapshot, receiver)
+            MemberState::Stuck | MemberState::Leaving | MemberState::Away => return false,
+            _ if is_gated
+                && receiver
+                    .progress
+                    .waits_for
+                    .iter()
+                    .any(|id| !is_unresponsive(self.snapshot, id)) =>
+            {
+                return true;
             }
+            _ if is_gated => {
+                // While all members have a backlog, no other would get to these slots much sooner.
+                let is_urgent = self.snapshot.members.values().any(MemberView::could_take_work);
+                usual_ms.saturating_add(if is_urgent {
+                    CALLBACKS_MS
+                } else {
+                    3 * LOAD_HORIZON_MS
+                })
+            }
+            MemberState::Idle | MemberState::Drained | MemberState::Busy => usual_ms,
             // A member does not fetch in its callbacks either.
             MemberState::Paused => 0,
-            MemberState::Stuck | MemberState::Leaving | MemberState::Away => return false,
         };
         self.snapshot.granted_ms.get(&place).is_some_and(|&granted_ms| {
             let unowned_ms = granted_ms.saturating_sub(loose.since_ms);
@@ -129,14 +203,20 @@ impl<'a> Gather<'a> {
     /// Drops the receivers of unowned slots that are unresponsive or would cost a needless revocation. `receivers`
     /// has the least loaded first; `has_room` says whether the partition may get one more sharer.
     pub(super) fn choose_receivers(&self, receivers: &mut Vec<Receiver>, handover: Handover, has_room: bool) {
-        let responds = |receiver: &Receiver| !is_unresponsive(self.snapshot, &receiver.id);
-        if receivers
-            .iter()
-            .any(|one| responds(one) && (has_room || one.slots > 0))
-        {
-            receivers.retain(responds);
-        }
+        prefer(receivers, has_room, |one| {
+            !is_unresponsive(self.snapshot, &one.id)
+        });
         if handover == Handover::Revoke {
+            // A member with a backlog in another partition would get to these slots late, and one that was just moved
+            // is to be left alone.
+            let member = |one: &Receiver| self.snapshot.members.get(&one.id);
+            let is_free = |one: &Receiver| {
+                one.slots > 0
+                    || member(one)
+                        .is_some_and(|member| member.could_take_work() || !member.progress.is_behind)
+            };
+            prefer(receivers, has_room, is_free);
+            prefer(receivers, has_room, |one| self.takes_in_ms(&one.id) == 0);
             // At most one member is interrupted in its work, and only if no other has less to do.
             let first = receivers.iter().find(|one| has_room || one.slots > 0);
             let first = first.map(|one| one.id.clone());
@@ -159,6 +239,7 @@ impl<'a> Gather<'a> {
             let member = member.filter(|member| member.state == MemberState::Busy && is_free(member));
             **id != victim.owner
                 && !self.served.contains(*id)
+                && topic.is_some_and(|topic| self.cooldown_ms(id, &topic.settings) == 0)
                 && inputs.needy.iter().all(|listed| listed.id != **id)
                 && member.is_some_and(|member| is_finishing(self.snapshot, member, self.load(id).0))
         };
@@ -196,4 +277,14 @@ fn holders(view: &PartitionView) -> impl Iterator<Item = &MemberId> {
         Reading::Plain(_) => None,
     };
     divided.into_iter().flat_map(|divided| divided.shares.keys())
+}
+
+/// Keeps only the preferred receivers, if one of them can take the slots.
+fn prefer(receivers: &mut Vec<Receiver>, has_room: bool, is_preferred: impl Fn(&Receiver) -> bool) {
+    if receivers
+        .iter()
+        .any(|one| is_preferred(one) && (has_room || one.slots > 0))
+    {
+        receivers.retain(is_preferred);
+    }
 }

@@ -118,3 +118,79 @@ fn no_member_is_added_beyond_a_limit_that_is_downstream() {
     world.snapshot.downstream_limit = Some(1);
     assert_eq!(kinds(&world.plan()), []);
 }
+
+#[test]
+fn a_cooldown_of_the_owner_or_of_all_receivers_is_the_reason_of_the_refusal() {
+    for member in ["m000", "m001"] {
+        let mut world = backlogs(&[6_000, 0], 2);
+        world.view(member).progress.cooldown_ms = 40_000;
+        let plan = world.plan();
+        assert_eq!(kinds(&plan), []);
+        assert_eq!(plan.refusals[0].why_not, WhyNot::Cooldown { left_ms: 40_000 });
+        world.settings().adaptive.cooldown = false;
+        assert_eq!(kinds(&world.plan()), [Kind::Steal]);
+    }
+}
+
+#[test]
+fn a_backlog_is_dealt_around_a_member_in_a_long_cooldown() {
+    let mut world = backlogs(&[6_000, 0, 0], 3);
+    world.view("m001").progress.cooldown_ms = 160_000;
+    world.step();
+    assert_eq!(world.load("m001"), 0);
+    assert!(world.load("m002").abs_diff(3_000) < 100, "{:?}", world.loads());
+}
+
+#[test]
+fn another_move_must_gain_several_times_the_price_of_the_last() {
+    for (price_ms, steals) in [(2_000, 1), (4_000, 0)] {
+        let mut world = backlogs(&[200, 0], 2);
+        world.snapshot.move_price_ms = Some(price_ms);
+        assert_eq!(world.plan().decisions.len(), steals, "{price_ms}");
+    }
+}
+
+#[test]
+fn a_member_that_catches_up_is_left_alone_among_busy_ones_unless_its_backlog_is_long() {
+    for (records, own_per_min, other_per_min, steals) in [
+        (250, 420, 420, 0),
+        (1_500, 420, 420, 1),
+        (250, 1_200, 420, 1),
+        (250, 60, 60, 1),
+    ] {
+        let mut world = backlogs(&[records, 0], 2);
+        world.view("m000").progress.arrivals = own_per_min;
+        world.view("m001").progress.arrivals = other_per_min;
+        assert_eq!(world.plan().decisions.len(), steals, "{records}, {own_per_min}");
+    }
+}
+
+#[test]
+fn a_hot_key_leaves_a_slow_member_with_all_its_slots_and_stays_among_equal_ones() {
+    for (owner_ms, stays) in [(500, false), (100, true)] {
+        let mut world = backlogs(&[0; 4], 4);
+        world.parts.get_mut(&(TOPIC, 0)).unwrap().records[7] = 600;
+        world.takes_ms("m000", owner_ms);
+        assert_eq!(world.step().decisions.is_empty(), stays);
+        assert_eq!(world.slots_of(0, "m000").is_empty(), !stays);
+        world.wait(60_000);
+        assert_eq!(kinds(&world.step()), []);
+    }
+}
+
+#[test]
+fn a_doubled_group_has_even_slices_after_one_plan() {
+    let mut world = backlogs(&[400_000], 8);
+    world.step();
+    for number in 0..8 {
+        world.takes_ms(&format!("m{number:03}"), 100);
+        world.join(&format!("new{number}"));
+    }
+    world.wait(10_000);
+    assert_eq!(world.step().decisions.len(), 8);
+    let loads = world.loads();
+    assert!(
+        loads.iter().all(|load| load.abs_diff(25_000) < 1_000),
+        "{loads:?}"
+    );
+}

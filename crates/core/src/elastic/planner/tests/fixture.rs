@@ -275,10 +275,20 @@ impl World {
                 .change
                 .moves
                 .iter()
-                .map(|moved| moved.of.clone())
+                // Several slices of a partition may be cut by revocation, each once.
+                .map(|moved| {
+                    (
+                        moved.of.clone(),
+                        moved.from.clone().filter(|_| moved.how == How::Regrant),
+                    )
+                })
                 .collect();
-            for of in of {
-                assert!(changed.insert(of.clone()), "{of} changed twice");
+            for (of, owner) in of {
+                let is_same = |(other, of_other): &(_, Option<_>)| {
+                    *other == of && (owner.is_none() || of_other.is_none() || *of_other == owner)
+                };
+                assert!(!changed.iter().any(is_same), "{of} changed twice");
+                changed.insert((of, owner));
             }
         }
         for refusal in &plan.refusals {
@@ -359,7 +369,7 @@ impl Part {
     }
 
     fn view(&self, now_ms: u64, counted: bool) -> PartitionView {
-        let total = |slots: &SlotSet| slots.iter().map(|slot| self.left(slot.index())).sum();
+        let total = |slots: &SlotSet| slots.iter().map(|slot| self.left(slot.index())).sum::<u64>();
         let reading = match &self.held {
             Held::Plain(holder) => Reading::Plain(PlainView {
                 without_position: false,
@@ -379,6 +389,7 @@ impl Part {
                     let slots = of(Some(id));
                     ShareView {
                         remaining: total(&slots),
+                        mean_log_records: total(&slots) * SLOTS as u64 / slots.len() as u64,
                         handed_out: slots.iter().map(|slot| self.handed_out[slot.index()]).sum(),
                         counts: counted.then(|| ShareCounts {
                             movable: counts_of(&self.records, &slots),

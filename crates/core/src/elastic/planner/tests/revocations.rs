@@ -127,8 +127,14 @@ fn an_overdue_revocation_does_not_hold_up_the_slots_of_a_leaver() {
 }
 
 /// Returns whether stalled m0 keeps a grant of `age_ms`, for slots that had no owner for `unowned_ms` before it.
+/// The operator has set a cooldown.
 fn keeps_grant(state: MemberState, unowned_ms: u64, age_ms: u64) -> bool {
     let mut world = revoking(3);
+    world.settings().adaptive.cooldown = false;
+    keeps_grant_in(world, state, unowned_ms, age_ms)
+}
+
+fn keeps_grant_in(mut world: World, state: MemberState, unowned_ms: u64, age_ms: u64) -> bool {
     world.leave("m2");
     world.wait(unowned_ms + age_ms);
     world.view("m0").progress.is_stalled = true;
@@ -153,5 +159,18 @@ fn a_receiver_keeps_its_grant_as_long_as_all_before_it_together() {
     for state in [MemberState::Busy, MemberState::Paused] {
         assert!(keeps_grant(state, 20_000, 19_999));
         assert!(!keeps_grant(state, 20_000, 20_000));
+    }
+}
+
+#[test]
+fn by_default_a_receiver_has_time_for_its_callbacks_and_more_while_no_other_member_has_time() {
+    for (world, limit_ms) in [(revoking(3).member("idle"), 23_000), (revoking(3), 183_000)] {
+        assert!(keeps_grant_in(
+            world.clone(),
+            MemberState::Paused,
+            0,
+            limit_ms - 1
+        ));
+        assert!(!keeps_grant_in(world, MemberState::Paused, 0, limit_ms));
     }
 }

@@ -1,0 +1,199 @@
+use proptest::prelude::*;
+
+use super::*;
+use crate::elastic::{
+    Commits, DivideInputs, ElasticSettings, Eligibility, Inputs, MemberView, Move, PartitionRef, Progress,
+    TopicView,
+};
+use crate::ids::TopicId;
+use crate::slots::SlotSet;
+
+const TOPIC: TopicId = TopicId([1; 16]);
+
+/// A gate, and a group whose members are all busy.
+#[derive(Default)]
+struct Group {
+    gate: Gate,
+    snapshot: Snapshot,
+}
+
+impl Group {
+    fn of(members: u8) -> Self {
+        let mut group = Self::default();
+        let topic = TopicView {
+            name: "orders".into(),
+            settings: ElasticSettings::default(),
+            excluded: None,
+            divided_ms: None,
+            partitions: BTreeMap::new(),
+        };
+        group.snapshot.topics.insert(TOPIC, topic);
+        for id in 0..members {
+            group.join(id);
+        }
+        group.gate.describe(&mut group.snapshot, false);
+        group
+    }
+
+    fn join(&mut self, id: u8) {
+        let member = MemberView {
+            state: MemberState::Busy,
+            since_ms: 0,
+            is_static: false,
+            eligibility: Eligibility::Yes,
+            topics: [TOPIC].into(),
+            rate: None,
+            commits: Commits::default(),
+            uncommitted_ms: None,
+            progress: Progress::default(),
+        };
+        self.snapshot.members.insert(id.to_string(), member);
+    }
+
+    fn round(&mut self, after_ms: u64, proposed: Vec<Decision>) -> Vec<Decision> {
+        self.snapshot.now.mono_ms += after_ms;
+        self.gate.describe(&mut self.snapshot, true);
+        self.gate.admit(&self.snapshot, proposed)
+    }
+
+    fn revoke(&mut self, after_ms: u64) {
+        self.snapshot.now.mono_ms += after_ms;
+        self.gate.revoked(self.snapshot.now.mono_ms, "0", true);
+    }
+
+    fn admits(&mut self, kind: Kind, how: How) -> bool {
+        !self.round(1, vec![decision(kind, how, 0, 1)]).is_empty()
+    }
+
+    /// Proposes a steal every second, and returns after how many it is admitted.
+    fn next_steal_s(&mut self) -> u64 {
+        let steal = decision(Kind::Steal, How::Regrant, 0, 1);
+        (1..1_000)
+            .find(|_| !self.round(1_000, vec![steal.clone()]).is_empty())
+            .unwrap()
+    }
+}
+
+fn decision(kind: Kind, how: How, from: u8, to: u8) -> Decision {
+    let moved = Move {
+        of: PartitionRef {
+            topic: TOPIC,
+            name: "orders".into(),
+            partition: 0,
+        },
+        slots: SlotSet::all(),
+        from: (how != How::Grant).then(|| from.to_string()),
+        to: to.to_string(),
+        how,
+    };
+    Decision {
+        at_ms: 0,
+        change: Change {
+            kind,
+            why: Why::MemberDrained,
+            moves: vec![moved],
+            shares: Vec::new(),
+            passed_over: Vec::new(),
+            error: 0,
+        },
+        inputs: Inputs::Divide(Box::new(DivideInputs {
+            paused: false,
+            needy: Vec::new(),
+            candidates: Vec::new(),
+            more_candidates: 0,
+            victim: None,
+        })),
+    }
+}
+
+#[test]
+fn the_cooldown_doubles_and_a_calm_shortens_it() {
+    let mut group = Group::of(2);
+    // The sixth waits until the first is five minutes old.
+    assert_eq!(
+        [(); 8].map(|()| group.next_steal_s()),
+        [1, 5, 10, 20, 40, 225, 120, 120]
+    );
+    group.round(3 * CALM_MS, Vec::new());
+    assert_eq!([(); 2].map(|()| group.next_steal_s()), [1, 30]);
+}
+
+#[test]
+fn a_join_or_leave_ends_the_cooldown() {
+    let mut group = Group::of(2);
+    assert_eq!([(); 3].map(|()| group.next_steal_s()), [1, 5, 10]);
+    group.join(2);
+    assert_eq!(group.next_steal_s(), 1);
+    group.snapshot.members.remove("2");
+    assert_eq!([(); 3].map(|()| group.next_steal_s()), [1, 5, 10]);
+}
+
+#[test]
+fn grants_releases_merges_and_topics_with_a_set_cooldown_do_not_wait_for_the_cooldown() {
+    let mut group = Group::of(2);
+    group.next_steal_s();
+    assert!(group.admits(Kind::Merge, How::Grant));
+    assert!(group.admits(Kind::Steal, How::Release));
+    assert!(group.admits(Kind::Fold, How::Regrant));
+    assert!(!group.admits(Kind::Steal, How::Regrant));
+    let topic = group.snapshot.topics.get_mut(&TOPIC).unwrap();
+    topic.settings.adaptive.cooldown = false;
+    assert!(group.admits(Kind::Steal, How::Regrant));
+}
+
+#[test]
+fn revocations_that_were_not_planned_use_the_budget_unless_an_operator_asked() {
+    for is_ordered in [false, true] {
+        let mut group = Group::of(2);
+        for _ in 0..6 {
+            if is_ordered {
+                group
+                    .gate
+                    .exempt(&decision(Kind::Split, How::Regrant, 0, 1).change);
+            }
+            group.revoke(1_000);
+        }
+        assert_eq!(group.admits(Kind::Fold, How::Regrant), is_ordered);
+    }
+}
+
+fn proposals() -> impl Strategy<Value = Vec<Decision>> {
+    let kinds = prop::sample::select(Kind::ALL.to_vec());
+    let hows = prop::sample::select(vec![How::Divide, How::Regrant, How::Assign, How::Plain]);
+    let one = (kinds, hows, 0..4_u8, 0..4_u8).prop_map(|(kind, how, from, to)| decision(kind, how, from, to));
+    prop::collection::vec(one, 0..4)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn a_member_revokes_at_most_6_times_in_5_minutes_and_20_in_an_hour_whatever_is_proposed(
+        rounds in prop::collection::vec(
+            (prop_oneof![100 => 0..12_000_u64, 1 => 0..1_000_000_u64], prop::bool::weighted(0.01), proposals(), 1..30_000_u64),
+            900,
+        ),
+    ) {
+        let mut group = Group::of(4);
+        let mut follows_join = false;
+        let mut times = Vec::new();
+        for (after_ms, has_join, proposed, revokes_after_ms) in rounds {
+            if has_join {
+                group.join(group.snapshot.members.len() as u8);
+                follows_join = true;
+            }
+            let admitted = group.round(after_ms, proposed);
+            let mut all = admitted.iter().flat_map(|decision| &decision.change.moves);
+            if all.any(|one| one.to == "0" || one.from.as_deref() == Some("0")) {
+                group.revoke(revokes_after_ms);
+                if !std::mem::take(&mut follows_join) {
+                    times.push(group.snapshot.now.mono_ms);
+                }
+            }
+        }
+        prop_assert!(times.len() > 20);
+        for (most, within_ms) in [(6, 300_000), (20, 3_600_000)] {
+            prop_assert!(times.windows(most + 1).all(|run| run[most] - run[0] >= within_ms), "{:?}", times);
+        }
+    }
+}
