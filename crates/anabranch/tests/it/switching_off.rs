@@ -183,7 +183,10 @@ fn a_standing_group_is_split_without_a_backlog() {
     );
     let mut members = ["one", "two"].map(|id| Member::connect(&server.kafka, "billing", "jobs", id).unwrap());
     work_until(&mut members, "the split", || {
-        server.get("/api/v1/groups/billing").contains("\"divided\"")
+        server
+            .run("group explain billing")
+            .text()
+            .contains("jobs-0 is split among 2 members")
     });
 }
 

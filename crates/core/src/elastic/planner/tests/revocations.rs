@@ -145,7 +145,10 @@ fn keeps_grant_in(mut world: World, state: MemberState, unowned_ms: u64, age_ms:
     let loose = &mut divided(&mut snapshot).loose[0];
     loose.promised = Some("m0".to_owned());
     loose.since_ms = granted_ms - unowned_ms;
-    receivers(&plan(&snapshot)).is_empty()
+    let slots = loose.slots.clone();
+    let plan = plan(&snapshot);
+    let mut moves = plan.decisions.iter().flat_map(|decision| &decision.change.moves);
+    moves.all(|one| one.slots.is_disjoint(&slots))
 }
 
 #[test]
