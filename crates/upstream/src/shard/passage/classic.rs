@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anabranch_core::group::protocol::{encode_subscription, without_topic};
+use anabranch_core::group::protocol::{Subscription, encode_subscription, without_topic};
 use anabranch_core::group::{Assignor, JoinGroup, Observed};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::join_group::JoinGroupRequestProtocol;
@@ -56,6 +56,18 @@ impl<H: Host> Forwarder<H> {
             }
         });
         !common.is_empty()
+    }
+
+    /// Returns whether a member was removed here, and joins with the partitions that it had. That is true only once.
+    fn take_unnoticed_removal(&self, join: &JoinGroup) -> bool {
+        let subscription = join
+            .protocols
+            .first()
+            .and_then(|(_, metadata)| Subscription::parse(metadata).ok());
+        join.protocol_type == "consumer"
+            && subscription.is_some_and(|one| one.owned.iter().any(|(_, partitions)| !partitions.is_empty()))
+            && !self.is_member(&join.group_id, &join.member_id)
+            && self.passage().verified.remove(&join.member_id)
     }
 
     /// Forwards a JoinGroup.
@@ -116,6 +128,10 @@ impl<H: Host> Forwarder<H> {
             };
             let _ = description::remove(&self.shard.locks.cluster, group, &[&member]).await;
             return rejected_join(ErrorCode::InconsistentGroupProtocol, String::new());
+        }
+        // Its positions may be among records that Kafka has lost. It drops them when its SyncGroup fails.
+        if has_assignor && self.take_unnoticed_removal(&join) {
+            return response;
         }
         self.change_members(group, Observed::Join(&self.caller, &join));
         self.passage().verified.insert(join.member_id.clone());
