@@ -285,6 +285,7 @@ pub(super) const STEPS: &[Step] = &[
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
         simulate(&["--twins", "--case", "all"])?;
         simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
+        simulate(&["--twins", "--no-harm", "--first", "72000001", "--seeds", "40"])?;
         for seed in ONCE_HARMED {
             simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
         }

@@ -119,11 +119,12 @@ impl Summary {
         met * 100 >= tally.applied * oracle.required_percent() && !(oracle == Oracle::Help && is_median_low)
     }
 
-    /// Returns whether no run has disturbed a healthy group, been slower, lost a record or reordered a key.
+    /// Returns whether no run has disturbed a healthy group, been slower, moved too often, lost a record or reordered a key.
     pub(super) fn is_harmless(&self) -> bool {
         let forbidding = [
             Oracle::Untouched,
             Oracle::NeverSlower,
+            Oracle::FewMoves,
             Oracle::NoLoss,
             Oracle::KeyOrder,
         ];
