@@ -103,24 +103,23 @@ enum Step {
 }
 
 pub(crate) struct Server {
-    /// The URL, without a slash at the end.
+    /// The URL, without a login or a slash at the end.
     pub(crate) base: String,
     pub(crate) agent: ureq::Agent,
+    pub(crate) headers: HeaderMap,
 }
 
 pub(crate) struct Api {
     servers: Vec<Server>,
     /// The server that responded last.
     preferred: AtomicUsize,
-    headers: HeaderMap,
 }
 
 impl Api {
-    pub(crate) fn new(servers: Vec<Server>, headers: HeaderMap) -> Self {
+    pub(crate) fn new(servers: Vec<Server>) -> Self {
         Self {
             servers,
             preferred: AtomicUsize::new(0),
-            headers,
         }
     }
 
@@ -268,7 +267,7 @@ impl Api {
         what: &str,
     ) -> Result<T, RequestError> {
         let request = server.agent.get(format!("{}/{path}", server.base));
-        let request = self
+        let request = server
             .headers
             .iter()
             .fold(request, |request, (name, value)| request.header(name, value));
@@ -291,7 +290,8 @@ impl Api {
                 ),
             },
             401 => Failure::OfRegistry(
-                "rejects the login (status 401); check basic.auth.user.info or bearer.auth.token".to_owned(),
+                "rejects the login (status 401); check basic.auth.user.info, bearer.auth.token or the URL"
+                    .to_owned(),
             ),
             403 => Failure::OfSchema(format!("the registry does not let this login read {what}")),
             404 => return Err(RequestError::NotFound),

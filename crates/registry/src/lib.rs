@@ -14,6 +14,7 @@ mod http;
 mod protobuf;
 mod settings;
 mod subject;
+mod url;
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,6 +25,7 @@ use framing::Frame;
 use http::{Api, Failure, Sources};
 pub use settings::{Settings, URL_PROPERTY};
 use subject::Lookup;
+pub use url::hide_logins;
 
 /// The largest key or value that is decoded.
 const PAYLOAD_BYTES_MAX: usize = 2 << 20;

@@ -5,10 +5,11 @@ use std::path::Path;
 use anabranch_client::Effect;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ureq::http::{HeaderMap, HeaderValue, Uri};
+use ureq::http::{HeaderMap, HeaderValue};
 
 use crate::Registry;
 use crate::http::{Api, Server};
+use crate::url::RegistryUrl;
 
 /// The property with the registry's URLs, separated by commas.
 pub const URL_PROPERTY: &str = "schema.registry.url";
@@ -18,7 +19,9 @@ const PREFIX: &str = "schema.registry.";
 /// Properties that have been read one by one. Of two that mean the same, the later counts.
 #[derive(Default)]
 pub struct Settings {
-    urls: Vec<Uri>,
+    urls: Vec<RegistryUrl>,
+    /// A credentials source other than `URL` is set.
+    prefers_properties: bool,
     headers: HeaderMap,
     tls: anabranch_client::Settings,
 }
@@ -38,7 +41,12 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: &str, directory: &Path) -> Result<bool, String> {
         match name.strip_prefix(PREFIX).unwrap_or(name) {
             _ if !Self::is_property(name) => return Ok(false),
-            "url" => self.urls = value.split(',').map(url).collect::<Result<_, _>>()?,
+            "url" => {
+                self.urls = value
+                    .split(',')
+                    .map(RegistryUrl::parse)
+                    .collect::<Result<_, _>>()?
+            }
             "basic.auth.user.info" if !value.contains(':') => return Err("expected USER:PASSWORD".to_owned()),
             "basic.auth.user.info" => {
                 self.header("authorization", &format!("Basic {}", STANDARD.encode(value)))?;
@@ -49,9 +57,10 @@ impl Settings {
             "basic.auth.credentials.source" | "bearer.auth.credentials.source" => {
                 if !["USER_INFO", "URL", "STATIC_TOKEN"].contains(&value.to_uppercase().as_str()) {
                     return Err(format!(
-                        "{value:?} is not supported; use USER_INFO with basic.auth.user.info, or STATIC_TOKEN with bearer.auth.token"
+                        "{value:?} is not supported; use URL, USER_INFO with basic.auth.user.info, or STATIC_TOKEN with bearer.auth.token"
                     ));
                 }
+                self.prefers_properties = !value.eq_ignore_ascii_case("URL");
             }
             tls if tls.starts_with("ssl.") => {
                 return Ok(!matches!(self.tls.set(tls, value, directory)?, Effect::Unknown));
@@ -62,10 +71,23 @@ impl Settings {
     }
 
     fn header(&mut self, name: &'static str, value: &str) -> Result<(), String> {
-        let mut value = HeaderValue::from_str(value).map_err(|_| "it has a control character")?;
-        value.set_sensitive(true);
-        self.headers.insert(name, value);
+        self.headers.insert(name, sensitive(value)?);
         Ok(())
+    }
+
+    /// Returns the headers for one URL. It has its own login, as in Confluent's Java client, or else that of
+    /// the first URL, as in the Python client.
+    fn headers_for(&self, url: &RegistryUrl) -> Result<HeaderMap, String> {
+        let mut headers = self.headers.clone();
+        let is_overridden = self.prefers_properties && headers.contains_key("authorization");
+        let login = url.login.as_ref().or(self.urls[0].login.as_ref());
+        if let Some(login) = login.filter(|_| !is_overridden) {
+            headers.insert(
+                "authorization",
+                sensitive(&format!("Basic {}", STANDARD.encode(login)))?,
+            );
+        }
+        Ok(headers)
     }
 
     /// Returns a client of the registry. Nothing is sent yet.
@@ -76,14 +98,14 @@ impl Settings {
         if self.urls.is_empty() {
             return Err(format!("{URL_PROPERTY} is not set"));
         }
-        let server = |url: &Uri| {
+        let server = |url: &RegistryUrl| {
             // A redirect could take the login elsewhere.
             let config = ureq::Agent::config_builder()
                 .proxy(None)
                 .max_redirects(0)
                 .http_status_as_error(false)
                 .build();
-            let agent = match url.scheme_str() {
+            let agent = match url.address.scheme_str() {
                 Some("http") => config.into(),
                 _ => anabranch_tls::https_agent(
                     config,
@@ -94,26 +116,22 @@ impl Settings {
                 ),
             };
             Ok(Server {
-                base: url.to_string().trim_end_matches('/').to_owned(),
+                base: url.address.to_string().trim_end_matches('/').to_owned(),
                 agent,
+                headers: self.headers_for(url)?,
             })
         };
         let servers = self.urls.iter().map(server).collect::<Result<_, String>>()?;
         Ok(Registry {
-            api: Api::new(servers, self.headers),
+            api: Api::new(servers),
             cache: Default::default(),
             parser_turn: Default::default(),
         })
     }
 }
 
-fn url(text: &str) -> Result<Uri, String> {
-    if text.contains('@') {
-        return Err(
-            "the URL has a login, which messages would show; put it into basic.auth.user.info".to_owned(),
-        );
-    }
-    let url = text.trim().parse::<Uri>().ok();
-    url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && url.query().is_none())
-        .ok_or_else(|| "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH]".to_owned())
+fn sensitive(text: &str) -> Result<HeaderValue, String> {
+    let mut value = HeaderValue::from_str(text).map_err(|_| "it has a control character")?;
+    value.set_sensitive(true);
+    Ok(value)
 }

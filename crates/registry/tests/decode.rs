@@ -4,15 +4,14 @@
 
 mod cases {
     pub(crate) mod avro;
+    pub(crate) mod logins;
     pub(crate) mod lookups;
     pub(crate) mod memory;
     pub(crate) mod mock;
     pub(crate) mod protobuf;
 }
 
-use std::path::Path;
-
-use anabranch_registry::{Part, Settings, URL_PROPERTY};
+use anabranch_registry::Part;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cases::mock::{LOGIN, decode, open, serve, with_schema};
@@ -81,8 +80,6 @@ fn a_failure_has_its_reason_and_no_secret() {
             "{reason}: {error}"
         );
     }
-    let error = Settings::default().set(URL_PROPERTY, "https://ann:sesame@registry.invalid", Path::new(""));
-    assert!(!error.unwrap_err().contains("sesame"));
 }
 
 #[test]

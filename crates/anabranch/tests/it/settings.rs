@@ -239,3 +239,14 @@ fn a_check_opens_the_properties_of_the_service_account() {
     fs::write(&account, "security.protocol=PLAINTEXT\n").unwrap();
     check().expect(0);
 }
+
+#[test]
+fn the_login_of_a_registry_url_is_not_shown() {
+    let setting = "schema.registry.url=https://ann:ses@me@a.invalid/r,http://b.invalid";
+    let text = run(&["config", "list", "--set", setting]).expect(0).text();
+    assert!(
+        text.contains("https://(hidden)@a.invalid/r,http://b.invalid"),
+        "{text}"
+    );
+    assert!(!text.contains("ses@me"), "{text}");
+}

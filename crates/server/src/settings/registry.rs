@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anabranch_registry::{Registry, Settings, URL_PROPERTY};
+use anabranch_registry::{Registry, Settings, URL_PROPERTY, hide_logins};
 
 use super::item::{Item, Kind};
 use super::security_items::{path, path_text, words};
@@ -15,7 +15,8 @@ pub(super) const URL: Item = Item {
     kind: Kind::Text,
     default: "none",
     summary: "schema registry with which the console decodes Avro, Protobuf and JSON Schema records",
-    details: "One or more http or https URLs, separated by commas. Kafka clients are not affected. See docs/operate/schemas.md.",
+    details: "One or more http or https URLs, separated by commas. A login in a URL is used, and never shown. \
+              Kafka clients are not affected. See docs/operate/schemas.md.",
     set: |settings, _, texts| {
         let urls = Some(words(texts).join(",")).filter(|urls| urls != "none");
         if let Some(urls) = &urls {
@@ -24,14 +25,7 @@ pub(super) const URL: Item = Item {
         settings.server.schema_registry_url = urls;
         Ok(())
     },
-    get: |settings| {
-        settings
-            .server
-            .schema_registry_url
-            .as_deref()
-            .unwrap_or("none")
-            .to_owned()
-    },
+    get: |settings| hide_logins(settings.server.schema_registry_url.as_deref().unwrap_or("none")),
 };
 
 pub(super) const PROPERTIES: Item = Item {
