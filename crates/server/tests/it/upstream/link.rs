@@ -43,6 +43,10 @@ pub(super) struct Faults {
     pub(super) election: Option<Election>,
     /// Returns the error for a commit that is not to be stored.
     pub(super) commit_error: Option<fn(&offset_commit::OffsetCommitRequestPartition) -> Option<ErrorCode>>,
+    /// Each request loses its connection.
+    pub(super) is_down: bool,
+    /// The pause before a Produce is passed on.
+    pub(super) write_lag: Option<Duration>,
     /// Each Produce loses its connection.
     pub(super) rejects_writes: bool,
     /// The pause before each 100 bytes of a Fetch response.
@@ -158,8 +162,12 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
             continue;
         }
         let faults = *faults.lock().unwrap();
-        if faults.rejects_writes && incoming.header.api_key == ApiKey::Produce {
+        let is_write = incoming.header.api_key == ApiKey::Produce;
+        if faults.is_down || (faults.rejects_writes && is_write) {
             return None;
+        }
+        if let Some(lag) = faults.write_lag.filter(|_| is_write) {
+            tokio::time::sleep(lag).await;
         }
         let response = match alter(&mut kafka, &incoming, faults).await {
             Some(response) => response,

@@ -132,6 +132,23 @@ async fn a_passed_group_outlives_its_node_and_is_taken_by_the_next() {
 }
 
 #[tokio::test]
+async fn a_members_first_assignment_and_offset_fetch_are_journaled_before_their_responses() {
+    let (link, node) = start().await;
+    let lag = std::time::Duration::from_millis(300);
+    link.set(|faults| faults.write_lag = Some(lag));
+    let mut client = LIBRDKAFKA.connect(&node).await;
+    let joined = client.call(3, &join("g", "", "range", subscription("t"))).await;
+
+    let began = std::time::Instant::now();
+    assert_eq!(sync(&mut client, "g", &joined).await.error_code, 0);
+    assert!(began.elapsed() >= lag, "SyncGroup has not waited for a write");
+
+    let began = std::time::Instant::now();
+    assert_eq!(client.call(5, &request::offset()).await.error_code, 0);
+    assert!(began.elapsed() >= lag, "OffsetFetch has not waited for a write");
+}
+
+#[tokio::test]
 async fn members_join_again_if_kafka_has_forgotten_the_placeholders_assignor() {
     let (link, node) = start().await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;

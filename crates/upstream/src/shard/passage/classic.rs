@@ -166,6 +166,7 @@ impl<H: Host> Forwarder<H> {
                     assignment,
                 },
             );
+            self.await_first_assignment(group, member_id).await;
         }
         response
     }

@@ -76,7 +76,12 @@ impl<H: Host> Forwarder<H> {
                     self.passage().overridden.insert(own.id);
                     assignment = Some(own.assignment);
                 }
+                let group = group.clone();
+                let id = response.member_id.as_ref().unwrap_or(id).clone();
                 self.copy_heartbeat(request, assignment.as_deref(), &mut response);
+                if response.assignment.is_some() {
+                    self.await_first_assignment(&group, &id).await;
+                }
             }
             // Kafka's error for a group that has become a classic one is fatal to clients.
             ErrorCode::GroupIdNotFound if epoch != 0 => return fenced(),

@@ -26,6 +26,7 @@ use std::time::Duration;
 use anabranch_core::Refused;
 use anabranch_core::group::state::MemberState;
 use anabranch_core::group::{Caller, Connection, Effects, Observed};
+use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::prim::Request;
@@ -51,6 +52,9 @@ const UNAVAILABLE: ErrorCode = ErrorCode::CoordinatorNotAvailable;
 /// Replaces the generation of a member that must join again. Kafka then responds with the error that fits the member's
 /// protocol, and one that is still in Kafka's group keeps its id, so that no rebalance waits for its session.
 const NO_GENERATION: i32 = i32::MAX;
+
+/// How long a response waits for the journal at most.
+const JOURNAL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The volatile state of a group's passage.
 #[derive(Default)]
@@ -101,6 +105,17 @@ fn observe(shard: &Shard<impl Host>, group: &str, observed: Observed<'_>) {
     shard
         .host
         .with(|core| core.group(|groups, topics, now| groups.observe(now, topics, group, observed)));
+}
+
+/// Waits until the copies of the groups are in the journal, unless that is slow or cannot be written.
+///
+/// A member that keeps its positions may send only one OffsetFetch. If the next owner does not know of it, or
+/// lacks the assignment by which it recognises a retry, it does not split the group.
+pub async fn await_copies(shard: &Shard<impl Host>) {
+    if shard.lease.holds() {
+        let written = shard.lease.covers(shard.read(Node::state_lsn));
+        let _ = shard.runtime.within(JOURNAL_WAIT_MAX, written).await;
+    }
 }
 
 /// Leaves a group to Kafka. Returns `false` if it was passed through already; otherwise the caller runs its task.
@@ -217,6 +232,15 @@ impl<H: Host> Forwarder<H> {
             let consumer = node.groups().groups().get(group)?.consumer()?;
             consumer.members.get(member_id).map(read)
         })
+    }
+
+    /// Runs [`await_copies`] if a member has partitions, and its first OffsetFetch is still to come.
+    async fn await_first_assignment(&self, group: &str, member_id: &str) {
+        let is_first =
+            |state: &MemberState| !state.current.assigned.is_empty() && !state.member.client.asks_position;
+        if self.member(group, member_id, is_first) == Some(true) {
+            await_copies(&self.shard).await;
+        }
     }
 
     /// Keeps the group's task from taking a new member for a direct one, until the result is dropped.

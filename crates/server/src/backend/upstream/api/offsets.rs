@@ -154,19 +154,30 @@ pub(super) fn fetch(shard: Arc<Shard>, call: Call<'_>, request: OffsetFetchReque
             found.insert(id.as_str(), looked_up);
         }
         learn(&call, resources).await?;
-        api::offsets::fetch_with(&call.call(), request, &|call, asked, require_stable| match found
-            .get(asked.group_id.as_str())
-        {
-            Some(Ok((entered, offsets))) if entered.is_held() => {
-                api::offsets::fetch_one(call, asked, require_stable, offsets)
-            }
-            Some(Ok((_, offsets))) => {
-                passage::note_offset_fetch(&shard, &api::groups::caller(call), asked, offsets);
-                (Ok(of_kafka(asked, offsets)), Lsn(0))
-            }
-            Some(Err(error)) => (Err(*error), Lsn(0)),
-            None => (Err(ErrorCode::InvalidGroupId), Lsn(0)),
-        })
+        let state_lsn = || broker.lock().node().state_lsn();
+        let before = state_lsn();
+        let response =
+            api::offsets::fetch_with(&call.call(), request, &|call, asked, require_stable| match found
+                .get(asked.group_id.as_str())
+            {
+                Some(Ok((entered, offsets))) if entered.is_held() => {
+                    api::offsets::fetch_one(call, asked, require_stable, offsets)
+                }
+                Some(Ok((_, offsets))) => {
+                    passage::note_offset_fetch(&shard, &api::groups::caller(call), asked, offsets);
+                    (Ok(of_kafka(asked, offsets)), Lsn(0))
+                }
+                Some(Err(error)) => (Err(*error), Lsn(0)),
+                None => (Err(ErrorCode::InvalidGroupId), Lsn(0)),
+            });
+        let has_passed_group = found
+            .into_values()
+            .flatten()
+            .any(|(entered, _)| !entered.is_held());
+        if has_passed_group && state_lsn() != before {
+            passage::await_copies(&shard).await;
+        }
+        response
     })
 }
 
