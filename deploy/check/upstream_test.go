@@ -275,3 +275,30 @@ func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 		}
 	}
 }
+
+func TestNotesSayWhetherSplittingIsOn(t *testing.T) {
+	for values, part := range map[string]string{
+		"":                                "Splitting is on (elastic.mode=slices)",
+		"settings: {elastic.mode: off}":   "Splitting is off",
+		"settings: {elastic.mode: 'off'}": "Splitting is off",
+		"extraEnv: [{name: ANABRANCH_ELASTIC_MODE, value: 'off'}]":  "Splitting is off",
+		"extraEnv: [{name: ANABRANCH_ELASTIC_MODE, valueFrom: {}}]": "unless the variable",
+	} {
+		for _, upstream := range []string{"", inFront} {
+			notes := mustRender(t, fmt.Sprintf("{upstream: {%s}, %s}", upstream, values)).notes
+			if !strings.Contains(notes, part) {
+				t.Errorf("%s: no %q in\n%s", values, part, notes)
+			}
+		}
+	}
+}
+
+func TestNodesWaitForKafkaUnlessASettingSaysOtherwise(t *testing.T) {
+	for settings, wanted := range map[string]string{"": "true", "upstream.start.wait: false": "false"} {
+		release := mustRender(t, fmt.Sprintf("{upstream: {%s}, settings: {%s}}", inFront, settings))
+		file := parse[struct{ Data map[string]string }](release.only(t, "ConfigMap")).Data["anabranch.toml"]
+		if strings.Count(file, "upstream.start.wait") != 1 || !strings.Contains(file, `"upstream.start.wait" = `+wanted) {
+			t.Errorf("%s: the settings are\n%s", settings, file)
+		}
+	}
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anabranch_core::limits::RECEIVE_BUFFERS_LARGE_MAX;
 use anabranch_registry::Registry;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::admin::guard::{Guard, parse_token};
@@ -92,6 +93,23 @@ impl Sockets {
         )
     }
 
+    /// Responds to probes while a node waits for Kafka, until the result is dropped. `None` without an HTTP port.
+    pub(super) fn serve_unready(&self) -> Option<oneshot::Sender<()>> {
+        let (socket, tls) = self.http_listener()?;
+        Some(http::spawn_unready(socket, &self.config.limits, tls))
+    }
+
+    /// Returns another handle to the HTTP port, with its TLS.
+    fn http_listener(&self) -> Option<(tokio::net::TcpListener, Option<Arc<Tls>>)> {
+        let (socket, _, tls) = self.http.as_ref()?;
+        let socket = socket
+            .try_clone()
+            .and_then(tokio::net::TcpListener::from_std)
+            .inspect_err(|error| tracing::error!(%error, "nothing is served over HTTP"))
+            .ok()?;
+        Some((socket, tls.clone()))
+    }
+
     /// Starts the tasks that accept connections and reload certificates.
     pub(super) fn serve(&self, dispatch: Dispatch, door: &Arc<Door>, admin: Admin) -> Vec<JoinHandle<()>> {
         let dispatch = Arc::new(dispatch);
@@ -101,20 +119,12 @@ impl Sockets {
         let mut tasks = vec![until_drained(broker, reloads)];
         let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
-        if let Some((socket, _, tls)) = &self.http {
+        if let Some((socket, tls)) = self.http_listener() {
             tasks.push(until_drained(
                 broker,
                 monitor::run(admin.clone(), Arc::clone(broker)),
             ));
-            match socket.try_clone().and_then(tokio::net::TcpListener::from_std) {
-                Ok(socket) => tasks.push(http::spawn(
-                    socket,
-                    Arc::clone(&broker.shared),
-                    admin,
-                    tls.clone(),
-                )),
-                Err(error) => tracing::error!(%error, "nothing is served over HTTP"),
-            }
+            tasks.push(http::spawn(socket, Arc::clone(&broker.shared), admin, tls));
         }
         tasks
     }

@@ -54,6 +54,8 @@ pub struct NodeOptions {
     pub listener_names: Vec<Option<String>>,
     /// The rack from whose replicas the node reads; `None` leaves that to `client.rack` of the service account.
     pub rack: Option<String>,
+    /// Whether the start waits for a Kafka that cannot be reached, instead of failing.
+    pub waits_for_kafka: bool,
 }
 
 impl Default for UpstreamConfig {

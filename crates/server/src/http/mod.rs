@@ -13,13 +13,16 @@ use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::admin::guard::known_host;
 use crate::admin::routes::Door;
 use crate::admin::state::Admin;
+use crate::config::Limits;
 use crate::net::connection::Shared;
 use crate::security::Tls;
+use crate::support::BoxFuture;
 use crate::support::shutdown::Phase;
 use crate::{admin, exposition};
 use connections::{BoundedListener, HttpPeer};
@@ -32,16 +35,33 @@ pub(crate) fn spawn(
     tls: Option<Arc<Tls>>,
 ) -> JoinHandle<()> {
     let socket = BoundedListener::new(socket, &shared.limits, tls);
-    tokio::spawn(async move {
-        let ended = Arc::clone(&shared.shutdown);
-        let end = async move { ended.reached(Phase::Cut).await };
-        let service = routes(shared, admin)
-            .layer(middleware::from_fn(connections::track))
-            .into_make_service_with_connect_info::<HttpPeer>();
-        if let Err(error) = axum::serve(socket, service).with_graceful_shutdown(end).await {
-            tracing::error!(%error, "the HTTP server has failed");
-        }
-    })
+    let ended = Arc::clone(&shared.shutdown);
+    let end = Box::pin(async move { ended.reached(Phase::Cut).await });
+    tokio::spawn(async move { serve(socket, routes(shared, admin), end).await })
+}
+
+/// Serves `/healthz`, and 503 for every other path, until the result is dropped.
+pub(crate) fn spawn_unready(
+    socket: TcpListener,
+    limits: &Limits,
+    tls: Option<Arc<Tls>>,
+) -> oneshot::Sender<()> {
+    let routes = Router::new()
+        .route("/healthz", get("ok\n"))
+        .fallback((StatusCode::SERVICE_UNAVAILABLE, "waiting for Kafka\n"));
+    let (guard, dropped) = oneshot::channel();
+    let end = Box::pin(async move { dropped.await.unwrap_or_default() });
+    tokio::spawn(serve(BoundedListener::new(socket, limits, tls), routes, end));
+    guard
+}
+
+async fn serve(socket: BoundedListener, routes: Router, end: BoxFuture<'static, ()>) {
+    let service = routes
+        .layer(middleware::from_fn(connections::track))
+        .into_make_service_with_connect_info::<HttpPeer>();
+    if let Err(error) = axum::serve(socket, service).with_graceful_shutdown(end).await {
+        tracing::error!(%error, "the HTTP server has failed");
+    }
 }
 
 fn routes(shared: Arc<Shared>, admin: Admin) -> Router {

@@ -494,4 +494,5 @@ pub static ITEMS: &[Item] = &[
     upstream::DISK,
     upstream::RATE,
     upstream::RACK,
+    upstream::START_WAIT,
 ];

@@ -190,3 +190,18 @@ pub(super) const RACK: Item = Item {
     get: |settings| settings.node.rack.as_deref().unwrap_or("none").to_owned(),
     ..NAME
 };
+
+pub(super) const START_WAIT: Item = Item {
+    name: "upstream.start.wait",
+    kind: Kind::Bool,
+    default: "false",
+    summary: "whether a node that cannot reach Kafka at its start waits, instead of exiting",
+    details: "Meanwhile /healthz responds with 200 and /readyz with 503. A failed login, a rejected certificate or a Kafka \
+              that is too old still ends the start. The Helm chart sets it.",
+    set: |settings, item, texts| {
+        item.boolean(texts)
+            .map(|waits| settings.node.waits_for_kafka = waits)
+    },
+    get: |settings| settings.node.waits_for_kafka.to_string(),
+    ..NAME
+};

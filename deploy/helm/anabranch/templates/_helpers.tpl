@@ -81,6 +81,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
+{{/* The pods' elastic.mode. It is empty if a variable takes it from a source that the chart cannot read. */}}
+{{- define "anabranch.elasticMode" -}}
+{{- $mode := dig "elastic.mode" "slices" .Values.settings | default "off" -}}
+{{- range $name := list "KAFKA_CFG_ELASTIC_MODE" "KAFKA_ELASTIC_MODE" "ANABRANCH_ELASTIC_MODE" -}}
+{{- range $.Values.extraEnv -}}
+{{- if eq .name $name }}{{ $mode = get . "value" }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- toString $mode | trim | lower -}}
+{{- end -}}
+
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
 {{- include "anabranch.upstream.check" . -}}

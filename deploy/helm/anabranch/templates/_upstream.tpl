@@ -98,6 +98,9 @@
 {{- $upstream := .Values.upstream -}}
 upstream = {{ join "," $upstream.bootstrap | toJson }}
 "upstream.name" = {{ include "anabranch.upstream.name" . | toJson }}
+{{- if not (hasKey .Values.settings "upstream.start.wait") }}
+"upstream.start.wait" = true
+{{- end }}
 {{- if $upstream.shards }}
 "upstream.shards" = {{ int $upstream.shards }}
 {{- end }}

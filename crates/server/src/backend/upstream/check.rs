@@ -64,7 +64,7 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
         Ok(described) => described,
         Err(why) => {
             let remedy = "check `upstream`, and TLS and SASL in the file that upstream.config names; Kafka must be 3.1 or newer";
-            return vec![Checked::Error(why, remedy)];
+            return vec![Checked::Error(why.to_string(), remedy)];
         }
     };
     let mut found = brokers(&cluster, &described).await;
@@ -109,6 +109,15 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
     found
 }
 
+/// Why a node cannot start in front of a cluster.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unusable {
+    #[error("cannot use Kafka: {0}")]
+    Failed(#[from] Failure),
+    #[error("{0}")]
+    TooOld(String),
+}
+
 /// Sends the first request to a cluster, and checks the versions of the broker that was reached.
 ///
 /// # Errors
@@ -116,19 +125,18 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
 pub(super) async fn describe(
     cluster: &Cluster,
     request: &MetadataRequest,
-) -> Result<MetadataResponse, String> {
-    let unusable = |failure| format!("cannot use Kafka: {failure}");
+) -> Result<MetadataResponse, Unusable> {
     let described = match cluster.metadata(request).await {
         Err(Failure::NotSent(error)) if matches!(error.kind, ErrorKind::Unsupported(_)) => {
             Err(Failure::NotSent(error))
         }
-        described => Ok(described.map_err(unusable)?),
+        described => Ok(described?),
     };
     // A broker that has just gone is no reason not to start.
     let offered = apis::offered(cluster, Target::Any).await;
     match offered.ok().as_ref().and_then(apis::obstacle) {
-        Some(why) => Err(why),
-        None => described.map_err(unusable),
+        Some(why) => Err(Unusable::TooOld(why)),
+        None => Ok(described?),
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `config`, `check` | the settings, and whether they can work |
 //! | `commands` | what an administrator of Kafka must run |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
+//! | `first_contact` | its wait for Kafka at the start |
 //! | `profile` | what it announces of its listeners and settings |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `disk_cache` | the disk space for batches and for the spill |
@@ -26,6 +27,7 @@ mod check;
 mod commands;
 mod config;
 mod disk_cache;
+mod first_contact;
 mod http;
 mod instance;
 mod liveness;

@@ -9,7 +9,7 @@ use anabranch_core::limits::{
     FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX, REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX,
 };
 use anabranch_upstream::Failure;
-use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
+use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target};
 use anabranch_upstream::directory;
 use anabranch_upstream::nodes::{self, Membership};
 use anabranch_upstream::shard::spread::Layout;
@@ -117,11 +117,13 @@ impl Node {
             .clone()
             .or(upstream.client_rack().map_err(NodeError::Upstream)?);
         let cluster = Cluster::in_rack(&upstream.bootstrap, client, FORWARDS_MAX, rack);
-        let described = super::check::describe(&cluster, &metadata_request(&[]))
-            .await
-            .map_err(|why| {
-                NodeError::Upstream(format!("{why}; `anabranch doctor` with the same flags checks it"))
-            })?;
+        let probes = Vec::from_iter(
+            sockets
+                .iter()
+                .filter(|_| options.waits_for_kafka)
+                .filter_map(Sockets::serve_unready),
+        );
+        let described = super::first_contact::describe(&cluster, options.waits_for_kafka).await?;
         let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
         // Nodes that share a settings file with the default id get ids of their own.
         if config.node_id == Config::default().node_id
@@ -179,6 +181,7 @@ impl Node {
             membership: Some((leave, member)),
             context,
         };
+        drop(probes);
         for (index, sockets) in (0..).zip(sockets) {
             let (owns, owned) = watch::channel(false);
             node.owned.push(owned);

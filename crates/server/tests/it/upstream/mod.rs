@@ -13,6 +13,7 @@ mod records;
 mod requests;
 mod restrictions;
 pub(crate) mod spread;
+mod start;
 mod truncation;
 mod writes;
 

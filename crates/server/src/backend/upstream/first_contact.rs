@@ -1,0 +1,41 @@
+//! A node's first request to Kafka, and its wait for a Kafka that is down.
+
+use std::time::Duration;
+
+use anabranch_upstream::cluster::{Cluster, metadata_request};
+use anabranch_wire::msg::MetadataResponse;
+use tokio::time::Instant;
+
+use super::NodeError;
+use super::check::{self, Unusable};
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Describes the cluster. With `waits` it retries for as long as Kafka cannot be reached.
+///
+/// # Errors
+/// [`NodeError::Upstream`] with the reason why the node cannot start.
+pub(super) async fn describe(cluster: &Cluster, waits: bool) -> Result<MetadataResponse, NodeError> {
+    let mut warn_at = Instant::now();
+    loop {
+        let unusable = match check::describe(cluster, &metadata_request(&[])).await {
+            Ok(described) => return Ok(described),
+            Err(unusable) => unusable,
+        };
+        let why = format!("{unusable}; `anabranch doctor` with the same flags checks it");
+        if !matches!(unusable, Unusable::Failed(failure) if failure.is_transient()) {
+            return Err(NodeError::Upstream(why));
+        }
+        if !waits {
+            return Err(NodeError::Upstream(format!(
+                "{why}, and upstream.start.wait=true waits for Kafka"
+            )));
+        }
+        if Instant::now() >= warn_at {
+            tracing::warn!("the node waits, and is not ready: {why}");
+            warn_at = Instant::now() + WARNING_INTERVAL;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
