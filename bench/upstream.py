@@ -529,7 +529,7 @@ CASES = {
 
 
 def main() -> int:
-    """Runs the cases and prints the table. The exit code is 0 only if every target is met."""
+    """Runs the cases and prints the table. The exit code is 3 if a row is missed or has failed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default=str(ROOT / "target" / "dist" / "anabranch"))
     parser.add_argument(
@@ -557,7 +557,7 @@ def main() -> int:
             except (Failure, subprocess.SubprocessError) as error:
                 is_met = False
                 print(f"| {name} | {error}; logs in {environment.logs} | | | FAILED |", flush=True)
-    return 0 if is_met else 1
+    return 0 if is_met else 3
 
 
 if __name__ == "__main__":

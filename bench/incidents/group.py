@@ -9,26 +9,38 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from loads import JOIN_SECONDS, JUDGED_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
+from loads import JOIN_SECONDS, LAST_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
 
 from runner import batch, messages, setup
 from runner.context import Context
 from runner.scenarios import console
 from runner.scenarios.registry import check
+from runner.shown import Shown
 
 HERE = Path(__file__).resolve().parent
 FORM_SECONDS, LONGEST_SECONDS = 180, 1_500
+# The default of auto.commit.interval.ms.
+COMMIT_SECONDS = 5
+# The value of a record that comes before the incident, and is not measured.
+EARLIER = "earlier"
 
 
 class Outcome(NamedTuple):
-    """The time to drain a backlog, or the wait of a stream."""
+    """The values of `Incident.figures`, and the records that were processed again."""
 
-    seconds: float
+    seconds: list[float]
     repeats: int
 
-    def __str__(self) -> str:
-        shown = f"{self.seconds * 1000:.2f} ms" if self.seconds < 0.05 else f"{self.seconds:.1f} s"
-        return shown + (f", {self.repeats} repeats" if self.repeats else "")
+    def text(self, figure: int) -> str:
+        """Formats the figure with this index."""
+        seconds = self.seconds[figure]
+        shown = f"{seconds * 1000:.2f} ms" if seconds < 0.05 else f"{seconds:.1f} s"
+        return shown + (f", {self.repeats} repeats" if self.repeats and figure == 0 else "")
+
+
+def p99(waits: list[float]) -> float:
+    """Returns the 99th percentile."""
+    return sorted(waits)[len(waits) * 99 // 100]
 
 
 def classpath(environment: setup.Environment, library: str) -> str:
@@ -61,9 +73,9 @@ class Group:
         # Like a service that has run before.
         start = [(self._topic, partition, 0, "") for partition in range(partitions)]
         log.until(60, "the group has offsets", lambda: self._commit(start))
-        if served.ours and not served.our_log:
-            admin = f"http://{served.broker.host}:{served.broker.port + 1}"
-            console.run(served, "group", "enable", self._topic, "--order", incident.order, "--admin", admin)
+        self._library = library
+        self._partitions = partitions
+        self._costs = incident.costs()
         # The partition, key and time of each record, by its number.
         self._sent: list[tuple[int, int, float]] = []
         self._begun: list[tuple[float, int]] = []
@@ -81,6 +93,32 @@ class Group:
         self._late = 0 if library == PARALLEL else incident.late
         self._first_members = incident.processes if library == PARALLEL else incident.members - self._late
 
+    def enable(self, *flags: str) -> None:
+        """Runs `group enable` at the node."""
+        node = self._context.broker
+        options = ["--order", self.incident.order, "--admin", f"http://{node.host}:{node.port + 1}"]
+        console.run(self._context, "group", "enable", self._topic, *options, *flags)
+
+    def await_standing_split(self) -> None:
+        """Waits until every member has a partition or a slice.
+
+        The split needs a commit of the owner, and librdkafka sends none before it has had a record.
+        """
+
+        def has_no_idle_member() -> bool:
+            if self._library == LIBRDKAFKA:
+                for partition in range(self._partitions):
+                    self._produce(partition, batch.build([(b"0", EARLIER.encode())]))
+            time.sleep(COMMIT_SECONDS)
+            partitions = Shown(self._context, self._topic, self._topic).shown()["partitions"]
+            owners = sum(
+                len({share["member"] for share in one["shares"]} - {None}) or 1 for one in partitions
+            )
+            return owners >= self._members and self._is_formed()
+
+        if self._members > self._partitions:
+            self._context.until(FORM_SECONDS, f"{self._topic} has a standing split", has_no_idle_member)
+
     def form(self) -> None:
         """Starts the first members, and waits until they have joined."""
         for _ in range(self._first_members):
@@ -94,8 +132,9 @@ class Group:
 
     def _listen(self) -> None:
         for line in self._process.stdout or ():
-            number, begun_us = line.split()
-            self._begun.append((int(begun_us) / 10**6, int(number)))
+            value, begun_us = line.split()
+            if value != EARLIER:
+                self._begun.append((int(begun_us) / 10**6, int(value.partition(":")[0])))
 
     def _start(self, count: int) -> None:
         for _ in range(count):
@@ -103,12 +142,18 @@ class Group:
             self._members += 1
             print(f"{self._topic}-{self._members} {work_ms}", file=self._process.stdin, flush=True)
 
+    def _value(self, number: int) -> bytes:
+        return b"%d:%.4f" % (number, self._costs[number]) if self._costs else b"%d" % number
+
     def _write(self, partition: int, count: int) -> None:
         keys = [self._dice.randrange(self.incident.keys) for _ in range(count)]
         numbered = enumerate(keys, len(self._sent))
-        data = batch.build([(b"%d" % key, b"%d" % number) for number, key in numbered])
+        data = batch.build([(b"%d" % key, self._value(number)) for number, key in numbered])
         now = time.time()
         self._sent.extend((partition, key, now) for key in keys)
+        self._produce(partition, data)
+
+    def _produce(self, partition: int, data: bytes) -> None:
         error, _ = messages.produce(self._writer, self._topic, partition, data)
         check(error == 0, f"a write to {self._topic} failed with error {error}")
 
@@ -152,16 +197,20 @@ class Group:
         first = {number: at for at, number in sorted(self._begun, reverse=True)}
         latest: dict[tuple[int, int], float] = {}
         waits = []
+        last_waits = []
         for number, (partition, key, sent) in enumerate(self._sent):
             is_in_order = first[number] >= latest.get((partition, key), 0)
             check(is_in_order or self.incident.order == "none", f"key {key} of {self._topic} is out of order")
             latest[partition, key] = first[number]
-            if sent >= began + STREAM_SECONDS - JUDGED_SECONDS:
-                waits.append(first[number] - sent)
+            waits.append(first[number] - sent)
+            if sent >= began + STREAM_SECONDS - LAST_SECONDS:
+                last_waits.append(waits[-1])
         if self.incident.backlog:
-            seconds = max(first.values()) + self.incident.work_ms / 1000 - began
+            costs = self._costs or [1.0] * len(first)
+            ends = (at + costs[number] * self.incident.work_ms / 1000 for number, at in first.items())
+            seconds = [max(ends) - began]
         elif self.incident.is_healthy:
-            seconds = statistics.median(waits)
+            seconds = [statistics.median(waits)]
         else:
-            seconds = sorted(waits)[len(waits) * 99 // 100]
+            seconds = [p99(waits), p99(last_waits)]
         return Outcome(seconds, len(self._begun) - len(first))

@@ -1,9 +1,13 @@
 """The incidents: what arrives, and who works on it."""
 
+import random
 from typing import NamedTuple
 
 JAVA, LIBRDKAFKA, PARALLEL = "Java", "librdkafka", "parallel"
-STREAM_SECONDS, JUDGED_SECONDS, JOIN_SECONDS = 120, 30, 10
+STREAM_SECONDS = 120
+# The end of a stream, which shows whether the group has recovered.
+LAST_SECONDS = 30
+JOIN_SECONDS = 10
 
 
 class Incident(NamedTuple):
@@ -33,20 +37,41 @@ class Incident(NamedTuple):
     libraries: tuple[str, ...] = (JAVA, LIBRDKAFKA)
     # The incidents of one stage run at the same time. More of them would use up two cores.
     stage: int = 1
+    # The records of the backlog take `work_ms` only on average.
+    has_varying_cost: bool = False
+
+    def costs(self) -> list[float]:
+        """Returns each record's time over `work_ms`, exponentially distributed; none if all take the same."""
+        if not self.has_varying_cost:
+            return []
+        dice = random.Random(f"costs of {self.title}")
+        drawn = [dice.expovariate(1) for _ in range(self.backlog)]
+        mean = sum(drawn) / len(drawn)
+        return [cost / mean for cost in drawn]
 
     def ideal_seconds(self) -> float:
         """Returns the time for the backlog if no member is ever idle."""
         return (self.backlog * self.work_ms / 1000 + self.late * JOIN_SECONDS) / self.members
 
-    def figure(self) -> tuple[str, str]:
-        """Returns the name of what is measured, and its ideal."""
+    def figures(self) -> list[tuple[str, str]]:
+        """Returns the name and the ideal of each figure. The first covers the whole incident."""
         if self.backlog:
-            return "time to drain", f"{self.ideal_seconds():.0f} s"
-        return ("median wait", "Kafka's") if self.is_healthy else ("p99 wait", "below 0.5 s")
+            return [("time to drain", f"{self.ideal_seconds():.0f} s")]
+        if self.is_healthy:
+            return [("median wait", "Kafka's")]
+        return [("p99 wait", "below 0.5 s"), (f"p99 wait in the last {LAST_SECONDS} s", "below 0.5 s")]
 
 
 INCIDENTS = {
     "backlog": Incident("a backlog: 3,600 records of 100 ms, 8 members", 8, 100, backlog=3_600),
+    "varying-cost": Incident(
+        "the backlog with records of varying cost, 100 ms on average",
+        8,
+        100,
+        backlog=3_600,
+        has_varying_cost=True,
+        stage=3,
+    ),
     "hot-partition": Incident(
         "a hot partition: 4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6), stage=2
     ),

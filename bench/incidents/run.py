@@ -29,6 +29,8 @@ from runner.node import PORTS, Node
 from runner.target import Anabranch, Broker
 
 KAFKA, NODE, OWN_LOG = "kafka", "node", "own log"
+# The same node, for a group that is enabled with `--standing`.
+STANDING = "standing"
 # A node splits a group only after its members have used the node for 30 s.
 SETTLE_SECONDS = 35
 # The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
@@ -42,6 +44,14 @@ class Cell(NamedTuple):
     library: str
     side: str
 
+    def stage(self) -> int:
+        """Returns the stage in which the cell starts."""
+        if self.incident != INCIDENTS["200-members"] or self.library == PARALLEL:
+            return self.incident.stage
+        # On Kafka alone they outlast all stages, so they start right after the healthy group, which needs
+        # a quiet machine. Two such groups at the node would slow each other.
+        return {KAFKA: 1, NODE: self.incident.stage, STANDING: self.incident.stage + 1}[self.side]
+
 
 def start_brokers(
     environment: setup.Environment, sides: set[str], stack: contextlib.ExitStack
@@ -53,7 +63,7 @@ def start_brokers(
     stack.callback(cluster.close)
     cluster.start()
     brokers: dict[str, Broker | Cluster] = {KAFKA: cluster}
-    for side in sides - {KAFKA}:
+    for side in sides - {KAFKA, STANDING}:
         place = (os.path.join(logs, "anabranch"), PORTS.take(), binary)
         settings = {"upstream.name": "incidents", "elastic.mode": "off"}
         brokers[side] = broker = Node(*place, settings, cluster) if side == NODE else Anabranch(*place)
@@ -61,6 +71,13 @@ def start_brokers(
         stack.callback(broker.stop)
         broker.start()
     return brokers
+
+
+def run_cell(cell: Cell, group: Group) -> Outcome:
+    """Runs a cell's incident, and logs its figure."""
+    outcome = group.run()
+    sys.stderr.write(f"{cell.incident.title}; {cell.library}, {cell.side}: {outcome.text(0)}\n")
+    return outcome
 
 
 def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Outcome]:
@@ -81,14 +98,24 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
             stack.callback(made.close)
             return made
 
-        for stage in sorted({cell.incident.stage for cell in cells}):
+        for stage in sorted({cell.stage() for cell in cells}):
             groups = {}
-            for cell in (cell for cell in cells if cell.incident.stage == stage):
-                log = context(KAFKA if cell.side == NODE else cell.side)
-                groups[cell] = Group(cell.incident, cell.library, log, context(cell.side), stack)
+            for cell in (cell for cell in cells if cell.stage() == stage):
+                side = NODE if cell.side == STANDING else cell.side
+                log = context(KAFKA if side == NODE else side)
+                groups[cell] = Group(cell.incident, cell.library, log, context(side), stack)
+                if cell.side == STANDING:
+                    groups[cell].enable("--standing")
+                elif cell.side == NODE:
+                    groups[cell].enable()
             list(pool.map(Group.form, groups.values()))
+            list(
+                pool.map(
+                    Group.await_standing_split, (groups[cell] for cell in groups if cell.side == STANDING)
+                )
+            )
             time.sleep(SETTLE_SECONDS)
-            runs |= {cell: pool.submit(group.run) for cell, group in groups.items()}
+            runs |= {cell: pool.submit(run_cell, cell, group) for cell, group in groups.items()}
             # Members on Kafka alone can take a quarter of an hour, in which they use little CPU time.
             for cell in groups:
                 if cell.side != KAFKA or cell.library == PARALLEL:
@@ -99,18 +126,24 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
 def print_table(environment: setup.Environment, names: list[str]) -> None:
     """Prints the incidents with the same consumers through a node and on Kafka, beside Parallel Consumer."""
     rows = [
-        (Cell(one, library, NODE), Cell(one, library, KAFKA), Cell(one, PARALLEL, KAFKA))
+        (
+            Cell(one, library, NODE),
+            Cell(one, library, STANDING),
+            Cell(one, library, KAFKA),
+            Cell(one, PARALLEL, KAFKA),
+        )
         for one in (INCIDENTS[name] for name in names)
         for library in one.libraries
     ]
     outcomes = measure(environment, list(dict.fromkeys(cell for row in rows for cell in row)))
-    print("| incident | consumers | figure | through a node | Kafka alone | Parallel Consumer | ideal |")
-    print("|---" * 7 + "|")
+    sides = "through a node | standing split | Kafka alone | Parallel Consumer"
+    print(f"| incident | consumers | figure | {sides} | ideal |")
+    print("|---" * 8 + "|")
     for row in rows:
         incident, library, _ = row[0]
-        figure, ideal = incident.figure()
-        shown = (incident.title, library, figure, *(str(outcomes[cell]) for cell in row), ideal)
-        print("|", " | ".join(shown), "|")
+        for index, (figure, ideal) in enumerate(incident.figures()):
+            shown = (incident.title, library, figure, *(outcomes[cell].text(index) for cell in row), ideal)
+            print("|", " | ".join(shown), "|")
     print_targets(outcomes)
 
 
@@ -119,10 +152,10 @@ def print_targets(outcomes: dict[Cell, Outcome]) -> None:
     print("\n| target | consumers | measured | met |\n|---|---|---|---|")
     for cell in (cell for cell in outcomes if cell.side == NODE):
         if cell.incident == INCIDENTS["backlog"]:
-            value = cell.incident.ideal_seconds() / outcomes[cell].seconds
+            value = cell.incident.ideal_seconds() / outcomes[cell].seconds[0]
             target, is_met = f"the backlog reaches {EFFICIENCY_MIN} of the ideal", value >= EFFICIENCY_MIN
         elif cell.incident.is_healthy:
-            value = (outcomes[cell].seconds - outcomes[cell._replace(side=KAFKA)].seconds) * 1000
+            value = (outcomes[cell].seconds[0] - outcomes[cell._replace(side=KAFKA)].seconds[0]) * 1000
             target = f"a node adds at most {ADDED_MS_MAX} ms to a healthy group's median wait"
             is_met = value <= ADDED_MS_MAX
         else:
@@ -136,7 +169,7 @@ def print_efficiency(environment: setup.Environment) -> None:
     names = {Cell(one, *side): f"{name}.{side[0]}" for name, one in BACKLOGS.items() for side in sides}
     numbers = {}
     for cell, outcome in measure(environment, list(names)).items():
-        numbers[names[cell]] = cell.incident.ideal_seconds() / outcome.seconds
+        numbers[names[cell]] = cell.incident.ideal_seconds() / outcome.seconds[0]
         numbers[f"{names[cell]}_repeats"] = outcome.repeats
     print(json.dumps(numbers))
 

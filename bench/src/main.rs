@@ -119,7 +119,7 @@ struct RunArgs {
     /// Write the results into this folder. Without it only the default run writes them, into bench
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
-    /// Where I1, I2, N1 and N2 install their clients, if not in .cache/compat
+    /// Where N1 installs its clients, if not in .cache/compat
     #[arg(long, value_name = "FOLDER")]
     cache: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is
@@ -150,12 +150,7 @@ pub(crate) fn say(line: &str) {
 
 fn table_anew(folder: Option<&Path>) -> Result<()> {
     let folder = folder.unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")));
-    Results::read(&folder.join("results.json"))?.write(folder, &analyses()?)
-}
-
-fn analyses() -> Result<String> {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/MISSED.md"))
-        .context("cannot read bench/MISSED.md")
+    Results::read(&folder.join("results.json"))?.write(folder)
 }
 
 fn plan(args: &RunArgs, bench: &Path) -> Result<Plan> {
@@ -227,7 +222,7 @@ fn run(args: &RunArgs) -> Result<()> {
             .filter(|who| !plan.cases(*who).is_empty()),
     );
     ensure!(
-        !(contenders.is_empty() && plan.tables().is_empty()) && plan.scale.rounds > 0,
+        !contenders.is_empty() && plan.scale.rounds > 0,
         "these options leave nothing to measure"
     );
     let is_default = plan.only.is_empty() && plan.who.is_empty();
@@ -253,7 +248,6 @@ fn run(args: &RunArgs) -> Result<()> {
         kafka: KAFKA.to_owned(),
         note: args.note.clone(),
         rounds: Vec::new(),
-        tables: Default::default(),
     };
     if let Some(commit) = results.commit.as_ref().filter(|_| folder == Some(bench)) {
         // `cargo xtask bench` builds the broker as the last commit that changed it.
@@ -287,13 +281,13 @@ fn run(args: &RunArgs) -> Result<()> {
         results.binary, results.minutes
     ));
     let is_whole = plan.run(&mut results, progress.as_deref())?;
-    say(&results.markdown(&analyses()?));
+    say(&results.markdown());
     if let Some(folder) = folder {
         ensure!(
             provenance::clean_commit(&root).ok() == results.commit,
             "the checkout has changed during the run; restore it, and write the results with --resume"
         );
-        results.write(folder, &analyses()?)?;
+        results.write(folder)?;
     }
     ensure!(
         is_whole,

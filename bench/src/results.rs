@@ -3,10 +3,9 @@
 use crate::broker::Contender;
 use crate::chart;
 use crate::machine::Machine;
-use crate::report::{BASELINE, Line, Round, amount, comparison, lines, median, short, table};
+use crate::report::{BASELINE, Line, Round, comparison, lines, median, short, table};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -30,23 +29,10 @@ pub(crate) struct Results {
     /// What whoever ran it says of the circumstances.
     pub(crate) note: Option<String>,
     pub(crate) rounds: Vec<Round>,
-    /// By id.
-    #[serde(default)]
-    pub(crate) tables: BTreeMap<String, Table>,
-}
-
-/// What a script has printed.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Table {
-    /// The version line of the binary that it has measured.
-    pub(crate) binary: String,
-    /// Markdown.
-    pub(crate) text: String,
 }
 
 /// The tables of the page, with the first letters of their ids.
-const SECTIONS: [(&str, &str); 5] = [
-    ("Lag incidents through a node", "I"),
+const SECTIONS: [(&str, &str); 4] = [
     ("Upstream mode", "N"),
     ("Split groups on the embedded log", "EQ"),
     ("Share groups", "G"),
@@ -85,10 +71,10 @@ impl Results {
         ))
     }
 
-    pub(crate) fn write(&self, folder: &Path, analyses: &str) -> Result<()> {
+    pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         self.save(&folder.join("results.json"))?;
         let files = [
-            ("RESULTS.md", self.markdown(analyses)),
+            ("RESULTS.md", self.markdown()),
             ("chart.svg", chart::svg(&self.lines())),
         ];
         files.into_iter().try_for_each(|(name, text)| {
@@ -102,8 +88,8 @@ impl Results {
         all
     }
 
-    /// Returns the page. `analyses` is the text of MISSED.md.
-    pub(crate) fn markdown(&self, analyses: &str) -> String {
+    /// Returns the page.
+    pub(crate) fn markdown(&self) -> String {
         let Machine {
             cores,
             cpu,
@@ -119,7 +105,8 @@ impl Results {
         let mut text = format!(
             "# Benchmark results\n\nOne run of `{}` on {source}: {:.0} minutes on {cores} cores ({cpu}) with {memory_gb} GB and \
              Linux {kernel}.\nThe binary is `{}`, and Apache Kafka is {}.\n[The README](README.md) has the contenders and the loads; \
-             [results.json](results.json) has every number of every round.\n",
+             [results.json](results.json) has every number of every round.\nLag incidents and the cost of a node are in \
+             [RESULTS-upstream.md](RESULTS-upstream.md).\n",
             self.command, self.minutes, self.binary, self.kafka
         );
         if let Some(note) = &self.note {
@@ -130,7 +117,7 @@ impl Results {
                 "\nThe baseline is `{baseline}`.\n\n{}",
                 comparison(&self.rounds)
             )),
-            None => self.rows(analyses, &mut text),
+            None => self.rows(&mut text),
         }
         self.probes(&mut text);
         let rounds = (1..).zip(&self.rounds);
@@ -144,48 +131,23 @@ impl Results {
         text
     }
 
-    fn rows(&self, analyses: &str, text: &mut String) {
+    fn rows(&self, text: &mut String) {
         let all = self.lines();
         let [met, missed, open] = [Some(true), Some(false), None]
             .map(|verdict| all.iter().filter(|line| line.is_met() == verdict).count());
         let _ = writeln!(
             text,
-            "\nTargets of the rounds: {met} met, {missed} missed, {open} not compared.\n\nValues are medians of the rounds. A ratio is computed \
+            "\nTargets: {met} met, {missed} missed, {open} not compared. [MISSED.md](MISSED.md) has the bound of each miss.\n\n\
+             Values are medians of the rounds. A ratio is computed \
              within each round, and shown with its range. A rival that is ahead is in bold.\nAnabranch syncs before it acknowledges, and \
              Kafka does not. Where Kafka was [unhealthy](README.md#kafkas-health), its best round stands in."
         );
         for (heading, letters) in SECTIONS {
             let lines = Vec::from_iter(all.iter().filter(|line| letters.contains(&line.row.id[..1])));
-            let mut parts = Vec::from_iter((!lines.is_empty()).then(|| table(&lines)));
-            for (id, one) in self.tables.iter().filter(|(id, _)| letters.contains(&id[..1])) {
-                parts.push(format!(
-                    "Measured once (`--only {id}`), with `{}`.\n\n{}",
-                    one.binary, one.text
-                ));
-                parts.extend(analysis(analyses, id).map(|found| format!("{found}\n")));
+            if !lines.is_empty() {
+                section(text, heading, &table(&lines));
             }
-            section(text, heading, &parts.join("\n"));
         }
-        let sentence = |line: &Line| {
-            let (row, other) = (&line.row, line.other_side());
-            let both = format!("{}: {}; {other}", row.what, amount(line.own, row.shown_metric()));
-            both.trim_end_matches("; ").to_owned()
-        };
-        let losses = Vec::from_iter(
-            all.iter()
-                .filter(|line| line.is_loss())
-                .map(|line| format!("- {}\n", sentence(line))),
-        );
-        section(text, "Losses", &losses.concat());
-        let misses = all
-            .iter()
-            .filter(|line| line.is_met() == Some(false))
-            .map(|line| {
-                let found = analysis(analyses, line.row.metric);
-                let lacking = format!("No profile or bound is recorded for `{}`.", line.row.metric);
-                format!("**{}.** {}\n", sentence(line), found.unwrap_or(&lacking))
-            });
-        section(text, "Missed targets", &Vec::from_iter(misses).join("\n"));
         section(text, "Chart", "![The rows with a rival, as bars](chart.svg)\n");
     }
 
@@ -218,12 +180,6 @@ impl Results {
             }
         }
     }
-}
-
-/// Returns the section of MISSED.md with this heading.
-fn analysis<'a>(analyses: &'a str, heading: &str) -> Option<&'a str> {
-    let mut parts = analyses.split("\n## ");
-    parts.find_map(|part| Some(part.strip_prefix(heading)?.strip_prefix('\n')?.trim()))
 }
 
 /// Appends a section, unless it is empty.
@@ -260,29 +216,17 @@ mod tests {
             kafka: "4".into(),
             note: None,
             rounds: vec![first],
-            tables: BTreeMap::from([(
-                "I1".into(),
-                Table {
-                    binary: "commit def5678".into(),
-                    text: "| incident |\n".into(),
-                },
-            )]),
         };
         serde_json::from_str(&serde_json::to_string(&results).unwrap()).unwrap()
     }
 
     #[test]
-    fn the_page_has_the_commit_both_sides_the_losses_their_bounds_and_what_failed() {
-        let text = results().markdown(
-            "# Missed\n\n## p1.mb_s\n\nThe disk is the bound.\n\n## I1\n\nSlower.\n\n## other\n\nStale.\n",
-        );
+    fn the_page_has_the_commit_both_sides_a_loss_in_bold_and_what_failed() {
+        let text = results().markdown();
         for part in [
             "on commit `abc1234`",
             "| 200 MB/s | **Kafka: 400 MB/s** | 0.50; 0.40 of the disk |",
             "0 met, 1 missed, 0 not compared.",
-            "with `commit def5678`.\n\n| incident |\n\nSlower.\n\n## The embedded log",
-            "## Losses\n\n- Producing 1 KB",
-            "400 MB/s.** The disk is the bound.\n\n## Chart",
             "| 1 | durable | 100 | 1,000 | 500 | 1,000 |",
             "- Round 1, K0, R1: it did not start",
         ] {
@@ -293,6 +237,27 @@ mod tests {
             chart.contains(r#"width="400""#) && chart.contains(r#"width="200""#),
             "{chart}"
         );
+    }
+
+    #[test]
+    fn the_published_page_is_that_of_its_numbers_and_each_miss_has_a_bound() {
+        let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let read = |name| fs::read_to_string(bench.join(name)).unwrap();
+        let published = Results::read(&bench.join("results.json")).unwrap();
+        assert_eq!(
+            published.markdown(),
+            read("RESULTS.md"),
+            "run `anabranch-bench table`"
+        );
+        let bounds = read("MISSED.md");
+        for line in published
+            .lines()
+            .iter()
+            .filter(|line| line.is_met() == Some(false))
+        {
+            let row = format!("| {} | {} |", line.row.id, line.row.what);
+            assert!(bounds.contains(&row), "MISSED.md lacks {row}");
+        }
     }
 
     #[test]

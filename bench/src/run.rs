@@ -7,7 +7,7 @@ use crate::case::{
 use crate::elastic;
 use crate::machine::{Probes, level_the_field, wait_until_quiet};
 use crate::report::{BASELINE, Round};
-use crate::results::{Results, Table};
+use crate::results::Results;
 use crate::say;
 use crate::table::{MAIN_ROWS, wanted};
 use anyhow::{Context, Result};
@@ -58,14 +58,6 @@ impl Plan {
         }
         cases.retain(|ids| ids.split(' ').any(|id| self.wants(who, id)));
         cases
-    }
-
-    /// Returns the ids of the scripts' tables that are wanted. They have no place in a comparison of two binaries.
-    pub(crate) fn tables(&self) -> Vec<&'static str> {
-        let is_wanted = |id: &&str| {
-            wanted(&self.who, Contender::Durable.name()) && wanted(&self.only, id) && self.baseline.is_none()
-        };
-        scripts::TABLES.into_iter().filter(is_wanted).collect()
     }
 
     /// Measures the cases that `results` lacks, and saves it to `progress` after each. A case that fails is noted in
@@ -119,25 +111,6 @@ impl Plan {
                 }
             }
             turns.reverse();
-        }
-        for id in self.tables() {
-            if results.tables.contains_key(id) {
-                continue;
-            }
-            say(&format!("once: {id}"));
-            self.prepare()?;
-            match scripts::table(&self.places, id, self.quick) {
-                Ok(text) => {
-                    let binary = results.binary.clone();
-                    results.tables.insert(id.to_owned(), Table { binary, text });
-                }
-                Err(error) => {
-                    results.rounds[0].failures.push(format!("{id}: {error:#}"));
-                    is_whole = false;
-                }
-            }
-            results.minutes = minutes_before + began.elapsed().as_secs_f64() / 60.0;
-            progress.map_or(Ok(()), |path| results.save(path))?;
         }
         Ok(is_whole)
     }

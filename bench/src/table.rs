@@ -68,6 +68,7 @@ pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
     use crate::elastic::{rows, share_groups};
     [
         MAIN_ROWS,
+        main_rows::NODE_ROWS,
         ROWS,
         compaction::ROWS,
         transactions::ROWS,
@@ -81,7 +82,7 @@ pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
 
 /// Iterates over the ids of all rows, and of the scripts' tables.
 pub(crate) fn all_ids() -> impl Iterator<Item = &'static str> {
-    all_rows().map(|row| row.id).chain(crate::case::scripts::TABLES)
+    all_rows().map(|row| row.id)
 }
 
 pub(crate) const fn row(

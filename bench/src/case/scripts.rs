@@ -1,29 +1,12 @@
-//! The cases that are Python scripts, because they use compat's clients and nodes: I1, I2, N1 and N2. Each script measures
-//! both sides.
+//! N1, a catch-up through a node, in rounds. `upstream.py` measures both sides, with compat's clients.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use super::Numbers;
 use crate::broker::Places;
-
-/// The ids of the scripts that print a table of their own. A run has each once, after its rounds.
-pub(crate) const TABLES: [&str; 3] = ["I1", "I2", "N2"];
-
-/// The cases of upstream.py that make up N2.
-const NODE_CASES: [&str; 9] = [
-    "split-rate",
-    "latency",
-    "amplification",
-    "memory",
-    "produce",
-    "commit",
-    "wide-catch-up",
-    "group-pauses",
-    "spread",
-];
 
 /// Runs a script and returns its output. A script that fails prints no figures, so its exit code is not needed.
 fn output(places: &Places, script: &str, args: &[&str]) -> Result<String> {
@@ -44,29 +27,6 @@ fn output(places: &Places, script: &str, args: &[&str]) -> Result<String> {
         .output()
         .context("cannot start python3 by setpriv")?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// Returns the Markdown of one of [`TABLES`].
-pub(crate) fn table(places: &Places, id: &str, is_quick: bool) -> Result<String> {
-    let text = if id == "I1" {
-        output(places, "incidents/run.py", &[])?
-    } else if id == "I2" {
-        output(places, "incidents/large.py", &[])?
-    } else {
-        let mut args = NODE_CASES.map(|case| ["--only", case]).concat();
-        args.extend(is_quick.then_some("--quick"));
-        output(places, "upstream.py", &args)?
-    };
-    whole_table(&text)
-}
-
-/// Returns a script's output from its table on. The installation of clients may print before that.
-fn whole_table(text: &str) -> Result<String> {
-    let lines = Vec::from_iter(text.lines().skip_while(|line| !line.starts_with('|')));
-    let failed = Vec::from_iter(lines.iter().copied().filter(|line| line.ends_with("| FAILED |")));
-    ensure!(failed.is_empty(), "{}", failed.join(" "));
-    ensure!(lines.len() > 2, "the script has failed; its error is above");
-    Ok(lines.join("\n") + "\n")
 }
 
 /// N1: a catch-up through a node in upstream mode.
@@ -97,14 +57,6 @@ fn catch_up_figures(table: &str) -> Option<Numbers> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_table_counts_only_if_it_has_rows_and_no_case_has_failed() {
-        let table = "| figure | |\n|---|---|\n| rate | MISSED |\n";
-        assert_eq!(whole_table(&format!("installing\n{table}")).unwrap(), table);
-        assert!(whole_table("installing\n").is_err());
-        assert!(whole_table(&format!("{table}| memory | no node | FAILED |\n")).is_err());
-    }
 
     #[test]
     fn a_missed_target_has_figures_and_a_failure_has_none() {

@@ -125,19 +125,6 @@ pub(crate) const MAIN_ROWS: &[Row] = &[
     )
     .rival(SHARE_GROUP),
     main(
-        "N1",
-        "Catching up on an unsplit partition",
-        "n1.to_direct",
-        AbsoluteAtLeast(0.6),
-    )
-    .sides("Kafka, read directly", Sides::Rival("n1.mb_s", "n1.direct_mb_s")),
-    main(
-        "N1",
-        "The node's CPU time for that catch-up",
-        "n1.cpu_s_per_gb",
-        Absolute(1.0),
-    ),
-    main(
         "P6",
         "A librdkafka producer of 1 KB records",
         "p6_librdkafka_1024.records_s",
@@ -215,4 +202,21 @@ pub(crate) const MAIN_ROWS: &[Row] = &[
         Absolute(2.0),
     )
     .sides("itself before", Sides::Itself("k1.p99_ms", "k1.before_p99_ms")),
+];
+
+/// The rows of N1. The default run leaves them to `node_page.py`.
+pub(super) const NODE_ROWS: &[Row] = &[
+    main(
+        "N1",
+        "Catching up on an unsplit partition",
+        "n1.to_direct",
+        AbsoluteAtLeast(0.6),
+    )
+    .sides("Kafka, read directly", Sides::Rival("n1.mb_s", "n1.direct_mb_s")),
+    main(
+        "N1",
+        "The node's CPU time for that catch-up",
+        "n1.cpu_s_per_gb",
+        Absolute(1.0),
+    ),
 ];
