@@ -142,6 +142,9 @@ const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 /// Pathspecs of what the linters may read. They recognise a script by its first line.
 const LINTED: &[&str] = &[":!*.md", ":!*.rs"];
 
+/// Full draws of busy groups in which short responses have delayed a burst.
+const ONCE_DELAYED: [&str; 2] = ["72001288", "72001725"];
+
 /// Basic twin seeds in which the broker has disturbed a healthy group, or made one slower.
 const ONCE_HARMED: [&str; 9] = [
     "58000110", "58000133", "58000186", "58000259", "58000362", "58000409", "58000451", "58000520",
@@ -288,6 +291,9 @@ pub(super) const STEPS: &[Step] = &[
         simulate(&["--twins", "--no-harm", "--first", "72000001", "--seeds", "40"])?;
         for seed in ONCE_HARMED {
             simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
+        }
+        for seed in ONCE_DELAYED {
+            simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
         }
         simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;

@@ -381,6 +381,7 @@ impl Coordinator {
                     &mut snapshot,
                 );
             }
+            control::describe_deleted(group, &elastic.ownership, &elastic.steering, &mut snapshot);
             snapshot
         }))
     }

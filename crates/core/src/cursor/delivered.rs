@@ -20,6 +20,12 @@ impl Divided {
                 ChainState::GivenUp | ChainState::Dead => is_empty(&chain.resume(name, live)),
             })
     }
+
+    /// Returns up to which offset a Fetch of a chain's newest slice has last looked for records in vain.
+    pub(crate) fn searched_to(&self, live: &Live, name: SliceId) -> Option<Offset> {
+        let tail = live.slice(name, self.chain(name)?.tail().id)?;
+        tail.searched.map(|(_, to)| to)
+    }
 }
 
 /// Returns whether the member of a chain has fetched all its slices up to `log_end`, or has skipped to there.

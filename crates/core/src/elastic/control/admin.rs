@@ -113,6 +113,11 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;
     };
+    if snapshot.merge_at.remove(&tp).is_some()
+        && let Some(partition) = topic.partitions.get_mut(&tp.1)
+    {
+        partition.excluded = None;
+    }
     topic.settings.split_min_remaining = 1;
     topic.settings.split_cooldown_ms = 0;
     topic.settings.steal_min_remaining = 1;

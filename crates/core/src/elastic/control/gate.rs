@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::elastic::{Change, Decision, How, Kind, MemberId, MemberState, Snapshot, Why};
+use crate::elastic::{Change, Decision, How, Kind, MemberId, MemberState, Move, Snapshot, Why};
 use crate::limits::{MOVE_COOLDOWN_MS_MAX, MOVE_COOLDOWN_MS_MIN};
 
 /// The most revocations of one member in any time of this length.
@@ -158,11 +158,7 @@ impl Gate {
 
     /// Keeps the revocations of an operator's request out of the budgets.
     pub(super) fn exempt(&mut self, change: &Change) {
-        let ends = change
-            .moves
-            .iter()
-            .flat_map(|one| one.from.iter().chain([&one.to]));
-        for id in ends {
+        for id in change.moves.iter().flat_map(ends) {
             if let Some(moves) = self.members.get_mut(id) {
                 moves.expected.get_or_insert(Charge::Free);
             }
@@ -192,13 +188,14 @@ impl Gate {
         let further = usize::from(decisions.len() > 1);
         decisions.retain(|Decision { change, .. }| {
             let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
-            members.all(|moves| {
-                if is_merge(change) {
-                    moves.budget_wait_ms(now_ms, |_| further) == 0
-                } else {
-                    moves.wait_ms(now_ms) == 0
-                }
-            })
+            !drops_deleted(snapshot, change)
+                && members.all(|moves| {
+                    if is_merge(change) {
+                        moves.budget_wait_ms(now_ms, |_| further) == 0
+                    } else {
+                        moves.wait_ms(now_ms) == 0
+                    }
+                })
         });
         let mut moved: BTreeMap<&MemberId, bool> = BTreeMap::new();
         for Decision { change, .. } in &decisions {
@@ -221,21 +218,43 @@ fn is_merge(change: &Change) -> bool {
     matches!(change.kind, Kind::Fold | Kind::Plain)
 }
 
+fn has_to_end(snapshot: &Snapshot, change: &Change) -> bool {
+    let is_trial = |one: &Move| snapshot.merge_at.contains_key(&(one.of.topic, one.of.partition));
+    change.why == Why::SwitchedOff && !change.moves.iter().any(is_trial)
+}
+
+/// Iterates over the moves of a change that revoke, and that could wait.
+fn revoking<'a>(snapshot: &Snapshot, change: &'a Change) -> impl Iterator<Item = &'a Move> + use<'a> {
+    let may_wait = !has_to_end(snapshot, change);
+    change.moves.iter().filter(move |one| {
+        may_wait
+            && one.from.is_some()
+            && matches!(one.how, How::Divide | How::Regrant | How::Assign | How::Plain)
+    })
+}
+
+fn ends(one: &Move) -> impl Iterator<Item = &MemberId> {
+    one.from.iter().chain([&one.to])
+}
+
+/// Returns whether a change would make a member drop the only copy of some records.
+fn drops_deleted(snapshot: &Snapshot, change: &Change) -> bool {
+    let mut members = revoking(snapshot, change)
+        .flat_map(ends)
+        .filter_map(|id| snapshot.members.get(id));
+    members.any(|member| member.progress.holds_deleted)
+}
+
 /// Iterates over the members that a change may make revoke, as far as the gate applies.
 ///
 /// It does not apply to slots without an owner, to a split that has to end, and where the operator has set
 /// `elastic.split.cooldown.ms`. An idle member has nothing to revoke.
 fn interrupted<'a>(snapshot: &'a Snapshot, change: &'a Change) -> impl Iterator<Item = &'a MemberId> {
-    let gated = change.moves.iter().filter(|one| {
+    let gated = revoking(snapshot, change).filter(|one| {
         let topic = snapshot.topics.get(&one.of.topic);
-        matches!(one.how, How::Divide | How::Regrant | How::Assign | How::Plain)
-            && change.why != Why::SwitchedOff
-            && topic.is_some_and(|topic| topic.settings.adaptive.cooldown)
+        topic.is_some_and(|topic| topic.settings.adaptive.cooldown)
     });
-    let ends = gated
-        .filter_map(|one| Some([one.from.as_ref()?, &one.to]))
-        .flatten();
-    ends.filter(|id| {
+    gated.flat_map(ends).filter(|id| {
         snapshot
             .members
             .get(*id)

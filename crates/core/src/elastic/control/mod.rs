@@ -5,7 +5,9 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
 //! - `price`: what the latest moves have cost.
+//! - `retention`: who has the only copy of deleted records.
 //! - `revocations`: since when members have been asked to revoke.
+//! - `split_check`: whether a split is faster than its former owner alone.
 //! - `throughput`: whether more members made a group faster.
 //! - `traffic`: when and how fast records arrive in each partition, and how they spread over its slots.
 //! - `admin`: an operator's requests.
@@ -18,9 +20,11 @@ mod gains;
 mod gate;
 mod planted;
 mod price;
+mod retention;
 mod revocations;
 mod slice_view;
 mod snapshot;
+mod split_check;
 mod throughput;
 mod traffic;
 
@@ -30,6 +34,7 @@ use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
+pub(crate) use retention::describe_deleted;
 pub use snapshot::Counts;
 
 use super::inference::{Inference, Ration, SiblingGate, Surroundings, slot_rule, split_mode};
@@ -43,6 +48,7 @@ use crate::group::{Caller, Effects, GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
 use crate::limits::SIBLING_LINGER_MS;
 use revocations::Revocations;
+use split_check::SplitCheck;
 
 /// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +90,7 @@ struct GroupPlanning {
     gate: gate::Gate,
     prices: price::Prices,
     revocations: Revocations,
+    split_check: Option<SplitCheck>,
     throughput: throughput::Throughput,
 }
 
@@ -193,7 +200,18 @@ impl Control {
         let oldest = log.and_then(|log| log.entries().next()).map(|(number, _)| number);
         let state = self.group_mut(group.id);
         state.revocations.observe(snapshot);
-        state.throughput.observe(snapshot);
+        if snapshot.merge_at.is_empty() {
+            state.throughput.observe(snapshot);
+        } else {
+            // Its limit must not delay the next split if the merge proves slower.
+            state.throughput = throughput::Throughput::default();
+        }
+        // A merge in a stream could separate the records of co-partitioned topics.
+        let check = state
+            .split_check
+            .take()
+            .filter(|check| ownership.siblings().of(group.id, check.partition()).len() == 1);
+        state.split_check = check.and_then(|check| check.observe(snapshot));
         state
             .split_ms
             .retain(|topic, _| snapshot.topics.contains_key(topic));
@@ -215,7 +233,11 @@ impl Control {
 
     /// Returns the number of members beyond which a group has not become faster, while that holds.
     pub(crate) fn downstream_limit(&self, group: &str) -> Option<u64> {
-        self.groups.get(group)?.throughput.limit()
+        let state = self.groups.get(group)?;
+        if state.split_check.as_ref().is_some_and(SplitCheck::is_merged) {
+            return Some(1);
+        }
+        state.throughput.limit()
     }
 
     /// Returns those decisions of a planning round that may be applied.
@@ -228,12 +250,19 @@ impl Control {
         let state = self.group_mut(group);
         let admitted = state.gate.admit(snapshot, decisions);
         state.prices.decided(snapshot, &admitted);
+        if state.split_check.is_none() {
+            state.split_check = admitted
+                .iter()
+                .find_map(|decision| SplitCheck::start(snapshot, decision));
+        }
         admitted
     }
 
-    /// Notes that an operator has asked for a change, so that the gate does not count it.
+    /// Notes that an operator has asked for a change, so that it is neither counted nor undone.
     pub(crate) fn exempt(&mut self, group: &str, change: &Change) {
-        self.group_mut(group).gate.exempt(change);
+        let state = self.group_mut(group);
+        state.gate.exempt(change);
+        state.split_check = None;
     }
 
     /// Notes that a member has revoked partitions.

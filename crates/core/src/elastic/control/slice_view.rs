@@ -29,6 +29,7 @@ pub(super) fn slice_view(
         slots: chain.movable.slots(),
         remaining: movable.saturating_add(undone),
         handed_out: undone,
+        undelivered: movable,
         position,
         log_records: end.abs_diff(position),
         mean_log_records: 0,

@@ -116,6 +116,7 @@ impl Control {
                 uncommitted_ms: estimator.uncommitted_since_ms(),
                 progress: Progress {
                     unwatched_records: Some(load.unwatched.min(estimator.unprocessed_max())),
+                    undelivered_records: load.undelivered,
                     ..estimator.progress(now.mono_ms, work)
                 },
             };
@@ -131,6 +132,9 @@ impl Control {
         if let Some(state) = self.groups.get_mut(view.id) {
             state.gate.describe(&mut snapshot, ownership.has_splits(view.id));
             state.prices.describe(&mut snapshot);
+            if let Some(check) = &state.split_check {
+                check.describe(&mut snapshot);
+            }
         }
         snapshot.downstream_limit = self.downstream_limit(view.id);
         describe_outdated_splits(group, &mut snapshot);
@@ -310,6 +314,9 @@ impl Sources<'_> {
             if let Some(chain) = split.chain(chain.chain) {
                 slice.mean_log_records = mean_log_records(&chain.tail().pieces, slice.position..end);
             }
+            if let Some(to) = positions.with_live(tp, |live| split.searched_to(live, chain.chain)) {
+                slice.undelivered = slice.undelivered.min(end.abs_diff(to));
+            }
             // A drained queue may never get another record, so its merge cannot wait for a further commit.
             slice.rewound &= !is_queue || slice.remaining > 0;
             slice.returned_ms = self.ownership.returned_ms(group.id, tp, &chain.member);
@@ -395,6 +402,8 @@ struct Load {
     work: Work,
     /// The remaining records of holdings whose oldest came while the planner did not watch the group.
     unwatched: u64,
+    /// The records of its slices that it has not fetched.
+    undelivered: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
     /// It is stalled at a slow record.
@@ -445,6 +454,7 @@ impl Load {
                             load.holdings += usize::from(!slice.slots.is_empty() || slice.remaining > 0);
                             load.is_stuck |= slice.stuck.is_some();
                             load.work.delivered = load.work.delivered.saturating_add(slice.handed_out);
+                            load.undelivered = load.undelivered.saturating_add(slice.undelivered);
                             add(load, slice.position, slice.remaining, slice.share_of_arrivals());
                         }
                     }

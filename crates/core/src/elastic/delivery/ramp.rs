@@ -31,6 +31,8 @@ pub(super) struct Fetch {
     pub(super) delivered: Option<u64>,
     /// Whether the client sends requests only when its application polls.
     pub(super) is_in_poll: bool,
+    /// Whether it is only timed, and gets no limit.
+    pub(super) is_exempt: bool,
 }
 
 /// One response with all its partitions.
@@ -95,8 +97,9 @@ impl Ramp {
             self.in_work.records += offsets.min(fetch.delivered.unwrap_or(part.records_max));
         }
         let (records, is_trial) = self.partition_limit(fetch);
-        let limit = Some(records)
-            .filter(|records| fetch.available >= AVAILABLE_MIN && *records < fetch.available.min(LIMIT_MAX));
+        let limit = Some(records).filter(|records| {
+            !fetch.is_exempt && fetch.available >= AVAILABLE_MIN && *records < fetch.available.min(LIMIT_MAX)
+        });
         (part.records_max, part.look, self.answered_ms) =
             (limit.unwrap_or(fetch.available), self.looks, now_ms);
         self.next.records = self.next.records.saturating_add(part.records_max);

@@ -15,6 +15,7 @@ fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) ->
                 available: 100_000,
                 delivered: None,
                 is_in_poll: true,
+                is_exempt: false,
             };
             let limit = ramp.limit(part, fetch, now_ms).0.unwrap_or(100_000);
             *offset += limit as i64;
@@ -124,6 +125,7 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
                 available: 100_000,
                 delivered: None,
                 is_in_poll: true,
+                is_exempt: false,
             };
             let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap_or(100_000);
             offset += records as i64;

@@ -11,7 +11,7 @@ use super::ramp::Fetch;
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::Family;
 use crate::elastic::inference::{Inference, exclusion, split_mode};
-use crate::elastic::{Elastic, Eligibility, MemberView, Mode, Snapshot};
+use crate::elastic::{Elastic, Eligibility, MemberId, MemberView, Mode, Snapshot};
 use crate::group::assign::Plan;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
 use crate::group::{Caller, PartitionRequest, Topics};
@@ -22,6 +22,9 @@ use crate::ids::TopicId;
 pub(crate) struct SlowStart {
     by_group: BTreeMap<String, BTreeSet<TopicPartition>>,
     by_partition: BTreeSet<(TopicPartition, String)>,
+    /// The members of each group whose backlog is not going to be split. Short responses would only let the newer
+    /// records of their other partitions overtake it.
+    exempt: BTreeMap<String, BTreeSet<MemberId>>,
 }
 
 impl SlowStart {
@@ -42,6 +45,8 @@ impl SlowStart {
         let partitions =
             topics.flat_map(|(topic, view)| view.partitions.keys().map(|partition| (*topic, *partition)));
         self.set(group.id, partitions.collect());
+        self.exempt
+            .insert(group.id.to_owned(), snapshot.catching_up_alone());
     }
 
     /// Notes an assignment that no planning round has seen yet. A declared group with one member expects more.
@@ -84,6 +89,7 @@ impl SlowStart {
     }
 
     pub(crate) fn forget_group(&mut self, group: &str) {
+        self.exempt.remove(group);
         for tp in self.by_group.remove(group).into_iter().flatten() {
             self.by_partition.remove(&(tp, group.to_owned()));
         }
@@ -122,6 +128,13 @@ impl Elastic {
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
+            is_exempt: at.slice().is_none()
+                && self
+                    .delivery
+                    .slow_start
+                    .exempt
+                    .get(group.id)
+                    .is_some_and(|ids| ids.contains(member_id)),
         };
         let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);

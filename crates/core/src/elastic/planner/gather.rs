@@ -8,10 +8,10 @@ use super::decision::{Change, How};
 use super::grant;
 use super::inputs::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
-    FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load, NEEDY_MAX, PartitionRef,
-    PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs,
+    GrantInputs, IdleMember, Item, ItemTopic, Load, NEEDY_MAX, PartitionRef, RECEIVERS_MAX, Receiver,
+    ReturnInputs,
 };
-use super::settings::{Handover, Mode};
+use super::settings::Handover;
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
 use super::split::{obstacle, refuses};
 use super::thresholds::{by_time, goes_by_number, part_records};
@@ -27,6 +27,7 @@ mod deal;
 mod drift;
 pub(super) mod even;
 mod in_flight;
+mod merges;
 mod slow;
 mod standing;
 
@@ -363,97 +364,6 @@ impl<'a> Gather<'a> {
                 })
             }
         }
-    }
-
-    /// Returns whether the merge delay of some partition is running. Merges wait for it, for up to one more delay, so
-    /// that one revocation ends all slices of a member.
-    fn has_merge_ahead(&self) -> bool {
-        self.snapshot.topics.values().any(|topic| {
-            topic.partitions.values().any(|view| {
-                matches!(&view.reading, Reading::Divided(split) if split.shares.len() > 1)
-                    && view
-                        .quiet_since_ms
-                        .is_some_and(|since_ms| self.age(since_ms) < topic.settings.merge_delay_ms)
-            })
-        })
-    }
-
-    /// The question whether a divided partition flows together, or becomes plain; none: it is in motion, or has no need to.
-    pub(super) fn fold(
-        &self,
-        topic: TopicId,
-        view: &TopicView,
-        partition: i32,
-        divided: &DividedView,
-    ) -> Option<Inputs> {
-        // A topic can become excluded while it is split.
-        let must_end = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
-        let mode = if must_end { Mode::Off } else { view.settings.mode };
-        let settled = divided.transits.is_empty() && divided.loose.is_empty();
-        // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
-        // commit will come any more, so that a division which is to end would never do.
-        let is_over = |share: &super::ShareView| mode != Mode::Slices && share.remaining == 0;
-        let steady = |share: &super::ShareView| {
-            let is_revoked = view.settings.handover == Handover::Revoke;
-            is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
-        };
-        let stands = self.snapshot.settings.is_standing && mode == Mode::Slices;
-        if stands || !settled || !divided.shares.values().all(steady) {
-            return None;
-        }
-        let quiet_since = view.partitions.get(&partition)?.quiet_since_ms;
-        let quiet_for_ms = quiet_since.map(|since| self.age(since));
-        let merge_delay_ms = view.settings.merge_delay_ms;
-        let may_wait = mode == Mode::Slices
-            && view.settings.adaptive.cooldown
-            && quiet_for_ms < Some(merge_delay_ms.saturating_mul(2));
-        if may_wait && quiet_for_ms >= Some(merge_delay_ms) && self.has_merge_ahead() {
-            return None;
-        }
-        let of = of(topic, view, partition);
-        // A merge revokes the partition from all. Only a split that has to end does so against a pause.
-        let is_kept = |id: &MemberId| {
-            mode != Mode::Off
-                && self
-                    .snapshot
-                    .unrevocable
-                    .contains_key(&(id.clone(), topic, partition))
-        };
-        let takes = |id: &MemberId| {
-            let member = self.snapshot.members.get(id);
-            member.is_some_and(super::MemberView::takes) && !is_kept(id)
-        };
-        if divided.shares.len() > 1 {
-            let shares = divided.shares.iter().map(|(id, share)| FoldShare {
-                member: id.clone(),
-                slots: share.slots.clone(),
-                remaining: share.remaining,
-                takes: takes(id),
-            });
-            let shares: Vec<FoldShare> = shares.collect();
-            // A member that is away keeps what it has.
-            let away = shares.iter().any(|share| !share.takes);
-            return (!away).then(|| {
-                Inputs::Fold(Box::new(FoldInputs {
-                    of,
-                    shares,
-                    quiet_for_ms,
-                    merge_delay_ms,
-                    mode,
-                }))
-            });
-        }
-        let (member, share) = divided.shares.first_key_value()?;
-        if !share.slots.is_all() || !divided.one_position || !takes(member) {
-            return None;
-        }
-        Some(Inputs::Plain(Box::new(PlainInputs {
-            of,
-            member: member.clone(),
-            quiet_for_ms,
-            merge_delay_ms,
-            mode,
-        })))
     }
 }
 

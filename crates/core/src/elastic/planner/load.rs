@@ -171,7 +171,8 @@ impl MemberView {
         };
         Capacity {
             record_s,
-            backlog: (remaining as f64 - unseen_ms as f64 / 1e3 / record_s).max(0.0),
+            backlog: (remaining as f64 - unseen_ms as f64 / 1e3 / record_s)
+                .max(progress.undelivered_records.min(remaining) as f64),
             arrivals_per_s,
         }
     }

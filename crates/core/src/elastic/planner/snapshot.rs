@@ -39,6 +39,8 @@ pub struct Snapshot {
     pub downstream_limit: Option<u64>,
     /// Partitions whose split has to end because `elastic.order` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
+    /// Partitions whose split is no faster than one member, each with the member at which its slices are to merge.
+    pub merge_at: BTreeMap<(TopicId, i32), MemberId>,
     /// Since when the receivers of each partition's slots without an owner have been able to take them.
     pub granted_ms: BTreeMap<(TopicId, i32), u64>,
     /// When a planning round last had the records of each split partition counted.
@@ -117,6 +119,8 @@ pub struct Progress {
     pub sustained_records: u64,
     /// For how many milliseconds it may have worked on records that it has not committed.
     pub unseen_ms: u64,
+    /// The records of its slices that it has not fetched, and so cannot have processed.
+    pub undelivered_records: u64,
     /// The records in each of its commits, if it commits by count or in full batches; else 0.
     pub batch_records: u64,
     /// The milliseconds that its latest response took it; 0 if it waited for records.
@@ -147,6 +151,8 @@ pub struct Progress {
     pub committed_records: u64,
     /// For how many more milliseconds the planner has to leave it alone.
     pub cooldown_ms: u64,
+    /// Whether it has fetched records that the log has deleted since, which a revocation would lose.
+    pub holds_deleted: bool,
     /// How often the broker has made it revoke in the last hour.
     pub revocations_in_hour: u64,
     /// The milliseconds that its backlog is expected to take it.
@@ -252,6 +258,8 @@ pub struct ShareView {
     pub remaining: u64,
     /// Those of them that were handed out. They stay with the member, whatever moves.
     pub handed_out: u64,
+    /// Those that its member has yet to fetch. A range that was searched in vain counts for none.
+    pub undelivered: u64,
     /// No record that is still to be processed has a lower offset.
     pub position: Offset,
     /// The records of all slots from there on, at most.

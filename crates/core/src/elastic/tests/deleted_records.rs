@@ -2,7 +2,7 @@
 
 use super::moves::{World, moved};
 use super::sharers::half;
-use super::steering::fetcher;
+use super::steering::{fetcher, log_offset};
 use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
 use crate::group::OffsetLookup;
@@ -318,4 +318,21 @@ fn a_commit_of_minus_one_skips_nothing_beside_a_slice_that_is_ahead() {
     );
     world.plan();
     assert_eq!((world.position("a"), lost(&world)), (moved(a, 500), 200));
+}
+
+#[test]
+fn an_owner_is_not_interrupted_until_it_has_committed_the_deleted_records_that_it_has_fetched() {
+    let mut world = World::with_backlog(&["a", "b"], 60_000).by_number(1_000);
+    world.paused = vec!["a"];
+    world.fetch_at("a", 100);
+    world.delete_below(500);
+    for _ in 0..5 {
+        world.fetch_at("a", 2_000);
+        world.live(1);
+    }
+    assert!(world.is_plain());
+    world.commit("a", log_offset(500));
+    world.fetch_at("a", 2_000);
+    world.live(1);
+    assert_eq!(world.kinds(), ["split"]);
 }

@@ -1,3 +1,4 @@
+mod contention;
 mod long_runs;
 mod members;
 

@@ -2,12 +2,14 @@
 //!
 //! A member's *time* is what its backlog and the records that arrive meanwhile take it. `deal` makes the cuts.
 
+use std::collections::BTreeSet;
+
 use super::candidates::Holding;
 use super::deal::{Cuts, Deal, PRICE_FACTOR, Seat};
 use super::{Gather, is_unresponsive};
 use crate::elastic::planner::decision::WhyNot;
 use crate::elastic::planner::settings::{Handover, Mode};
-use crate::elastic::planner::snapshot::{MemberId, MemberState, MemberView, ShareView};
+use crate::elastic::planner::snapshot::{MemberId, MemberState, MemberView, ShareView, Snapshot};
 use crate::elastic::planner::split::obstacle;
 use crate::elastic::planner::thresholds::{RECORDS_MIN, handover_ms, step_ms};
 use crate::limits::{LOAD_HORIZON_MS, MOVE_COOLDOWN_MS_MIN, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
@@ -20,6 +22,29 @@ const BUSY_MAX: f64 = 0.85;
 
 /// Members that join less than so many milliseconds apart are served by one cut, for up to [`SPLIT_WORK_MS`].
 const JOINS_APART_MS: u64 = 1_000;
+
+/// A group is busy if its members need at least this part of their time for their own records.
+const BUSY_MIN: f64 = 0.3;
+
+impl Snapshot {
+    /// Returns the members that are left to catch up by themselves, because the others are busy.
+    pub(in crate::elastic) fn catching_up_alone(&self) -> BTreeSet<MemberId> {
+        let has_backlog = self.members.values().any(|member| member.progress.is_behind);
+        let Some(usual_s) = self.usual_record_s().filter(|_| has_backlog) else {
+            return BTreeSet::new();
+        };
+        let gather = Gather::new(self);
+        let deal = Deal::of_members(&gather, usual_s);
+        let others_busy = deal.others_busy();
+        let alone = deal.seats.iter().filter(|(_, seat)| {
+            others_busy >= BUSY_MIN
+                && seat.member.progress.is_behind
+                && seat.capacity.busy() < 1.0
+                && seat.backlog_to_move_s(0.0, others_busy) * 1e3 < SPLIT_FIRST_WORK_MS as f64
+        });
+        alone.map(|(id, _)| (*id).clone()).collect()
+    }
+}
 
 impl Gather<'_> {
     /// Returns the cuts for members that have no work, or time for more.
@@ -81,7 +106,8 @@ impl Seat<'_> {
 }
 
 impl<'g, 'a> Deal<'g, 'a> {
-    fn by_capacity(gather: &'g Gather<'a>, usual_s: f64) -> Self {
+    /// Seats the members, without their holdings.
+    fn of_members(gather: &'g Gather<'a>, usual_s: f64) -> Self {
         let snapshot = gather.snapshot;
         let mut deal = Self::new(gather);
         // The records of a member that is in a move are not where they will be.
@@ -101,6 +127,12 @@ impl<'g, 'a> Deal<'g, 'a> {
             };
             deal.seats.insert(id, seat);
         }
+        deal
+    }
+
+    fn by_capacity(gather: &'g Gather<'a>, usual_s: f64) -> Self {
+        let snapshot = gather.snapshot;
+        let mut deal = Self::of_members(gather, usual_s);
         if deal.seats.values().all(|seat| !seat.may_take) {
             deal.seats.clear();
         }

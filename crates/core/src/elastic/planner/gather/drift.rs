@@ -10,7 +10,7 @@ use anabranch_wire::slot::SLOTS;
 use super::candidates::Holding;
 use super::deal::{Cuts, Deal, LONG_S, Seat};
 use super::{Gather, Place, is_unresponsive};
-use crate::elastic::planner::load::Capacity;
+use crate::elastic::planner::load::{Capacity, STANDARD_ERRORS};
 use crate::elastic::planner::snapshot::{DividedView, MemberView, TopicView};
 use crate::elastic::planner::split::obstacle;
 use crate::elastic::planner::thresholds::step_ms;
@@ -20,6 +20,12 @@ const DRIFT_S: f64 = 10.0;
 
 /// After so many seconds they are to be together again. It is longer than a cooldown, since they then drift the other way.
 const MEET_IN_S: f64 = 300.0;
+
+/// The drift that unequal speeds will cause in this part of that time counts already.
+const FORECAST_PART: f64 = 0.2;
+
+/// A speed that was measured for fewer milliseconds may be that of a member's start.
+const FORECAST_AFTER_MS: u64 = 8_000;
 
 /// A member with so many revocations in the last hour is left alone, which keeps some for the end of the backlog.
 const REVOCATIONS_MAX: u64 = 15;
@@ -43,6 +49,23 @@ struct Reader<'a> {
     fraction: f64,
     /// Whether the member has more records in other partitions, so that it is not known when it reads this one.
     is_elsewhere: bool,
+}
+
+impl Reader<'_> {
+    /// Returns the seconds that the slice falls behind the average in each second, beyond what chance explains.
+    ///
+    /// It is 0 once the first cut has been corrected, since members that refill a cache would look slow after each move.
+    fn drift_rate(&self, totals: Totals) -> f64 {
+        let progress = &self.member.progress;
+        if progress.sustained_ms < FORECAST_AFTER_MS || progress.revocations_in_hour > 1 {
+            return 0.0;
+        }
+        // It may have warmed up since.
+        let latest_s = progress.record_us.unwrap_or(u64::MAX) as f64 / 1e6;
+        let pace = totals.fraction / (self.capacity.record_s.min(latest_s) * self.fraction * totals.per_s);
+        let error = STANDARD_ERRORS / (progress.sustained_records.max(1) as f64).sqrt();
+        (1.0 - pace * (1.0 + error)).max(0.0)
+    }
 }
 
 /// The sums over the readers of a partition.
@@ -135,7 +158,8 @@ impl<'a> Gather<'a> {
             step_ms(reader.member) as f64 / 2e3 + 2.0 * (DRIFT_S * totals.readers / totals.per_s).sqrt();
         // Each revocation asks for a second more, so that they last for the hour.
         let cost_s = self.price_s(Some(&reader.holding)) + reader.member.progress.revocations_in_hour as f64;
-        drift_s >= DRIFT_S + unsure_s + cost_s && self.may_give(reader)
+        let forecast_s = reader.drift_rate(totals) * totals.horizon_s() * FORECAST_PART;
+        drift_s + forecast_s >= DRIFT_S + unsure_s + cost_s && self.may_give(reader)
     }
 
     /// Returns a reader with the time that it needs up to the offset where the slices are to meet.
@@ -166,6 +190,7 @@ impl<'a> Gather<'a> {
         let is_revocable =
             self.load(id).1 == 1 || self.snapshot.unrevocable.keys().all(|(holder, ..)| holder != id);
         is_revocable
+            && !member.progress.holds_deleted
             && self.takes_in_ms(id) == 0
             && member.progress.revocations_in_hour < REVOCATIONS_MAX
             && !is_unresponsive(self.snapshot, id)
@@ -194,7 +219,7 @@ impl<'a> Gather<'a> {
             let other_per_s =
                 member.progress.steady_per_min as f64 / 60.0 - steady_per_s * slice.share_of_arrivals();
             let record_s = own_s / (1.0 - other_per_s * own_s).clamp(0.25, 1.0);
-            let unseen = member.progress.unseen_ms as f64 / 1e3 / record_s;
+            let unseen = (member.progress.unseen_ms as f64 / 1e3 / record_s).min(slice.handed_out as f64);
             Some(Reader {
                 holding: Holding {
                     topic: place.0,

@@ -55,3 +55,11 @@ fn a_member_in_its_cooldown_is_not_interrupted() {
     assert_eq!(kinds(&world.step()), [Kind::Steal]);
     assert_eq!(world.slots_of(0, "m0").len(), SLOTS / 4);
 }
+
+#[test]
+fn the_first_cut_is_corrected_before_a_slower_member_has_fallen_behind() {
+    let mut world = after(12, [3, 3, 3, 5]);
+    assert_eq!(kinds(&world.plan()), [Kind::Steal]);
+    world.view("m3").progress.revocations_in_hour = 2;
+    assert_eq!(kinds(&world.plan()), []);
+}

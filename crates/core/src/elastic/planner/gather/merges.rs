@@ -1,0 +1,134 @@
+//! When the slices of a partition merge, and when it returns to log offsets.
+
+use super::{Gather, of};
+use crate::elastic::planner::inputs::{FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
+use crate::elastic::planner::settings::{Handover, Mode};
+use crate::elastic::planner::snapshot::{DividedView, MemberId, MemberView, Reading, ShareView, TopicView};
+use crate::ids::TopicId;
+
+impl Gather<'_> {
+    /// Returns the question that merges at `target` all slices whose members may revoke now.
+    fn merge_at(&self, of: PartitionRef, split: &DividedView, target: &MemberId) -> Option<Inputs> {
+        let snapshot = self.snapshot;
+        let is_ready = |id: &MemberId| {
+            // The revocation of a receiver waits until it consumes.
+            let is_revocable = id == target
+                || !snapshot
+                    .unrevocable
+                    .contains_key(&(id.clone(), of.topic, of.partition));
+            is_revocable && snapshot.members.get(id).is_some_and(MemberView::takes)
+        };
+        let ready = split.shares.iter().filter(|(id, _)| is_ready(id));
+        let shares = Vec::from_iter(ready.map(|(id, slice)| FoldShare {
+            member: id.clone(),
+            slots: slice.slots.clone(),
+            remaining: slice.remaining,
+            takes: id == target,
+        }));
+        (shares.len() > 1).then(|| {
+            Inputs::Fold(Box::new(FoldInputs {
+                of,
+                shares,
+                quiet_for_ms: None,
+                merge_delay_ms: 0,
+                mode: Mode::Off,
+            }))
+        })
+    }
+
+    /// Returns whether the merge delay of some partition is running. Merges wait for it, for up to one more delay, so
+    /// that one revocation ends all slices of a member.
+    fn has_merge_ahead(&self) -> bool {
+        self.snapshot.topics.values().any(|topic| {
+            topic.partitions.values().any(|view| {
+                matches!(&view.reading, Reading::Divided(split) if split.shares.len() > 1)
+                    && view
+                        .quiet_since_ms
+                        .is_some_and(|since_ms| self.age(since_ms) < topic.settings.merge_delay_ms)
+            })
+        })
+    }
+
+    /// Returns the question whether slices merge or a split ends, or `None` while slots move or there is no need.
+    pub(in crate::elastic::planner) fn fold(
+        &self,
+        topic: TopicId,
+        view: &TopicView,
+        partition: i32,
+        divided: &DividedView,
+    ) -> Option<Inputs> {
+        // A topic can become excluded while it is split.
+        let must_end = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
+        let mode = if must_end { Mode::Off } else { view.settings.mode };
+        let settled = divided.transits.is_empty() && divided.loose.is_empty();
+        // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
+        // commit will come any more, so that a division which is to end would never do.
+        let is_over = |share: &ShareView| mode != Mode::Slices && share.remaining == 0;
+        let steady = |share: &ShareView| {
+            let is_revoked = view.settings.handover == Handover::Revoke;
+            is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
+        };
+        let stands = self.snapshot.settings.is_standing && mode == Mode::Slices;
+        if stands || !settled || !divided.shares.values().all(steady) {
+            return None;
+        }
+        if mode == Mode::Slices
+            && let Some(target) = self.snapshot.merge_at.get(&(topic, partition))
+        {
+            return self.merge_at(of(topic, view, partition), divided, target);
+        }
+        let quiet_since = view.partitions.get(&partition)?.quiet_since_ms;
+        let quiet_for_ms = quiet_since.map(|since| self.age(since));
+        let merge_delay_ms = view.settings.merge_delay_ms;
+        let may_wait = mode == Mode::Slices
+            && view.settings.adaptive.cooldown
+            && quiet_for_ms < Some(merge_delay_ms.saturating_mul(2));
+        if may_wait && quiet_for_ms >= Some(merge_delay_ms) && self.has_merge_ahead() {
+            return None;
+        }
+        let of = of(topic, view, partition);
+        // A merge revokes the partition from all. Only a split that has to end does so against a pause.
+        let is_kept = |id: &MemberId| {
+            mode != Mode::Off
+                && self
+                    .snapshot
+                    .unrevocable
+                    .contains_key(&(id.clone(), topic, partition))
+        };
+        let takes = |id: &MemberId| {
+            let member = self.snapshot.members.get(id);
+            member.is_some_and(MemberView::takes) && !is_kept(id)
+        };
+        if divided.shares.len() > 1 {
+            let shares = divided.shares.iter().map(|(id, share)| FoldShare {
+                member: id.clone(),
+                slots: share.slots.clone(),
+                remaining: share.remaining,
+                takes: takes(id),
+            });
+            let shares: Vec<FoldShare> = shares.collect();
+            // A member that is away keeps what it has.
+            let away = shares.iter().any(|share| !share.takes);
+            return (!away).then(|| {
+                Inputs::Fold(Box::new(FoldInputs {
+                    of,
+                    shares,
+                    quiet_for_ms,
+                    merge_delay_ms,
+                    mode,
+                }))
+            });
+        }
+        let (member, share) = divided.shares.first_key_value()?;
+        if !share.slots.is_all() || !divided.one_position || !takes(member) {
+            return None;
+        }
+        Some(Inputs::Plain(Box::new(PlainInputs {
+            of,
+            member: member.clone(),
+            quiet_for_ms,
+            merge_delay_ms,
+            mode,
+        })))
+    }
+}

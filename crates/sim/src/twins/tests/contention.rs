@@ -1,0 +1,43 @@
+//! Splits that make a group slower, and splits that only seem to.
+
+use super::*;
+
+/// Returns four declared members that get 1,200 s of work on one partition.
+fn long_backlog() -> Application {
+    let mut application = small_backlog();
+    application.is_declared = true;
+    application.streams[0].arrivals = Arrivals::Burst(4_000);
+    application.streams[0].record_s = 0.3;
+    application
+}
+
+fn drain_s(application: &Application) -> f64 {
+    let history = history_of(application, Twin::Elastic);
+    Figures::of(application, &input::records(application), &history).drains_s[0]
+}
+
+#[test]
+fn slower_members_that_hold_the_only_connection_lose_their_slices() {
+    let mut application = long_backlog();
+    application.scaling = Scaling::Joins { early: 1, at_s: 20.0 };
+    application.protocol = Protocol::Cooperative;
+    application.cost.connections = Some(1);
+    application.slowness = vec![1.0, 3.0, 3.0, 3.0];
+    // The four together take 3,000 s.
+    let drain_s = drain_s(&application);
+    assert!(drain_s < 1_400.0, "{drain_s}");
+}
+
+#[test]
+fn records_that_become_costlier_at_the_split_are_split_again_after_the_trial() {
+    let mut application = long_backlog();
+    application.slowdowns = vec![Slowdown {
+        member: None,
+        from_s: 12.0,
+        to_s: 10_000.0,
+        factor: 5.0,
+    }];
+    // Ideally they take 1,500 s.
+    let drain_s = drain_s(&application);
+    assert!(drain_s < 1_650.0, "{drain_s}");
+}
