@@ -37,6 +37,8 @@ test("a hot key is named, and the record of a stalled member is opened and skipp
   for (const command of ["group explain billing", "top --once"]) assert.match(await broker.run(command.split(" ")), /^Group billing has been stalled for/m);
   assert.deepEqual(await nameless(page), []);
   await shots(page, "stalled");
+  const hasStall = async () => (await broker.api("groups/billing/history")).entries.some((entry) => entry.kind === "stall");
+  await until(hasStall, "a stall in the history");
 
   const { offset } = (await broker.api("groups/billing/health")).stalls[0];
   const row = state.getByRole("listitem").filter({ has: page.getByText(`orders-0, offset ${offset}`, { exact: true }) });
@@ -52,6 +54,19 @@ test("a hot key is named, and the record of a stalled member is opened and skipp
   await dialog.getByRole("button", { name: "Skip" }).click();
   await page.getByText(`Skipped offset ${offset} of orders-0.`).waitFor();
   await row.waitFor({ state: "detached" });
+
+  const past = page.getByRole("region", { name: "Who had what" });
+  const lookUp = past.getByRole("button", { name: "Look up" });
+  await lookUp.click();
+  await past.getByText(`an operator skipped the record at offset ${offset} of orders-0`).waitFor();
+  await shots(page, "events");
+  await past.getByLabel("Record key").fill("<b>big");
+  await lookUp.click();
+  await past.getByText(/has key "<b>big" of orders-0 now/).waitFor();
+  await shots(page, "owners");
+  await past.getByLabel("At local time").fill("2020-01-02T03:00");
+  await lookUp.click();
+  await past.getByText("The history does not reach back to that time.").waitFor();
 
   await state.getByRole("link", { name: "Show the key's records" }).click();
   await page.getByText(/^50 records/).waitFor();

@@ -51,6 +51,7 @@ export const cli = {
   release: (group, force) => both("group release", [group], [["--force", force]]),
   enableDryRun: (group) => both("group enable", [group], [["--dry-run", true]]),
   decisions: (group) => http("decisions", [], [["--group", group]]),
+  history,
   split: (group, topic, partition, dry) => http("group split", [group, `${topic}:${partition}`], [["--dry-run", dry]]),
   merge: (group, topic, partition, dry) => http("group merge", [group, `${topic}:${partition}`], [["--dry-run", dry]]),
   reset: (group, order) => kafka("group reset", [group], [["--topic", scope(order)], resetTo(order.to), ["--execute", order.execute]]),
@@ -64,6 +65,12 @@ export const cli = {
   deleteTopic: (topic) => kafka("topic delete", [topic]),
   consume,
 };
+
+function history(group, { topic, partition, offset, key, at_ms }) {
+  const place = partition == null ? topic : `${topic ?? "TOPIC"}:${partition}`;
+  const options = [["--offset", offset], ["--key", key], ["--at", at_ms == null ? null : new Date(at_ms).toISOString()]];
+  return http("group history", place == null ? [group] : [group, place], options);
+}
 
 /** `consume` has no filters, so grep stands in for them. It matches anywhere in a record's line. */
 function consume(topic, search, isLive = false) {

@@ -12,6 +12,7 @@ import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
+import { eventsPanel } from "./events.js";
 import { healthBanner } from "./health.js";
 import { historyPanel } from "./history.js";
 import { lagPanel } from "./lag.js";
@@ -54,6 +55,7 @@ export function groupView(app, name) {
   decided.body.className = "tall";
   const list = decisionList({ max: 100, name: (id) => owners.name(id), ids: () => owners.ids() });
   decided.body.append(list.element);
+  const events = eventsPanel(name);
   const offsets = offsetsPanel(name, owners, () => draw());
   const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, picture.element, offsets.element, members.element), h("div", { class: "stack" }, past.element, decided.element));
   let state = null;
@@ -75,6 +77,7 @@ export function groupView(app, name) {
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
     buttons.element.hidden = isNobody();
+    if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
     buttons.showCustody(health?.custody);
     if (!group) return rowOnly(row);
     last = group;
@@ -124,7 +127,7 @@ export function groupView(app, name) {
 
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
-    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this address. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
+    if (isNobody()) put(about, upstream.role ? `The group "${name}" does not use this address. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
@@ -143,7 +146,7 @@ export function groupView(app, name) {
 
   return {
     title: name,
-    element: [heading, banner.element, about, summary, lag.element, shared.element, columns],
+    element: [heading, banner.element, about, summary, lag.element, shared.element, columns, events.element],
     health(news) {
       banner.show((health = news));
       draw();

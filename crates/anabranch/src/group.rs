@@ -10,6 +10,7 @@ mod describe;
 mod drill;
 mod elastic;
 mod enable;
+mod history;
 mod list;
 mod redrive;
 mod release;
@@ -41,6 +42,7 @@ Examples:
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group explain billing                                  why it is split as it is, or not at all
+  anabranch group history billing --key k7 --at 03:00              which member had this key then
   anabranch group split billing orders --dry-run
   anabranch group skip billing orders:0 170805                     skip a record that cannot be processed";
 
@@ -103,6 +105,8 @@ enum GroupCommand {
     Plan(elastic::GroupArgs),
     /// Explain the latest decisions about a group, and why it is not split if it is not.
     Explain(elastic::ExplainArgs),
+    /// List what has happened to a group, or name the member that had an offset or a key at some time.
+    History(history::Args),
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
@@ -129,6 +133,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
         GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),
         GroupCommand::Redrive(what) => redrive::run(&kafka()?, &args.connection, what, format),
+        GroupCommand::History(what) => history::run(&api()?, what, format),
         GroupCommand::Plan(what) => elastic::plan(&api()?, what, format),
         GroupCommand::Explain(what) => explain(args, what, format),
     }

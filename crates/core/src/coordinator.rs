@@ -11,6 +11,7 @@
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
+//! - `history`: what has happened to each group.
 //! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
@@ -19,6 +20,7 @@ mod custody;
 mod dead_letters;
 mod deleted_records;
 mod drill;
+mod history;
 mod moves;
 mod planning;
 mod requests;
@@ -135,6 +137,11 @@ impl Coordinator {
         elastic.ownership.recover(model, &mut step);
         let groups: Vec<String> = model.groups().keys().cloned().collect();
         for group in &groups {
+            self.note_takeover(
+                &mut step,
+                group,
+                "the broker has restarted, or another node has taken over",
+            );
             self.recover_subscriptions(&mut step, group);
         }
         step.effects

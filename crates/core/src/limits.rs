@@ -5,6 +5,8 @@
 //! against the constants). Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
 mod former;
+#[macro_use]
+mod macros;
 pub mod reached;
 #[cfg(test)]
 mod tests;
@@ -26,39 +28,6 @@ pub struct Limit {
     pub key: Option<&'static str>,
     /// Why there is such a bound, and why of this size.
     pub reason: &'static str,
-}
-
-macro_rules! key {
-    () => {
-        None
-    };
-    ($key:literal) => {
-        Some($key)
-    };
-}
-
-macro_rules! limits {
-    ($($group:literal {
-        $($constant:ident: $type:ty = $value:expr, $name:literal, $unit:literal $(, key $key:literal)?, $reason:literal;)*
-    })*) => {
-        $($(
-            #[doc = $reason]
-            #[doc = concat!("\n\nUnit: ", $unit, ".")]
-            pub const $constant: $type = $value;
-        )*)*
-
-        /// All bounds, in the order in which people read about them.
-        pub const ALL: &[Limit] = &[
-            $($(Limit {
-                group: $group,
-                name: $name,
-                default: $constant as u64,
-                unit: $unit,
-                key: key!($($key)?),
-                reason: $reason,
-            },)*)*
-        ];
-    };
 }
 
 use anabranch_wire::prim::DECODE_MEMORY_MAX;
@@ -297,6 +266,17 @@ limits! {
             "Size of the decisions and refusals that are kept of each group, with the inputs they were made from.";
         QUEUE_DECISIONS_PER_TOPIC_MAX: usize = 128, "queue.decisions.per.topic.max", "entries",
             "Decisions about the queues of a topic that are kept, the newest of them.";
+    }
+
+    "Histories of groups" {
+        HISTORY_PER_GROUP_BYTES_MAX: usize = 2 * MIB, "history.per.group.bytes.max", "bytes",
+            "Size of the events that are kept of each group, the newest of them.";
+        HISTORY_BYTES_MAX: usize = 16 * MIB, "history.bytes.max", "bytes",
+            "Size of the events of all groups of a broker or node. Each check for expired offsets shortens the longest histories to fit.";
+        HISTORY_EXPIRED_MS: u64 = 7 * 24 * 3_600_000, "history.expired.ms", "ms",
+            "How long after its last event the history of a group is kept that has expired, or no longer uses a node.";
+        HISTORY_EXPIRED_GROUPS_MAX: usize = 1_000, "history.expired.groups.max", "groups",
+            "Such groups whose history is kept, the latest of them.";
     }
 
     "Split cursors" {

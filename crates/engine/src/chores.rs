@@ -79,6 +79,15 @@ impl<J: Appender> Engine<J> {
         self.update(now, work).1
     }
 
+    /// Keeps the histories of groups within their common bounds, by retention's clock.
+    pub fn trim_histories(&mut self, now: Now) -> Outcome {
+        let now = self.node.by_retention_clock(now);
+        self.group(now, |coordinator, topics, now| {
+            ((), coordinator.trim_histories(now, topics))
+        })
+        .1
+    }
+
     /// Does [`Self::expire_groups`] for the groups with these ids.
     pub fn expire_some_groups(&mut self, now: Now, ids: Vec<String>) -> Outcome {
         let now = self.node.by_retention_clock(now);

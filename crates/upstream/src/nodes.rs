@@ -25,7 +25,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The highest data format of the journals that this node reads.
-const FORMAT: u32 = 6;
+const FORMAT: u32 = 7;
 
 /// What a node announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,6 +156,8 @@ pub struct View {
     pub has_older_node: bool,
     /// Whether a node cannot read the entries of data format 6.
     pub lacks_format_6: bool,
+    /// Whether a node cannot read the entries of data format 7.
+    pub lacks_format_7: bool,
 }
 
 /// This node's membership.
@@ -245,6 +247,7 @@ impl Membership {
                         if let Some(format) = format {
                             view.has_older_node = format < 5;
                             view.lacks_format_6 = format < 6;
+                            view.lacks_format_7 = format < 7;
                         }
                         view.confirmed_at = (!has_missed).then_some(sent_at);
                     });

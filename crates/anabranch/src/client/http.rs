@@ -241,15 +241,26 @@ impl AdminApi {
         offset: i64,
         by_time: bool,
     ) -> Outcome<anabranch_server::admin::model::ResetStep> {
-        let query = format!(
-            "topic={}&partition={}&offset={offset}&by_time={by_time}",
-            escape(&at.topic),
-            at.partition
-        );
-        self.get(
-            &format!("groups/{}/reset-plan?{query}", escape(group)),
-            Duration::ZERO,
-        )
+        let query = [
+            ("topic", at.topic.clone()),
+            ("partition", at.partition.to_string()),
+            ("offset", offset.to_string()),
+            ("by_time", by_time.to_string()),
+        ];
+        self.ask_about_group(group, "reset-plan", &query)
+    }
+
+    /// Gets a route of a group with a query.
+    pub(crate) fn ask_about_group<T: DeserializeOwned>(
+        &self,
+        group: &str,
+        route: &str,
+        query: &[(&str, String)],
+    ) -> Outcome<T> {
+        let pair = |(name, value): &(&str, String)| format!("{name}={}", escape(value));
+        let query = query.iter().map(pair).collect::<Vec<_>>().join("&");
+        let path = format!("groups/{}/{route}?{query}", escape(group));
+        self.get(&path, Duration::ZERO)
     }
 
     /// Has the node give a group back to Kafka at once. Returns its custody just before.

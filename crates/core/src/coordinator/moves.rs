@@ -40,6 +40,9 @@ impl Coordinator {
         grace_ms: u64,
     ) -> Effects {
         let (mut step, concerns) = (Step::new(now, topics), |id: &str| groups.contains(id));
+        for id in groups {
+            self.note_takeover(&mut step, id, "the group has moved to another node");
+        }
         self.suspend(groups);
         let mono_ms = now.mono_ms.saturating_add(grace_ms);
         self.inner.start_sessions(Now { mono_ms, ..now }, &concerns);

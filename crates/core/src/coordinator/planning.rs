@@ -13,7 +13,7 @@ use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
 use crate::elastic::inference::{Inference, exclusion, slot_rule, split_mode};
 use crate::elastic::{
-    self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, Workload,
+    self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, WhyNot, Workload,
 };
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
@@ -218,9 +218,10 @@ impl Coordinator {
         self.model().decisions().get(group)?.settled(number)
     }
 
-    /// Iterates over the groups that have a decision log.
+    /// Iterates over the existing groups that have a decision log.
     pub fn groups_with_decisions(&self) -> impl Iterator<Item = &str> {
-        self.model().decisions().iter().map(|(group, _)| group.as_str())
+        let groups = self.model().decisions().iter().map(|(group, _)| group.as_str());
+        groups.filter(|group| self.groups().contains_key(*group))
     }
 
     /// Returns the counts of decisions and refusals since the process started.
@@ -330,13 +331,21 @@ impl Coordinator {
         if self.defer_plan(step, group, &snapshot, &mut plan) {
             return BTreeSet::new();
         }
+        // The backlogs that this round moves or counts are no candidates for the members that are left.
+        let is_moving = !plan.decisions.is_empty() || !plan.uncounted.is_empty();
         let control = &mut self.inner.parts_mut().1.control;
         for decision in control.admit(group, &snapshot, plan.decisions) {
             self.apply_decision(step, group, decision, counts);
         }
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
-                elastic.control.record_refusal(group, refusal);
+                if refusal.concerns_backlog(&snapshot)
+                    && !(is_moving && refusal.why_not == WhyNot::NothingToServe)
+                {
+                    elastic.control.record_refusal(group, refusal);
+                } else {
+                    group.count_unlogged_refusal(&refusal.why_not);
+                }
             }
             if plan.uncounted.is_empty() {
                 elastic.control.siblings.lulls.release_unsplit(group);

@@ -105,6 +105,17 @@ pub struct Note {
     pub expires_ms: Option<i64>,
 }
 
+impl Edit {
+    /// Returns `false` for the edits of ordinary fetches and commits.
+    pub(super) fn can_change_owners(&self) -> bool {
+        match self {
+            Self::Advance { opened, .. } => !opened.is_empty(),
+            Self::Ceiling { .. } => false,
+            _ => true,
+        }
+    }
+}
+
 impl CursorChange {
     /// The cursor that the change leads to where there is none; `None` if it needs one.
     pub fn start(&self) -> Option<Cursor> {

@@ -277,14 +277,14 @@ fn get_runs(d: &mut Decoder<'_>) -> Read<SlotSet> {
     Ok(slots)
 }
 
-fn put_pieces(e: &mut Encoder, pieces: &Pieces) {
+pub(crate) fn put_pieces(e: &mut Encoder, pieces: &Pieces) {
     e.list(pieces.iter(), |e, (from, slots)| {
         e.ivar(from);
         put_slots(e, slots);
     });
 }
 
-fn get_pieces(d: &mut Decoder<'_>) -> Read<Pieces> {
+pub(crate) fn get_pieces(d: &mut Decoder<'_>) -> Read<Pieces> {
     let (mut pieces, mut seen, mut last) = (Pieces::new(), SlotSet::empty(), None);
     d.list(|d| {
         let from = d.ivar()?;

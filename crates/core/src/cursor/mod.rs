@@ -93,7 +93,7 @@ mod tests;
 
 pub use crate::sieve::Sieve;
 pub use change::{CursorChange, Edit, Note};
-pub(crate) use codec::{get_plain, put_plain};
+pub(crate) use codec::{get_pieces, get_plain, put_pieces, put_plain};
 pub use commit::{Committed, Why};
 pub use divided::{Chain, ChainState, Divided, Slice, Transit};
 pub use fault::Fault;

@@ -106,6 +106,8 @@ pub struct Step<'a> {
     pub(super) prefers_above: Option<SliceId>,
     /// New ids are the lowest that fit, and do not go round.
     pub(super) takes_lowest: bool,
+    /// Receives the cursor as it was before the first edit that can change an owner.
+    pub(crate) former: Option<&'a mut Option<Cursor>>,
     changes: Changes,
 }
 
@@ -119,6 +121,7 @@ impl<'a> Step<'a> {
             world,
             prefers_above: None,
             takes_lowest: false,
+            former: None,
             changes: Changes::default(),
         }
     }
@@ -186,6 +189,9 @@ impl<'a> Step<'a> {
             Cursor::Divided(divided) => divided.version + 1,
             Cursor::Plain(_) => 1,
         };
+        if let Some(former) = self.former.take_if(|_| edit.can_change_owners()) {
+            *former = Some(self.cursor.clone());
+        }
         let change = CursorChange { version, edit };
         let mut gone = change.apply(self.cursor);
         self.follow(&change.edit);

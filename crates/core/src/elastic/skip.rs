@@ -42,10 +42,12 @@ impl Elastic {
     ) -> Result<Rebalance, NotSkipped> {
         let rebalance = self.skip_unannounced(group, tp, offset, inherited)?;
         let topic = group.topics().by_id(tp.0).map_or("", |topic| topic.name);
-        group.notice(format!(
+        let text = format!(
             "an operator skipped the record at offset {offset} of {topic}-{}",
             tp.1
-        ));
+        );
+        group.note_skip(tp, offset, &text);
+        group.notice(text);
         Ok(rebalance)
     }
 

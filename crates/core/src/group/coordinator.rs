@@ -7,6 +7,7 @@ use anabranch_wire::ErrorCode;
 use super::api::Caller;
 use super::broker_assigned::{Holds, Parked, PendingIds, Regexes};
 use super::client_assigned::{Barrier, Phase};
+use super::history;
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
 use super::model::{GroupEdit, Model};
@@ -233,6 +234,11 @@ impl<H: Hooks> GroupCoordinator<H> {
                 );
                 expelled.entry(key.group).or_default().insert(key.member);
             }
+        }
+        // So far the notices are those of missed deadlines.
+        for notice in step.effects.notices.clone() {
+            let event = history::Event::new(history::EventKind::Timeout, &notice.text);
+            self.model.edit(&mut step, &notice.group).note(event);
         }
         for (group, members) in expelled {
             self.remove_members(&mut step, &group, &members);

@@ -421,6 +421,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             }
         }
         if !cursors.is_empty() && self.has_members(group) {
+            self.model.edit(step, group).note_kafkas_offsets(&cursors);
             let group = group.to_owned();
             self.record(step, GroupChange::Cursors { group, cursors });
         }

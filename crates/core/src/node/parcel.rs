@@ -107,6 +107,14 @@ impl Node {
         self.groups.groups().keys().chain(self.shares.groups().keys())
     }
 
+    /// Returns the ids of all groups, and of those of which only the history is left.
+    pub fn stored_group_ids(&self) -> BTreeSet<String> {
+        self.group_ids()
+            .chain(self.groups.histories().keys())
+            .cloned()
+            .collect()
+    }
+
     /// Returns the known topics that a group of either kind subscribes to, is assigned, or has own positions in.
     pub fn topics_read_by(&self, id: &str) -> BTreeSet<String> {
         let group = self.groups.model().view(id);

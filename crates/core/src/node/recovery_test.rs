@@ -185,11 +185,12 @@ impl Run {
         self.journal_group(effects);
     }
 
-    /// The changes are made already; making them again does no harm.
+    /// The changes are made already; making them all again does no harm.
     fn journal_group(&mut self, effects: Effects) {
+        let makes_again = self.journal.len().is_multiple_of(2);
         for change in effects.changes {
             let command = Command::Group(change);
-            if self.journal.len().is_multiple_of(2) {
+            if makes_again {
                 self.node.apply(&command);
             }
             self.journal.push(Entry::State(command.encode()));

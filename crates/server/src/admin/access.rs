@@ -135,7 +135,7 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         | [
             "groups",
             _,
-            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag",
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners",
         ] => {
             vec![group(Describe)]
         }

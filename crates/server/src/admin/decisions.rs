@@ -86,6 +86,15 @@ pub(super) fn of_request(core: &Core, visible: &Visibility, group: &str, ordered
     }
 }
 
+/// Returns the visible decisions and refusals about a group, also if only its history is left.
+pub(super) fn of_group(core: &Core, visible: &Visibility, group: &str) -> Vec<Decision> {
+    let entries = core.node().groups().decisions_of(group);
+    let kept = entries.map(|(number, entry, again)| Kept::Group(group, number, entry, again));
+    kept.filter(|kept| kept.is_visible(visible))
+        .map(|kept| kept.to_document(core, visible))
+        .collect()
+}
+
 /// What was decided about the queues of a topic.
 pub(super) fn of_queues(core: &Core, visible: &Visibility, topic: &str) -> Vec<Decision> {
     let all = kept_of_queues(core).filter(|kept| matches!(kept, Kept::Queues(name, ..) if *name == topic));

@@ -25,6 +25,7 @@
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
 //! | `checklist` | what an application must fulfil to be split |
+//! | `history` | what has happened to a group, and which member had a record |
 //! | `drill` | the actions of `group drill` |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
@@ -48,6 +49,7 @@ mod events;
 mod groups;
 pub(crate) mod guard;
 mod health;
+pub(crate) mod history;
 mod messages;
 pub mod model;
 pub(crate) mod monitor;

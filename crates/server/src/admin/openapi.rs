@@ -87,6 +87,10 @@ fn operations() -> Vec<Operation> {
         get::<model::Custody>("/api/v1/groups/{group}/custody", "Show whether Kafka or the node coordinates a group (upstream mode)"),
         get::<model::Health>("/api/v1/groups/{group}/health", "Diagnose a group: its state in a sentence, stalls and hot keys"),
         get::<model::LagHistory>("/api/v1/groups/{group}/lag", "List a group's lag in the last hour, with joins and splits"),
+        get::<model::GroupHistory>("/api/v1/groups/{group}/history", "List a group's history: joins, moves, stalls, resets, decisions")
+            .query::<super::history::Window>(),
+        get::<model::Owners>("/api/v1/groups/{group}/owners", "Name the members that had a record or a key")
+            .query::<super::history::owners::Question>(),
         get::<model::FoundRecord>("/api/v1/topics/{topic}/record", "Read one record").query::<records::Address>(),
         get::<model::Topic>("/api/v1/topics/{topic}", "Describe a topic: partitions, sizes, settings, groups")
             .query::<topics::Part>(),

@@ -53,7 +53,7 @@ pub(super) struct LogReader {
     pub(super) log: LogId,
     pub(super) start: Offset,
     pub(super) last_stable: Offset,
-    end: Offset,
+    pub(super) end: Offset,
     aborted: AbortedRanges,
 }
 

@@ -32,7 +32,7 @@ use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
 use super::visibility::Visibility;
 use super::{
-    broker_info, decisions, events, groups, guard, health, messages, offsets, records, search, skip,
+    broker_info, decisions, events, groups, guard, health, history, messages, offsets, records, search, skip,
     topic_changes, topics, unread,
 };
 use crate::broker::Broker;
@@ -65,6 +65,8 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}/custody", get(super::custody::custody)),
         ("/api/v1/groups/{group}/health", get(health::health)),
         ("/api/v1/groups/{group}/lag", get(health::lag)),
+        ("/api/v1/groups/{group}/history", get(history::history)),
+        ("/api/v1/groups/{group}/owners", get(history::owners::owners)),
         ("/api/v1/topics/{topic}/record", get(records::record)),
         ("/api/v1/topics/{topic}", get(topics::topic)),
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),

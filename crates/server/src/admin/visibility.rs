@@ -104,7 +104,7 @@ impl Visibility {
 
     /// Replaces hidden topics in a sentence about a group, such as a co-partitioned one. Topics that are unrelated
     /// to the group do not count: their names may be ordinary words.
-    fn redact(&self, node: &Node, group: &str, text: &mut String) {
+    pub(super) fn redact(&self, node: &Node, group: &str, text: &mut String) {
         if matches!(self, Self::All) {
             return;
         }
@@ -128,7 +128,7 @@ impl Visibility {
 }
 
 /// Replaces each word of `text` that is a hidden topic, or a partition of one.
-fn replace_topics(text: &str, is_hidden: impl Fn(&str) -> bool) -> String {
+pub(super) fn replace_topics(text: &str, is_hidden: impl Fn(&str) -> bool) -> String {
     let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c);
     let parts = text.split_inclusive(ends_name).flat_map(|part| {
         let (word, rest) = part.split_at(part.trim_end_matches(ends_name).len());

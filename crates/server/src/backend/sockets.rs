@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 
 use crate::admin::guard::{Guard, parse_token};
 use crate::admin::model::BrokerInfo;
-use crate::admin::monitor;
 use crate::admin::state::Admin;
+use crate::admin::{history, monitor};
 use crate::api::dispatch::Dispatch;
 use crate::broker::Broker;
 use crate::broker::background::until_drained;
@@ -119,6 +119,10 @@ impl Sockets {
         let mut tasks = vec![until_drained(broker, reloads)];
         let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
+        tasks.push(until_drained(
+            broker,
+            history::stalls::run(admin.clone(), Arc::clone(broker)),
+        ));
         if let Some((socket, tls)) = self.http_listener() {
             tasks.push(until_drained(
                 broker,

@@ -188,6 +188,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Waits until the engine has a topic and the present ends of its logs, if the topic exists.
+    fn refresh_topic<'a>(&'a self, _topic: &'a str) -> Later<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Waits until the engine has the settings that other brokers have changed.
     fn refresh_settings(&self) -> Later<'_, ()> {
         Box::pin(async { Ok(()) })

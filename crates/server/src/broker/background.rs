@@ -154,6 +154,7 @@ async fn expire_offsets(broker: Arc<Broker>) {
 }
 
 fn expire_groups(broker: &Broker) {
+    broker.chore(anabranch_engine::Engine::trim_histories);
     let mut after = Bound::Unbounded;
     broker.in_portions(|core| {
         let mut work = 0;

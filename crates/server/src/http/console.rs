@@ -77,6 +77,7 @@ static FILES: &[File] = files! {
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/checklist.js" SCRIPT "views/checklist.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
+    "/console/views/events.js" SCRIPT "views/events.js";
     "/console/views/group.js" SCRIPT "views/group.js";
     "/console/views/health.js" SCRIPT "views/health.js";
     "/console/views/help.js" SCRIPT "views/help.js";

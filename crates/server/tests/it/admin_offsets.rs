@@ -25,7 +25,7 @@ async fn skip(http: SocketAddr, offset: i64) -> (u16, Value) {
     .await
 }
 
-async fn leave(mut member: Member) {
+pub(crate) async fn leave(mut member: Member) {
     let request = request::leave(&member.joined);
     assert_eq!(member.client.call(1, &request).await.error_code, 0);
 }

@@ -13,7 +13,7 @@ use crate::divided::{RECORDS, divided, listed, values_at, wire};
 use crate::upstream::{kafka, node};
 
 /// Runs a test with the Kafka address and the HTTP address of each back end.
-async fn on_both(test: impl AsyncFn(SocketAddr, SocketAddr)) {
+pub(crate) async fn on_both(test: impl AsyncFn(SocketAddr, SocketAddr)) {
     let server = TestServer::with_http().await;
     test(server.address(), server.http()).await;
     let kafka = kafka().await;

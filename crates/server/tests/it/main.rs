@@ -21,6 +21,7 @@ mod faults;
 mod fetch_sessions;
 mod full_disk;
 mod groups;
+mod history;
 mod hostile;
 mod http_connections;
 mod http_health;

@@ -145,7 +145,7 @@ fn fixture_of(version: u32) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn todays_code_writes_the_bytes_of_the_fixture_except_for_what_later_formats_add() {
     let disk = written();
-    assert_eq!(disk.content(Path::new(META)), Some(meta_of(6)));
+    assert_eq!(disk.content(Path::new(META)), Some(meta_of(7)));
     assert!(disk.replace(Path::new(META), &fixture()[Path::new(META)]));
     assert!(disk.take_away(Path::new("/d/STARTED")), "format 2 adds this file");
     let text = dump(&disk);
@@ -167,6 +167,7 @@ fn a_start_upgrades_older_formats_whichever_operation_fails() {
     upgrade_with_faults(&fixture_of(3));
     upgrade_with_faults(&fixture_of(4));
     upgrade_with_faults(&fixture_of(5));
+    upgrade_with_faults(&fixture_of(6));
 }
 
 fn upgrade_with_faults(files: &BTreeMap<PathBuf, Vec<u8>>) {
@@ -175,7 +176,7 @@ fn upgrade_with_faults(files: &BTreeMap<PathBuf, Vec<u8>>) {
     let before = whole.operations();
     let (_store, expected) = open_manual(folder, Arc::clone(&whole) as Arc<_>, options()).unwrap();
     let operations = whole.operations() - before;
-    assert_eq!(whole.power_cycle(1).content(meta), Some(meta_of(6)));
+    assert_eq!(whole.power_cycle(1).content(meta), Some(meta_of(7)));
 
     for operation in 0..operations {
         for fault in [Fault::PowerCut, Fault::NoSpace, Fault::IoError] {
@@ -183,18 +184,18 @@ fn upgrade_with_faults(files: &BTreeMap<PathBuf, Vec<u8>>) {
             disk.fault_at(disk.operations() + operation, fault);
             let has_started = open_manual(folder, Arc::clone(&disk) as Arc<_>, options()).is_ok();
             let disk = Arc::new(disk.power_cycle(operation));
-            let is_upgraded = disk.content(meta) == Some(meta_of(6));
+            let is_upgraded = disk.content(meta) == Some(meta_of(7));
             assert!(is_upgraded || !has_started, "{fault:?} at {operation}");
             let (_store, recorder) = open_manual(folder, Arc::clone(&disk) as Arc<_>, options()).unwrap();
             assert!(recorder.items == expected.items, "{fault:?} at {operation}");
-            assert_eq!(disk.content(meta), Some(meta_of(6)));
+            assert_eq!(disk.content(meta), Some(meta_of(7)));
         }
     }
 }
 
 #[test]
 fn a_start_that_finds_corruption_leaves_the_older_format() {
-    for version in [1, 2, 3, 4, 5] {
+    for version in [1, 2, 3, 4, 5, 6] {
         let disk = disk_of(&fixture_of(version));
         assert!(disk.flip_bit(Path::new("/d/wal/0000000000000001.seg"), 20, 0));
         assert!(open_manual(Path::new(FOLDER), Arc::clone(&disk) as Arc<_>, options()).is_err());

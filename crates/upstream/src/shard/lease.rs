@@ -154,7 +154,7 @@ pub(super) async fn write(
         while views.changed().await.is_ok() {
             watcher.lease.note_confirmation(views.borrow().confirmed_at);
             let view = views.borrow().clone();
-            let formats = (view.has_older_node, view.lacks_format_6);
+            let formats = (view.has_older_node, view.lacks_format_6, view.lacks_format_7);
             if known.replace(formats) != Some(formats) {
                 keep_formats(&watcher, &view);
             }
@@ -257,9 +257,9 @@ async fn append(
 pub(super) fn keep_formats(shard: &Shard<impl Host>, view: &crate::nodes::View) {
     shard.host.with(|core| {
         core.share(|shares| shares.keep_format_4(view.has_older_node));
-        core.group(|groups, _, _| {
+        core.group(|groups, topics, now| {
             groups.keep_format_5(view.lacks_format_6);
-            anabranch_core::group::Effects::default()
+            groups.keep_format_6(now, topics, view.lacks_format_7)
         });
     });
 }

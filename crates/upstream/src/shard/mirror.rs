@@ -17,6 +17,7 @@ use std::time::Duration;
 use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
 use anabranch_core::group::InheritedOffsets;
+use anabranch_core::group::history::EventKind;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_wire::ErrorCode;
 use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
@@ -295,6 +296,11 @@ impl<H: Host> Mirror<H> {
             return Err(refused(failure));
         }
         tracing::info!(group = self.group, "took the group over from Kafka");
+        self.shard.note(
+            &self.group,
+            EventKind::Takeover,
+            "the node took the group over from Kafka",
+        );
         Ok(())
     }
 
@@ -373,6 +379,8 @@ impl<H: Host> Mirror<H> {
                     "the members must join again and go on from Kafka's offsets, since {why}"
                 );
             }
+            let text = format!("the node no longer coordinates the group, since {why}");
+            self.shard.note(&self.group, EventKind::Release, &text);
             self.report_unmirrored(&why);
             self.drop_unsplit_cursors();
         }
@@ -424,6 +432,11 @@ impl<H: Host> Mirror<H> {
             }
             self.report_unmirrored(&failure.to_string());
         }
+        self.shard.note(
+            &self.group,
+            EventKind::Release,
+            "the node gives the group back to Kafka",
+        );
         self.shard.lease.covers(self.drop_returned_cursors()).await?;
         if rejoining > 0 {
             self.lock.awaits_members.store(true, Ordering::Relaxed);

@@ -34,6 +34,7 @@ mod truncation;
 
 use std::sync::{Arc, Mutex};
 
+use anabranch_core::group::history::{Event, EventKind};
 use anabranch_core::group::{Coordinator, Effects, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_core::node::Node;
@@ -231,6 +232,13 @@ impl<H: Host> Shard<H> {
 
     fn read<T>(&self, work: impl FnOnce(&Node) -> T) -> T {
         self.host.with(|core| work(core.node()))
+    }
+
+    /// Adds an event to the history of a group.
+    fn note(&self, group: &str, kind: EventKind, text: &str) {
+        let event = Event::new(kind, text);
+        self.host
+            .with(|core| core.group(|groups, topics, now| groups.note(now, topics, group, event)));
     }
 
     fn update(&self, work: impl FnOnce(&mut Update<'_, H::Journal>)) {

@@ -108,12 +108,26 @@ pub async fn commit_in_kafka(
     for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
         let _ = cluster.check(target, one.error_code);
     }
+    let mut accepted = std::collections::BTreeSet::new();
+    for topic in &response.topics {
+        let stored = topic.partitions.iter().filter(|one| one.error_code == 0);
+        accepted.extend(stored.map(|one| (topic.name.as_str(), one.partition_index)));
+    }
+    let is_stored = |name: &str, index: i32| accepted.contains(&(name, index));
+    for topic in &request.topics {
+        let sent = topic
+            .partitions
+            .iter()
+            .map(|one| (one.partition_index, one.committed_offset));
+        let stored: Vec<_> = sent.filter(|(index, _)| is_stored(&topic.name, *index)).collect();
+        shard.host.with(|core| {
+            core.group(|groups, topics, now| {
+                groups.note_reset(now, topics, &request.group_id, &topic.name, &stored)
+            })
+        });
+    }
     let before = shard.read(Node::state_lsn);
-    let after = drop_cursors(shard, &request.group_id, |name, index, _| {
-        let of_topic = response.topics.iter().filter(|topic| topic.name == name);
-        let mut results = of_topic.flat_map(|topic| &topic.partitions);
-        results.any(|one| one.partition_index == index && one.error_code == 0)
-    });
+    let after = drop_cursors(shard, &request.group_id, |name, index, _| is_stored(name, index));
     Ok((response, if after > before { after } else { Lsn(0) }))
 }
 

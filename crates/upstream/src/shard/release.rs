@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anabranch_client::{Address, Config};
 use anabranch_core::cursor::Cursor;
+use anabranch_core::group::history::EventKind;
 use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::node::{Node, Options};
 
@@ -79,10 +80,9 @@ pub async fn force(shard: &Shard<impl Host>, group: &str) -> Result<Lsn, String>
             "group {group:?} stays held until all its members have stopped: {why}"
         ));
     }
-    tracing::warn!(
-        group,
-        "an operator forces the release; records beyond the slowest slice are delivered again"
-    );
+    let text = "an operator forces the release; records beyond the slowest slice are delivered again";
+    tracing::warn!(group, "{text}");
+    shard.note(group, EventKind::Release, text);
     entered.lock.is_forced.store(true, Ordering::Relaxed);
     entered.lock.wake.notify_one();
     Ok(Lsn(0))

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::cursor::{Cursor, Live};
+use anabranch_core::group::history::{Event, EventKind};
 use anabranch_core::group::{Effects, InheritedOffsets};
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::node::Node;
@@ -135,9 +136,11 @@ fn restart(core: &mut Locked<'_, impl Appender>, group: &str, key: (TopicId, i32
     let place = offset.map_or("the committed offset".to_owned(), |offset| {
         format!("offset {offset}")
     });
-    tracing::warn!(
-        group,
+    let text = format!(
         "the members must join again, and resume {topic}-{} unsplit at {place}, since {why}",
         key.1
     );
+    tracing::warn!(group, "{text}");
+    let event = Event::of_topic(EventKind::Loss, topic, &text);
+    core.group(|groups, topics, now| groups.note(now, topics, group, event));
 }

@@ -21,7 +21,7 @@ fn the_first_start_upgrades_the_directory_but_not_the_slot_rule_of_its_splits() 
     let fixture = Fixture::unpack();
     assert!(has_format(&fixture, 1));
     let server = fixture.serve();
-    assert!(has_format(&fixture, 6));
+    assert!(has_format(&fixture, 7));
     server.stop();
 
     let server = fixture.serve();
@@ -41,7 +41,7 @@ fn splits_by_offset_go_on_with_exactly_their_uncommitted_records() {
     let fixture = unpack();
     assert!(has_format(&fixture, 2));
     assert_splits_go_on(&fixture, [("analytics", "clicks"), ("reports", "clicks")]);
-    assert!(has_format(&fixture, 6));
+    assert!(has_format(&fixture, 7));
 }
 
 #[test]

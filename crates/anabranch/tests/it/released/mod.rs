@@ -7,6 +7,7 @@ mod fixture;
 mod format_2;
 mod format_3;
 mod format_6;
+mod format_7;
 mod interface;
 mod no_order;
 mod share_groups;

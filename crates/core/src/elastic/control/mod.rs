@@ -334,7 +334,7 @@ impl Control {
     pub(crate) fn record_refusal(&mut self, group: &mut GroupEdit<'_, '_>, refusal: Refusal) {
         let log = group.model().decisions().get(group.id);
         if let Some(number) = log.and_then(|log| log.repeated(&refusal)) {
-            group.count_repeated_refusal(&refusal.why_not);
+            group.count_unlogged_refusal(&refusal.why_not);
             let repeats = self.group_mut(group.id).repeats.entry(number).or_default();
             *repeats = repeats.saturating_add(1);
             return;

@@ -194,11 +194,13 @@ impl Elastic {
         }
         let rebalance = match self.skip_unannounced(group, tp, offset, inherited) {
             Ok(rebalance) => {
-                group.warn(format!(
+                let text = format!(
                     "{} has a dead letter after {} failures, and is skipped",
                     name(group, tp, offset),
                     record.failures
-                ));
+                );
+                group.note_skip(tp, offset, &text);
+                group.warn(text);
                 rebalance
             }
             Err(NotSkipped::NotDivided) => {

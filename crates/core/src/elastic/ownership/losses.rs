@@ -10,6 +10,7 @@ use anabranch_wire::slot::SLOTS;
 use super::Ownership;
 use crate::cursor::Pieces;
 use crate::group::Topics;
+use crate::group::history::EventKind;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
 
@@ -100,10 +101,12 @@ impl Ownership {
                 .entry(tp.0)
                 .or_default();
             *total = total.saturating_add(records);
-            group.warn(format!(
+            let text = format!(
                 "about {records} records of {}-{} are lost: {why}",
                 topic.name, tp.1
-            ));
+            );
+            group.note_in(EventKind::Loss, tp, &text);
+            group.warn(text);
         }
     }
 

@@ -8,6 +8,7 @@ use super::Ownership;
 use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
 use crate::elastic::clients::Admission;
+use crate::group::history::EventKind;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
 use crate::slots::SlotSet;
@@ -374,10 +375,12 @@ impl Ownership {
         let lowest = self
             .positions(group.view())
             .with_live(tp, |live| cursor.outside_view(Some(live)));
-        group.notice(format!(
+        let text = format!(
             "partition {} is read from offset {} again, undivided: {why}",
             tp.1, lowest.offset
-        ));
+        );
+        group.note_in(EventKind::Reset, tp, &text);
+        group.notice(text);
         self.collapse(group, tp, lowest);
     }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cut::{Weights, weigh};
-use super::decision::{Change, How};
+use super::decision::{Change, How, WhyNot};
 use super::grant;
 use super::inputs::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
@@ -293,9 +293,12 @@ impl<'a> Gather<'a> {
                 if snapshot
                     .members
                     .get(holding.owner)
-                    .is_some_and(|owner| owner.progress.is_behind)
+                    .is_some_and(|owner| owner.progress.is_behind && holding.remaining > 0)
                 {
                     by_time(&mut candidate, &holding.view.settings);
+                } else if matches!(obstacle(&candidate), None | Some(WhyNot::Cooldown { .. })) {
+                    // Its owner keeps up, so no minimum and no cooldown decides.
+                    continue;
                 }
                 let mut takers = std::mem::take(&mut candidate.takers);
                 takers.retain(|(at, is_new)| {

@@ -54,6 +54,7 @@ mod load;
 mod log;
 mod merge;
 mod plan;
+mod relevance;
 mod settings;
 mod slow;
 mod snapshot;

@@ -87,7 +87,7 @@ impl WhyNot {
     pub fn sentence(&self) -> String {
         match self {
             Self::Paused => "an operator has paused the planner".to_owned(),
-            Self::NothingToServe => "no subscribed topic has a backlog to split".to_owned(),
+            Self::NothingToServe => "no move would shorten a backlog enough to pay at the moment".to_owned(),
             Self::NoReceiver => "no member can take them at the moment".to_owned(),
             Self::Waiting { left_ms } => format!("the planner waits for another {left_ms} ms"),
             Self::NotQuiet => "one member may not keep up with the partition".to_owned(),

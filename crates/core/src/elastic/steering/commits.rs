@@ -22,6 +22,7 @@ use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
 use crate::elastic::Mode;
 use crate::elastic::clients::{Certain, Family};
 use crate::elastic::ownership::Ownership;
+use crate::group::history::EventKind;
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Member;
@@ -404,9 +405,11 @@ impl Steering {
             .any(|one| one.id == slice && offset < one.start);
         if is_held && is_below {
             let name = name_of(group.topics(), tp);
-            group.notice(format!(
+            let text = format!(
                 "member {member_id} commits offset {offset} of {name}: the split ends, and one member reads on from there"
-            ));
+            );
+            group.note_in(EventKind::Reset, tp, &text);
+            group.notice(text);
             let to = Plain {
                 offset,
                 ..commit.clone()

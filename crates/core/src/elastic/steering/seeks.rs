@@ -10,6 +10,7 @@ use super::{Steering, name_of};
 use crate::cursor::{Chain, Fault, Plain, SliceOffset};
 use crate::elastic::clients::Certain;
 use crate::elastic::ownership::Ownership;
+use crate::group::history::EventKind;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::ids::Offset;
@@ -156,9 +157,11 @@ impl Steering {
         let Some(kept) = group.view().cursor(tp).map(|cursor| cursor.outside_view(None)) else {
             return rebalance;
         };
-        group.notice(format!(
+        let text = format!(
             "member {member_id} seeks to offset {offset} of {name}: the split ends, and one member reads on from there"
-        ));
+        );
+        group.note_in(EventKind::Reset, tp, &text);
+        group.notice(text);
         rebalance |= ownership.restart_at(group, by, tp, Plain { offset, ..kept });
         rebalance
     }

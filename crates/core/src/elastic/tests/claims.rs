@@ -320,16 +320,21 @@ fn claim_13_the_method_takes_the_partition_with_the_most_still_to_be_processed()
 #[test]
 fn claim_14_the_method_compares_what_remains_with_a_threshold() {
     for (end, remaining, is_divided) in [(1_099, 999, false), (1_100, 1_000, true)] {
-        let mut world = World::with_backlog(&["a", "b"], end);
+        let mut world = World::with_backlog(&["a", "b"], end).by_number(1_000);
         world.live(3);
         assert_eq!(!world.kinds().is_empty(), is_divided, "{remaining}");
-        let entries: Vec<_> = world.bench.coordinator.decisions_of("g").collect();
-        let inputs = match entries[0].1 {
-            Entry::Decided(decision) => &decision.inputs,
-            Entry::Refused { refusal, .. } => {
-                assert_eq!(refusal.why_not.code(), "below-threshold");
-                &refusal.inputs
-            }
+        let logged = world
+            .bench
+            .coordinator
+            .decisions_of("g")
+            .next()
+            .map(|(_, entry, _)| entry.clone());
+        let inputs = if let Some(Entry::Decided(decision)) = logged {
+            decision.inputs
+        } else {
+            let refusal = world.refusal();
+            assert_eq!(refusal.why_not.code(), "below-threshold");
+            refusal.inputs
         };
         let Inputs::Divide(inputs) = inputs else {
             panic!("{inputs:?}");

@@ -205,8 +205,9 @@ fn totals_count_decisions_by_kind_and_end_and_every_refusal_and_begin_anew_at_a_
     let sums: Vec<u64> = undone.map(|(_, durations)| durations.sum_ms).collect();
     assert_eq!(sums, [30_000]);
 
-    // Too little to divide: the member without work is told so again and again.
-    let mut world = World::with_backlog(&["a", "b"], 500);
+    // The partition may have one owner: the member without work is refused again and again.
+    let mut world = World::with_backlog(&["a", "b"], 20_000);
+    world.bench.topics.elastic.slices_max = 1;
     world.live(8);
     let entries = world.bench.coordinator.decisions_of("g");
     let refusals = entries.filter_map(|(_, entry, again)| match entry {
@@ -214,7 +215,7 @@ fn totals_count_decisions_by_kind_and_end_and_every_refusal_and_begin_anew_at_a_
         Entry::Decided(_) => None,
     });
     let refusals: BTreeMap<&str, u64> = refusals.collect();
-    assert!(refusals["below-threshold"] > 1, "{refusals:?}");
+    assert!(refusals["slices-max"] > 1, "{refusals:?}");
     assert_eq!(*world.bench.coordinator.totals().refused(), refusals);
 
     world.bench.restart();

@@ -20,6 +20,7 @@ mod gain;
 mod gap_stalls;
 mod handovers;
 mod healthy_groups;
+mod history;
 mod id_exhaustion;
 mod identity;
 mod kept_records;

@@ -117,6 +117,19 @@ impl World {
         found
     }
 
+    /// Returns the first refusal of a dry run.
+    pub(super) fn refusal(&mut self) -> crate::elastic::Refusal {
+        let log = Log { end: self.end() };
+        let Bench {
+            coordinator,
+            now,
+            topics,
+            ..
+        } = &mut self.bench;
+        let (planned, _) = coordinator.order(*now, topics, "g", &log, (crate::group::Order::Plan, true));
+        planned.unwrap().refusals.remove(0)
+    }
+
     pub(super) fn kinds(&self) -> Vec<&'static str> {
         let entries = self.bench.coordinator.decisions_of("g");
         entries
@@ -144,18 +157,21 @@ fn an_idle_member_gets_half_of_the_backlog() {
 }
 
 #[test]
-fn a_small_backlog_is_left_alone_and_the_refusal_says_why() {
+fn a_small_backlog_is_left_alone_and_only_a_dry_run_says_why() {
     let mut world = World::with_backlog(&["a", "b"], 600);
     world.live(8);
-    assert_eq!(world.kinds(), Vec::<&str>::new());
-    let refusals: Vec<_> = world.bench.coordinator.decisions_of("g").collect();
-    assert_eq!(refusals.len(), 1, "repeated refusals are counted");
-    assert!(refusals[0].2 > 3);
-    let Entry::Refused { refusal, .. } = refusals[0].1 else {
-        panic!("it was refused");
-    };
-    assert_eq!(refusal.why_not.code(), "below-threshold");
-    assert!(refusal.sentence().contains("500"), "{}", refusal.sentence());
+    assert_eq!(world.bench.coordinator.decisions_of("g").count(), 0);
+    assert!(world.bench.coordinator.totals().refused()["nothing-to-serve"] > 3);
+    assert_eq!(
+        world.refusal().why_not.code(),
+        "nothing-to-serve",
+        "no minimum decides"
+    );
+    let sentence = world.by_number(700).refusal().sentence();
+    assert!(
+        sentence.ends_with("500 records are left to split, and the minimum is 700"),
+        "{sentence}"
+    );
 }
 
 #[test]

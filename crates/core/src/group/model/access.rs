@@ -205,8 +205,8 @@ impl<'s> GroupEdit<'_, 's> {
         self.model.record(self.step, change);
     }
 
-    /// Counts a refusal that is not recorded, because it repeats one in the decision log.
-    pub(crate) fn count_repeated_refusal(&mut self, why_not: &WhyNot) {
+    /// Counts a refusal that is not recorded, because it repeats one in the decision log or concerns no backlog.
+    pub(crate) fn count_unlogged_refusal(&mut self, why_not: &WhyNot) {
         self.model.count_refusal(why_not);
     }
 
@@ -251,7 +251,9 @@ impl<'s> GroupEdit<'_, 's> {
         self.model.capture(self.id);
         let cursor = self.model.groups.get_mut(self.id)?.cursors.get_mut(&tp)?;
         let ids = self.model.slice_ids.entry(tp).or_default();
+        let mut former = None;
         let mut edit = cursor::Step::new(cursor, live, ids, world);
+        edit.former = Some(&mut former);
         let result = operations(&mut edit);
         let changes = edit.finish();
         if ids.is_unused() {
@@ -285,6 +287,9 @@ impl<'s> GroupEdit<'_, 's> {
                 partition,
                 changes: changes.cursor,
             });
+        }
+        if let Some(former) = former {
+            self.note_cursor_change(tp, &former);
         }
         Some((result, has_changed))
     }

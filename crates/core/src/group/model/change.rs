@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use super::rebuild::rebuild;
 use crate::cursor::{Cursor, CursorChange, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
+use crate::group::history::HistoryChange;
 use crate::group::state::{
     ConsumerGroup, Current, Generation, Group, Kind, Member, MemberState, Partitions, PendingOffset, Sharers,
     StartsChange,
@@ -199,6 +200,13 @@ pub enum GroupChange {
         /// The change.
         change: StartsChange,
     },
+    /// Changes the group's history, which has no part in what [`apply`] makes of the groups.
+    History {
+        /// Group id.
+        group: String,
+        /// The change.
+        change: HistoryChange,
+    },
 }
 
 impl GroupChange {
@@ -226,6 +234,7 @@ impl GroupChange {
             | Self::TransactionalSlices { group, .. }
             | Self::Skipped { group, .. }
             | Self::Starts { group, .. }
+            | Self::History { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -368,6 +377,7 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
         GroupChange::SliceIds { .. }
         | GroupChange::Decided { .. }
         | GroupChange::Refused { .. }
+        | GroupChange::History { .. }
         | GroupChange::Settled { .. } => {}
         GroupChange::Gone { group } => {
             groups.remove(group);

@@ -11,8 +11,8 @@ use super::generation_codec::{get_generation, put_generation};
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::cursor::{Cursor, CursorChange, SliceIds, SliceIdsChange, get_plain, put_plain};
 use crate::elastic::{Decision, Refusal, Settled};
-use crate::group::model::change::{GroupChange, Groups, apply};
-use crate::group::model::decisions::Decisions;
+use crate::group::history::HistoryChange;
+use crate::group::model::change::GroupChange;
 use crate::group::state::{
     ClassicMember, Current, Held, Member, Partitions, PendingOffset, Progress, Sharers, Sharing, StartsChange,
 };
@@ -186,6 +186,10 @@ impl GroupChange {
                 start(e, 41, group);
                 change.put(e);
             }
+            Self::History { group, change } => {
+                start(e, 42, group);
+                change.put(e);
+            }
             Self::Pending { group, partitions } => {
                 start(e, 32, group);
                 e.list(partitions, |e, ((topic, partition), list)| {
@@ -311,6 +315,10 @@ impl GroupChange {
                 group,
                 change: StartsChange::get(d)?,
             },
+            42 => Self::History {
+                group,
+                change: HistoryChange::get(d)?,
+            },
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -325,28 +333,7 @@ impl GroupChange {
 /// The pools of slice ids, by partition.
 pub(crate) type Pools = BTreeMap<(TopicId, i32), SliceIds>;
 
-/// Groups, pools and decisions from bytes.
-pub(crate) fn decode_groups(bytes: &[u8]) -> Read<(Groups, Pools, Decisions)> {
-    let mut d = Decoder::new(bytes);
-    let version = get_version(&mut d, "a snapshot of groups", SNAPSHOT_VERSION)?;
-    let mut groups = Groups::new();
-    d.list(|d| {
-        let mut section = d.section()?;
-        let change = GroupChange::get(&mut section)?;
-        section.finish()?;
-        apply(&mut groups, &change);
-        Ok::<_, CodecError>(())
-    })?;
-    let pools = get_map(&mut d, |d| {
-        let key = (TopicId(d.id()?), d.ivar32()?);
-        Ok((key, SliceIds::get_from(d)?))
-    })?;
-    let decisions = Decisions::get_from(&mut d, version)?;
-    d.finish()?;
-    Ok((groups, pools, decisions))
-}
-
-fn get_version(d: &mut Decoder<'_>, what: &'static str, known: u64) -> Read<u64> {
+pub(super) fn get_version(d: &mut Decoder<'_>, what: &'static str, known: u64) -> Read<u64> {
     match d.uvar()? {
         0 => Err(d.invalid("a format version is 0")),
         found if found <= known => Ok(found),

@@ -4,10 +4,12 @@
 //! - `starts`: where a group began the partitions without a commit.
 //! - `change`: the changes, and the function that applies them; `codec`: their bytes, and those of snapshots.
 //! - `decisions`: the decision log of each group; `draft`: a snapshot in progress; `rebuild`: its changes.
+//! - `chronicle`: the events that changes add to a group's history.
 //! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
 mod access;
 pub(crate) mod change;
+mod chronicle;
 pub(crate) mod client;
 pub(crate) mod codec;
 pub(crate) mod custody;
@@ -24,25 +26,26 @@ pub mod state;
 pub(crate) use access::{GroupEdit, GroupView};
 pub(crate) use draft::GroupsDraft;
 
+use super::history::History;
 use super::step::Step;
-use crate::codec::CodecError;
 use crate::cursor::{IdUse, SliceId, SliceIds};
 use crate::elastic::{Entry, Totals, WhyNot};
 use crate::ids::TopicId;
 use change::{GroupChange, Groups};
-use codec::{Pools, decode_groups};
+use codec::Pools;
 use decisions::Decisions;
 
 /// A partition: topic id and partition number.
 pub(crate) type TopicPartition = (TopicId, i32);
 
-/// Groups, slice ids and decision logs.
+/// Groups, slice ids, decision logs and histories.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     groups: Groups,
     /// The slice ids of each partition that was ever split. All groups draw from one pool per partition.
     slice_ids: Pools,
     decisions: Decisions,
+    histories: std::collections::BTreeMap<String, History>,
     /// Counts the entries that this process added to the decision logs. Not durable: a replay counts nothing.
     totals: Totals,
     /// The snapshot in progress.
@@ -53,17 +56,6 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// Reads a snapshot that [`Model::encode`] wrote.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let (groups, slice_ids, decisions) = decode_groups(bytes)?;
-        Ok(Self {
-            groups,
-            slice_ids,
-            decisions,
-            ..Self::default()
-        })
-    }
-
     /// Encodes a snapshot.
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.draft().finish()
@@ -130,7 +122,11 @@ impl Model {
                     log.settle(*number, *settled);
                 }
             }
-            GroupChange::Gone { group } => self.decisions.remove(group),
+            GroupChange::History { group, change } => self.apply_to_history(group, change),
+            // Decisions are part of the history, and stay with it.
+            GroupChange::Gone { group } if !self.histories.contains_key(group) => {
+                self.decisions.remove(group)
+            }
             _ => {}
         }
     }
@@ -138,8 +134,12 @@ impl Model {
     /// Applies a change and adds it to the effects, for the journal.
     pub(crate) fn record(&mut self, step: &mut Step<'_>, change: GroupChange) {
         self.count(&change);
+        let prior = chronicle::Prior::of(self, &change).map(|prior| (prior, change.group().to_owned()));
         self.apply(&change);
         step.effects.changes.push(change);
+        if let Some((prior, group)) = prior {
+            prior.note(&mut self.edit(step, &group));
+        }
     }
 
     /// Takes an id for a decision that is not about a group.

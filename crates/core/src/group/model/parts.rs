@@ -14,6 +14,8 @@ pub(crate) struct Reach {
     pub(crate) suspended: BTreeSet<String>,
     /// Whether a node of the deployment cannot read the entries of data format 6.
     pub(crate) keeps_format_5: bool,
+    /// Whether a node of the deployment cannot read the entries of data format 7.
+    pub(crate) keeps_format_6: bool,
 }
 
 impl Reach {
@@ -23,7 +25,7 @@ impl Reach {
 }
 
 impl Model {
-    /// Copies these groups with their decisions, and the slice ids of these topics.
+    /// Copies these groups with their decisions and histories, and the slice ids of these topics.
     pub(crate) fn part(&self, topics: &BTreeSet<TopicId>, groups: &BTreeSet<String>) -> Self {
         let mut part = Self::default();
         for id in groups {
@@ -32,6 +34,11 @@ impl Model {
             part.decisions
                 .logs
                 .extend(self.decisions.get(id).map(|log| (id.clone(), log.clone())));
+            part.histories.extend(
+                self.histories
+                    .get(id)
+                    .map(|history| (id.clone(), history.clone())),
+            );
         }
         let pools = self.slice_ids.iter().filter(|(key, _)| topics.contains(&key.0));
         part.slice_ids
@@ -46,10 +53,12 @@ impl Model {
             self.capture(id);
             self.groups.remove(id);
             self.decisions.remove(id);
+            self.histories.remove(id);
             self.custody.remove(id);
             self.reach.suspended.remove(id);
             self.groups.extend(part.groups.remove_entry(id));
             self.decisions.logs.extend(part.decisions.logs.remove_entry(id));
+            self.histories.extend(part.histories.remove_entry(id));
         }
         self.slice_ids.retain(|key, _| !topics.contains(&key.0));
         self.slice_ids.append(&mut part.slice_ids);

@@ -68,6 +68,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         for (topic, partitions) in &request.topics {
             let found = find(topics, topic);
             let mut answered = Vec::with_capacity(partitions.len().min(64));
+            let mut reset = Vec::new();
             for partition in partitions {
                 let mut error = self.check_partition(found, topic, partition);
                 if let (true, Some(found)) = (error.is_ok(), found) {
@@ -77,6 +78,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                     if !committer.group_has_members {
                         plain.offset = self.hooks.offset_of_tool(&mut group, key, plain.offset);
                     }
+                    let offset = plain.offset;
                     match self
                         .hooks
                         .commit_offset(&mut group, committer, key, &plain, &mut rebalance)
@@ -84,8 +86,16 @@ impl<H: Hooks> GroupCoordinator<H> {
                         Some(handled) => error = handled,
                         None => cursors.push((found.id, partition.partition, Cursor::Plain(plain))),
                     }
+                    if error.is_ok() && !committer.group_has_members {
+                        reset.push((partition.partition, offset));
+                    }
                 }
                 answered.push((partition.partition, error));
+            }
+            if let Some(found) = found {
+                self.model
+                    .edit(&mut step, &request.group_id)
+                    .note_reset(found.name, &reset);
             }
             answer.push((topic.clone(), answered));
         }

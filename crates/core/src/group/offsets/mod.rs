@@ -12,6 +12,7 @@ use crate::group::api::{
     Caller, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetDeleteAnswer, OffsetFetch, TopicRef,
 };
 use crate::group::coordinator::GroupCoordinator;
+use crate::group::history::HistoryChange;
 use crate::group::hooks::{Event, Hooks};
 use crate::group::join::CONSUMER;
 use crate::group::model::change::GroupChange;
@@ -260,6 +261,11 @@ impl<H: Hooks> GroupCoordinator<H> {
                 ErrorCode::None
             }
         };
+        if error != ErrorCode::NonEmptyGroup && self.model.histories().contains_key(group) {
+            self.model
+                .edit(&mut step, group)
+                .change_history(HistoryChange::Delete);
+        }
         (error, step.effects)
     }
 

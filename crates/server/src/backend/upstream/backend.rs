@@ -15,7 +15,7 @@ use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::directory::Item;
 use anabranch_upstream::logs::{Throttle, unmark};
-use anabranch_upstream::shard::{bounds, release, shares, spread};
+use anabranch_upstream::shard::{bounds, release, shares, spread, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -277,6 +277,21 @@ impl Backend for Shard {
             split_partitions: status.split_partitions,
             repeated_records: status.repeated_records,
         })
+    }
+
+    fn refresh_topic<'a>(&'a self, topic: &'a str) -> Later<'a, ()> {
+        let refresh = async move {
+            let adopted = topics::adopt(self, &topics::missing(self, [topic])).await;
+            adopted.map_err(|failure| format!("cannot look up topic {topic:?} in Kafka: {failure}"))?;
+            let logs = self
+                .host
+                .0
+                .with(|core| Some(core.node().topic_by_name(topic)?.logs.clone()));
+            self.logs.refresh(&logs.unwrap_or_default()).await;
+            Ok(())
+        };
+        let late = "Kafka has not described the topic in time; retry";
+        Box::pin(async move { timeout(KAFKA_WAIT_MAX, refresh).await.or(Err(late))? })
     }
 
     fn refresh_settings(&self) -> Later<'_, ()> {

@@ -23,7 +23,7 @@ fn is_served(method: &Method, route: &str) -> bool {
         | [
             "groups",
             _,
-            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag",
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners",
         ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }

@@ -37,6 +37,8 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/groups/{group}/custody", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/health", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/lag", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/history", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/owners", &[(Group, Describe)]),
     ("GET", "/api/v1/topics/{topic}/record", &[(Topic, Read)]),
     ("GET", "/api/v1/topics/{topic}", &[(Topic, Describe)]),
     ("GET", "/api/v1/topics/{topic}/queues", &[(Topic, Describe)]),

@@ -101,6 +101,7 @@ async fn no_route_shows_a_hidden_resource() {
         "/events",
         "/topics/{topic}",
         "/groups/{group}/offsets",
+        "/groups/{group}/history",
     ];
     check(&server, (Group, "g"), &["\"g\"", "sarama"], &routes).await;
     check(&server, (Topic, "t"), &["\"t\"", " t-0"], &routes).await;

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anabranch_core::group::history::EventKind;
 use anabranch_core::group::state::Member;
 use anabranch_core::group::{Assignor, Effects};
 use anabranch_core::node::Node;
@@ -201,6 +202,11 @@ impl<H: Host> Mirror<H> {
         };
         *is_held = true;
         self.lock.note_takeover(self.shard.now(), &self.group, &Ok(()));
+        self.shard.note(
+            &self.group,
+            EventKind::Takeover,
+            "the node took the group over from Kafka, with its members",
+        );
         self.end_passage();
         tracing::info!(
             group = self.group,

@@ -292,7 +292,7 @@ async fn found(directory: &Directory) -> Result<(), String> {
         let node = state.node();
         let bundle = Bundle {
             topics: node.topics().map(|topic| topic.name.clone()).collect(),
-            groups: node.group_ids().cloned().collect(),
+            groups: node.stored_group_ids(),
         };
         let parcel = Arc::new(node.parcel(&bundle.topics, &bundle.groups));
         let mut changes = Table::default().send(

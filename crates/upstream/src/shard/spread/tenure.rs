@@ -62,7 +62,7 @@ impl Seat {
             let node = state.node();
             let mut gone = Bundle {
                 topics: node.topics().map(|topic| topic.name.clone()).collect(),
-                groups: node.group_ids().cloned().collect(),
+                groups: node.stored_group_ids(),
             };
             gone.retain(|item| !table.resides(item, shard));
             let removal = Command::Replace(Box::new(node.empty_parcel(&gone.topics, &gone.groups)));

@@ -96,7 +96,10 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
             wish.is_tied = !group.members().is_empty();
             return Some(wish);
         }
-        node.groups().groups().get(id)?;
+        // The entry of a group that has expired still leads to its history.
+        if !node.groups().groups().contains_key(id) && !node.groups().histories().contains_key(id) {
+            return None;
+        }
         wish.ties = node.topics_split_by(id);
         wish.ties.extend(more.map(str::to_owned));
         if !wish.topics.iter().all(|name| tenure.has(Item::Topic(name))) {

@@ -57,7 +57,7 @@ fn a_few_seconds_of_work_and_two_long_jobs_stay_with_their_owner() {
 fn a_pace_from_an_earlier_backlog_splits_nothing() {
     let mut world = jobs(200, 1_000);
     world.view("m0").progress.is_behind = false;
-    assert_eq!(refusals(&world.plan()), ["below-threshold"]);
+    assert_eq!(refusals(&world.plan()), ["nothing-to-serve"]);
 }
 
 #[test]

@@ -1,0 +1,106 @@
+// The stored history of a group: its events up to some time, or the members that had a record or a key.
+
+import { get } from "../lib/api.js";
+import { cli } from "../lib/cli.js";
+import { h } from "../lib/dom.js";
+import * as text from "../lib/format.js";
+import { field, panel } from "../lib/parts.js";
+
+/** The most events that are listed. */
+const EVENTS = 200;
+
+const HINT = "Name an offset or a key to find the member that had it. Without them, the group's events are listed.";
+
+export function eventsPanel(group) {
+  const inputs = {
+    topic: h("input", { maxlength: 249 }),
+    partition: h("input", { type: "number", min: 0, class: "small" }),
+    // A slice offset is too large for a number.
+    offset: h("input", { inputmode: "numeric", pattern: "[0-9]{1,19}" }),
+    key: h("input", { maxlength: 1024 }),
+  };
+  const time = h("input", { type: "datetime-local", step: 1 });
+  const result = h("div", { "aria-live": "polite" }, h("p", { class: "quiet" }, HINT));
+  const form = h(
+    "form",
+    { class: "fields", on: { submit } },
+    field("In topic", inputs.topic),
+    field("In partition", inputs.partition),
+    field("Record offset", inputs.offset),
+    field("Record key", inputs.key),
+    field("At local time", time),
+    h("button", { class: "action main", type: "submit" }, "Look up"),
+  );
+  const box = panel("Who had what", { command: () => cli.history(group, question()) });
+  box.body.classList.add("events");
+  box.body.append(form, result);
+  let latest = null;
+
+  function question() {
+    const at_ms = time.value ? new Date(time.value).getTime() : null;
+    if (!inputs.offset.value && !inputs.key.value) return { at_ms };
+    const filled = Object.entries(inputs).map(([name, input]) => [name, input.value || null]);
+    return { ...Object.fromEntries(filled), at_ms };
+  }
+
+  async function submit(event) {
+    event.preventDefault();
+    const asked = question();
+    latest = asked;
+    const shown = await lookUp(group, asked).catch((error) => [h("p", { role: "alert" }, error.message)]);
+    if (asked === latest) result.replaceChildren(...shown);
+  }
+
+  /** Resolves to whether a group that is gone has left a history. */
+  let remains = null;
+  let turn = 0;
+
+  async function show({ isGone, isShareGroup }) {
+    const own = ++turn;
+    if (isGone) remains ??= get(["groups", group, "history"], { limit: 0 }).then(() => true, () => false);
+    const isShown = isGone ? await remains : !isShareGroup;
+    if (own === turn) box.element.hidden = !isShown;
+  }
+
+  box.element.hidden = true;
+  return { element: box.element, show };
+}
+
+async function lookUp(group, question) {
+  if (question.offset == null && question.key == null) {
+    return events(await get(["groups", group, "history"], { until_ms: question.at_ms, limit: EVENTS }));
+  }
+  const owners = await get(["groups", group, "owners"], question);
+  return [...owners.partitions.flatMap(answer), h("p", { class: "quiet" }, beginning(owners))];
+}
+
+function beginning({ begins_ms }) {
+  if (begins_ms == null) return "The history has not begun: no member has joined, or a node of an older version is still running.";
+  return `The history begins at ${text.stamp(begins_ms)}.`;
+}
+
+function events(history) {
+  const rows = history.entries.toReversed().map((entry) => [text.stamp(entry.time_ms), entry.kind, h("span", { class: "sentence" }, entry.text)]);
+  const earlier = history.has_earlier ? " Name a time for earlier events." : "";
+  return [...grid("Events", ["Time", "Event", "What happened"], rows), h("p", { class: "quiet" }, beginning(history) + earlier)];
+}
+
+function answer(partition) {
+  const rows = partition.terms.map((term) => [
+    term.is_match ? h("strong", {}, term.member) : term.member,
+    text.stamp(term.since_ms),
+    term.is_current ? "now" : text.stamp(term.until_ms),
+    String(term.slot ?? "all"),
+    String(term.from_offset ?? "–"),
+    String(term.committed_offset ?? "–"),
+  ]);
+  return [h("p", {}, partition.text), ...grid("Owners", ["Member", "Since", "Until", "Slot", "From offset", "Committed"], rows)];
+}
+
+/** Returns a table as the only element of a list, which is empty without rows. */
+function grid(name, headings, rows) {
+  if (rows.length === 0) return [];
+  const head = h("thead", {}, h("tr", {}, headings.map((heading) => h("th", { scope: "col" }, heading))));
+  const body = h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell)))));
+  return [h("div", { class: "rows", tabindex: 0, role: "group", "aria-label": name }, h("table", {}, head, body))];
+}

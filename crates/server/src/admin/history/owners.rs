@@ -1,0 +1,211 @@
+//! Looks up which members had a record or a key: finds its partition and its slot, and follows those through the history.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use anabranch_core::cursor::SliceOffset;
+use anabranch_core::group::history::History;
+use anabranch_core::ids::{Offset, TopicId};
+use anabranch_wire::slot::{Slot, SlotRule, slot_of_key, slot_of_offset};
+use axum::extract::{Path, Query};
+use axum::{Extension, Json};
+use serde::Deserialize;
+
+use super::answer::Lookup;
+use super::history_of;
+use crate::admin::durably::unavailable;
+use crate::admin::messages::{partition_of_key, read_off_worker};
+use crate::admin::model::{Owners, PartitionOwners};
+use crate::admin::records::LogReader;
+use crate::admin::routes::{Live, Rejection, bad_request, key_of};
+use crate::admin::topics::{no_partition, no_topic};
+use crate::admin::visibility::Visibility;
+use crate::broker::Broker;
+use crate::support::clock::wall_ms;
+
+/// How far the clock of a client that asks for "now" may be ahead, in milliseconds.
+const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// A record or a key, and a time.
+#[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::admin) struct Question {
+    /// Name of the topic; needed if the group has read several.
+    topic: Option<String>,
+    /// Number of the partition; needed with `offset` if the topic has several.
+    partition: Option<i32>,
+    /// The record's log offset, or a slice offset.
+    offset: Option<i64>,
+    /// The key, as UTF-8. Beside `offset` it is used only if the record is deleted.
+    key: Option<String>,
+    /// The time, in milliseconds since 1970. If absent: when `offset` was committed, or else now.
+    at_ms: Option<i64>,
+}
+
+pub(in crate::admin) async fn owners(
+    Live(broker): Live,
+    Extension(visible): Extension<Visibility>,
+    Path(group): Path<String>,
+    Query(question): Query<Question>,
+) -> Result<Json<Owners>, Rejection> {
+    let history = broker.with(|core| history_of(core.node(), &group))?;
+    if question.offset.is_none() && question.key.is_none() {
+        return Err(bad_request("name an offset or a key").into());
+    }
+    if question.at_ms > Some(wall_ms() + CLOCK_SKEW_MS) {
+        return Err(bad_request("that time is in the future; check its date and time zone").into());
+    }
+    let begins_ms = history.begins_ms();
+    let topic = match question.topic.clone() {
+        Some(topic) if visible.topic(&topic) => topic,
+        Some(hidden) => return Err(no_topic(&hidden).into()),
+        None => only_topic(&broker, visible, &group, history).await?,
+    };
+    let refreshed = broker.backend.refresh_topic(&topic).await;
+    refreshed.map_err(|why| unavailable("unavailable", &why))?;
+    let count = broker.with(|core| Some(core.node().topic_by_name(&topic)?.logs.len()));
+    let count = count.ok_or_else(|| no_topic(&topic))?;
+    let mut partitions = Vec::new();
+    for (partition, premise) in question.partitions(&topic, count)? {
+        let mut found = look_up(&broker, &group, &topic, partition, question.clone()).await?;
+        found.text.insert_str(0, premise);
+        partitions.push(found);
+    }
+    Ok(Json(Owners {
+        group,
+        topic,
+        begins_ms,
+        partitions,
+    }))
+}
+
+/// Returns the one topic that a group reads or has read.
+async fn only_topic(
+    broker: &Arc<Broker>,
+    visible: Visibility,
+    group: &str,
+    history: History,
+) -> Result<String, Rejection> {
+    let mut topics: BTreeSet<String> = broker.with(|core| core.node().topics_read_by(group));
+    let found = read_off_worker(Arc::clone(broker), move |_| {
+        topics.extend(history.events().map(|event| event.topic));
+        topics.retain(|name| !name.is_empty() && visible.topic(name));
+        Ok(Vec::from_iter(topics))
+    });
+    let text = match &found.await?[..] {
+        [only] => return Ok(only.clone()),
+        [] => format!("the history of group {group:?} has no topic; name one"),
+        [first, second, ..] => {
+            format!("group {group:?} has read several topics, such as {first} and {second}; name one")
+        }
+    };
+    Err(bad_request(&text).into())
+}
+
+impl Question {
+    /// Returns the partitions to look in, each with the assumption that leads to it.
+    fn partitions(&self, topic: &str, count: usize) -> Result<Vec<(i32, &'static str)>, Rejection> {
+        if let Some(partition) = self.partition.or((count == 1).then_some(0)) {
+            return Ok(vec![(partition, "")]);
+        }
+        let Some(key) = self.key.as_ref().filter(|_| self.offset.is_none()) else {
+            let text =
+                format!("topic {topic} has {count} partitions; name that of the offset, as in {topic}:0");
+            return Err(bad_request(&text).into());
+        };
+        let by_java = partition_of_key(key.as_bytes(), count);
+        let mut crc = flate2::Crc::new();
+        crc.update(key.as_bytes());
+        let by_librdkafka = (crc.sum() as usize).checked_rem(count).unwrap_or(0) as i32;
+        if by_java == by_librdkafka {
+            return Ok(vec![(
+                by_java,
+                "If the producer has the default partitioner of Java or librdkafka: ",
+            )]);
+        }
+        Ok(vec![
+            (by_java, "If the producer has Java's default partitioner: "),
+            (
+                by_librdkafka,
+                "If the producer has librdkafka's default partitioner: ",
+            ),
+        ])
+    }
+}
+
+async fn look_up(
+    broker: &Arc<Broker>,
+    group: &str,
+    topic: &str,
+    partition: i32,
+    question: Question,
+) -> Result<PartitionOwners, Rejection> {
+    let tp: (TopicId, i32) = key_of(broker, topic, partition)?;
+    let reader = broker.with(|core| LogReader::of(core.node(), tp));
+    let reader = reader.ok_or_else(|| no_partition(topic, partition))?;
+    let end = reader.end;
+    let offset = question
+        .offset
+        .map(|sent| SliceOffset::log_offset(sent, end).unwrap_or(sent));
+    if let Some(offset) = offset.filter(|offset| !(0..end).contains(offset)) {
+        return Err(bad_request(&format!(
+            "{topic}-{partition} has no offset {offset}: it ends before {end}"
+        ))
+        .into());
+    }
+    let subject = match offset {
+        Some(offset) => format!("offset {offset} of {topic}-{partition}"),
+        None => format!(
+            "key {:?} of {topic}-{partition}",
+            question.key.as_deref().unwrap_or_default()
+        ),
+    };
+    let (history, present) = broker.with(|core| {
+        let node = core.node();
+        history_of(node, group).map(|history| (history, node.groups().present_owners(group, tp)))
+    })?;
+    read_off_worker(Arc::clone(broker), move |broker| {
+        let stored = match offset.filter(|offset| *offset >= reader.start) {
+            Some(offset) => stored_slots(broker, &reader, offset)?,
+            None => None,
+        };
+        let of_key = question.key.map(|key| slot_of_key(key.as_bytes()));
+        let slot_of = |rule| match rule {
+            SlotRule::ByBatch => stored.map(|slots| slots.by_batch).or(of_key),
+            SlotRule::ByOffset => stored.map(|slots| slots.by_offset).or(of_key),
+            SlotRule::IgnoringKeys => offset.map(slot_of_offset),
+        };
+        let lookup = Lookup {
+            trace: history.trace(tp, &present, &slot_of),
+            history,
+            subject,
+            offset,
+            at_ms: question.at_ms,
+        };
+        Ok(lookup.answer(partition))
+    })
+    .await
+}
+
+/// The slots of a record under the rules that depend on its key.
+#[derive(Clone, Copy)]
+struct RecordSlots {
+    by_batch: Slot,
+    by_offset: Slot,
+}
+
+/// Reads the slots of a record, or `None` if the log has no record there. May block.
+fn stored_slots(
+    broker: &Broker,
+    reader: &LogReader,
+    offset: Offset,
+) -> Result<Option<RecordSlots>, anabranch_engine::slices::SourceError> {
+    let first = reader.visit(broker, offset, 1, |record| {
+        ControlFlow::Break((record.offset == offset).then(|| RecordSlots {
+            by_batch: record.slot(SlotRule::ByBatch),
+            by_offset: record.slot(SlotRule::ByOffset),
+        }))
+    })?;
+    Ok(first.break_value().flatten())
+}
