@@ -198,12 +198,13 @@ impl<'a> Shares<'a> {
 
     /// Starts session timeouts, locks and retry delays at their full length, after a replay.
     pub(crate) fn recover(&mut self) {
-        self.recover_some(|_| true);
+        self.recover_some(|_| true, 0);
     }
 
-    fn recover_some(&mut self, concerns: impl Fn(&str) -> bool) {
+    fn recover_some(&mut self, concerns: impl Fn(&str) -> bool, session_grace_ms: u64) {
         for id in Vec::from_iter(self.all.groups.keys().filter(|id| concerns(id)).cloned()) {
-            let settings = self.settings(&id);
+            let mut settings = self.settings(&id);
+            settings.session_timeout_ms = settings.session_timeout_ms.saturating_add(session_grace_ms);
             for member in Vec::from_iter(self.all.groups[&id].members.keys().cloned()) {
                 self.keep_alive(&id, &member, &settings);
             }

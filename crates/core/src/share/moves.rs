@@ -41,11 +41,10 @@ impl Shares<'_> {
         has_locks
     }
 
-    /// Recovers the groups of a parcel that was just applied. Their timers begin after `grace_ms`.
+    /// Recovers groups that another owner has served. The sessions of their members begin after `grace_ms`.
+    ///
+    /// Locks and retry delays begin now: the former owner can have granted no lock that ends later.
     pub fn recover_arrived(&mut self, ids: &BTreeSet<String>, grace_ms: u64) {
-        let now_ms = self.now.mono_ms;
-        self.now.mono_ms = now_ms.saturating_add(grace_ms);
-        self.recover_some(|id| ids.contains(id));
-        self.now.mono_ms = now_ms;
+        self.recover_some(|id| ids.contains(id), grace_ms);
     }
 }

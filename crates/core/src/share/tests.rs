@@ -217,6 +217,23 @@ fn a_retry_waits_twice_as_long_each_time_and_its_key_waits_with_it() {
 }
 
 #[test]
+fn the_grace_of_a_takeover_lengthens_sessions_and_no_lock() {
+    let mut world = World::new(&[ORDERED], [7, 7]);
+    assert_eq!(world.fetch(0), [(0, 1)]);
+    world.wait(6_000);
+    let ids = ["g".to_owned()].into();
+    world.node.shares_mut(world.now).recover_arrived(&ids, 45_000);
+    world.wait(29_999);
+    assert_eq!(world.fetch(1), []);
+    world.wait(1);
+    assert_eq!(world.fetch(1), [(0, 2)]);
+    world.wait(59_999);
+    assert_eq!(world.node.shares().groups["g"].members.len(), 2);
+    world.wait(1);
+    assert_eq!(world.node.shares().groups["g"].members.len(), 0);
+}
+
+#[test]
 fn an_ordered_lock_outlasts_its_connection_and_a_restart_until_it_expires() {
     let mut world = World::new(&[ORDERED], [7, 7]);
     assert_eq!(world.fetch(0), [(0, 1)]);

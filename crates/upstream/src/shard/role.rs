@@ -299,6 +299,11 @@ impl<D: Driver> Supervisor<'_, D> {
             core.outcomes.push(core.engine.update(core.now, journaled).1);
             core.outcomes.push(core.engine.note_retention_clock(core.now));
             core.outcomes.push(core.engine.resume_slices(core.now));
+            if grace_ms > 0 {
+                // The engine was opened with all its timers after the grace, which is meant only for sessions.
+                let ids = core.node().shares().groups().keys().cloned().collect();
+                core.share(|shares| shares.recover_arrived(&ids, grace_ms));
+            }
             unreported.end(&shard, core);
         });
         let observed = Arc::new(shard.clone());
