@@ -71,6 +71,12 @@ impl History {
         self.times.last().copied().unwrap_or(0.0)
     }
 
+    /// Returns for how many seconds of the watch a log has had an offset; `None` if no round has seen it.
+    pub fn seconds_with(&self, at: &Partition, offset: u64) -> Option<f64> {
+        let round = self.logs.get(at)?.ends.first_round_above(offset);
+        Some(self.seconds() - self.times.get(round)?)
+    }
+
     pub(crate) fn last_round(&self) -> usize {
         self.times.len().saturating_sub(1)
     }

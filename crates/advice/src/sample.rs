@@ -121,7 +121,7 @@ impl Samples {
     }
 
     /// Estimates the records at these offsets. Without a sample each offset counts as one.
-    pub(crate) fn records_in(&self, at: &Partition, offsets: &Range<u64>) -> f64 {
+    pub fn records_in(&self, at: &Partition, offsets: &Range<u64>) -> f64 {
         match self.partitions.get(at) {
             Some(sample) => sample.records_in(offsets),
             None => offsets.end.saturating_sub(offsets.start) as f64,

@@ -16,6 +16,9 @@ pub type Partition = (String, i32);
 /// An offset or an error code for each partition.
 type Offsets = BTreeMap<Partition, Result<i64, i16>>;
 
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
+
 impl Client {
     /// Asks the leaders for the first offset at or after each time: -2 is the start of the log, -1 its high watermark.
     ///
@@ -24,11 +27,30 @@ impl Client {
     /// # Errors
     /// A leader cannot be reached until the timeout.
     pub async fn list_offsets(&mut self, times: &BTreeMap<Partition, i64>) -> Result<Offsets, Error> {
+        self.list_isolated(times, READ_UNCOMMITTED).await
+    }
+
+    /// Asks the leaders for the last stable offsets, at which the oldest open transactions begin.
+    ///
+    /// # Errors
+    /// A leader cannot be reached until the timeout.
+    pub async fn last_stable_offsets(&mut self, partitions: &[Partition]) -> Result<Offsets, Error> {
+        let times = partitions.iter().map(|at| (at.clone(), -1)).collect();
+        self.list_isolated(&times, READ_COMMITTED).await
+    }
+
+    async fn list_isolated(
+        &mut self,
+        times: &BTreeMap<Partition, i64>,
+        isolation_level: i8,
+    ) -> Result<Offsets, Error> {
         let mut attempts = Attempts::new(&self.router.config);
         let unasked = |at: &Partition| (at.clone(), Err(ErrorCode::LeaderNotAvailable.code()));
         let mut offsets: Offsets = times.keys().map(unasked).collect();
         loop {
-            let asked = self.ask_leaders(times, &mut offsets, attempts.limit()).await;
+            let asked = self
+                .ask_leaders(times, isolation_level, &mut offsets, attempts.limit())
+                .await;
             let is_final = match &asked {
                 Ok(()) => !offsets.values().any(|offset| offset.is_err_and(is_moved)),
                 Err(error) => !error.kind.is_transient(),
@@ -42,6 +64,7 @@ impl Client {
     async fn ask_leaders(
         &mut self,
         times: &BTreeMap<Partition, i64>,
+        isolation_level: i8,
         offsets: &mut Offsets,
         limit: Limit,
     ) -> Result<(), Error> {
@@ -78,6 +101,7 @@ impl Client {
             };
             let request = ListOffsetsRequest {
                 replica_id: -1,
+                isolation_level,
                 topics: topics.into_iter().map(topic).collect(),
                 ..Default::default()
             };

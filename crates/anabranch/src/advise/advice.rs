@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::obstacles::{Catalog, Obstacle};
+use super::transactions::{Barrier, OpenTransactions};
 use super::watch::WatchedGroup;
 use super::{Options, summary};
 use crate::client::{SHARE, STREAMS};
@@ -125,6 +126,7 @@ pub(super) struct Advice {
 pub(super) struct Advisor<'a> {
     pub(super) options: &'a Options,
     pub(super) samples: &'a Samples,
+    pub(super) transactions: &'a OpenTransactions,
     pub(super) catalog: &'a Catalog,
     pub(super) registry: Option<&'a Registry>,
     pub(super) bootstrap: &'a str,
@@ -183,7 +185,43 @@ impl Advisor<'_> {
             advice.summary += ". Whether that is safe depends on the connector";
         }
         advice.next = self.next(&advice, load, &assessment, is_sink);
+        if let Some(barrier) = self.transactions.ahead_of(load, self.samples) {
+            self.name_transaction(&mut advice, &barrier);
+        }
         advice
+    }
+
+    /// Makes an open transaction the verdict of a running group that waits at it, and a note of any other.
+    fn name_transaction(&self, advice: &mut Advice, barrier: &Barrier) {
+        let text = &barrier.text;
+        let depends_on_progress = !matches!(
+            advice.verdict,
+            Verdict::CannotBeSplit | Verdict::AlreadyMoved | Verdict::NoMembers
+        );
+        if !barrier.is_reached || !depends_on_progress {
+            advice.notes.push(format!(
+                "members with isolation.level=read_committed cannot pass {text}"
+            ));
+            return;
+        }
+        advice.verdict = Verdict::Unknown;
+        advice.summary = format!(
+            "waits for {text}. Members with isolation.level=read_committed cannot pass it, with or without splitting"
+        );
+        advice.estimates.clear();
+        advice.next = vec![
+            "# have the producer commit or abort its transaction:".to_owned(),
+            format!("anabranch txn list {}", self.connection_flags()),
+        ];
+    }
+
+    fn connection_flags(&self) -> String {
+        let file = if self.has_properties {
+            " --command-config FILE"
+        } else {
+            ""
+        };
+        format!("-b {}{file}", argument(self.bootstrap))
     }
 
     fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment, is_sink: bool) -> Vec<String> {
@@ -195,12 +233,12 @@ impl Advisor<'_> {
             "first in one member, then in all"
         };
         let (group, bootstrap) = (argument(&advice.group), argument(self.bootstrap));
-        let (client_file, node_file) = if self.has_properties {
-            (" --command-config FILE", " --set upstream.config=FILE")
+        let node_file = if self.has_properties {
+            " --set upstream.config=FILE"
         } else {
-            ("", "")
+            ""
         };
-        let here = format!("-b {bootstrap}{client_file}");
+        let here = self.connection_flags();
         let with_rate = format!("anabranch advise {here} --rate RECORDS_PER_SECOND {group}");
         let standing = match assessment.finding {
             Finding::Unknown(Doubt::Reader(index)) => Some(load.readers[index].standing),

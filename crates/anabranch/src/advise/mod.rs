@@ -11,6 +11,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod text;
+mod transactions;
 mod watch;
 
 use std::cmp::Reverse;
@@ -178,6 +179,7 @@ fn advise(
         return crate::topic::merge(failures);
     }
     let history = &watched.history;
+    let transactions = transactions::OpenTransactions::read(admin, history)?;
     let loads = |samples: &Samples| {
         let groups = watched.groups.iter();
         Vec::from_iter(groups.map(|group| GroupLoad::of(history, &group.history, options.rate, samples)))
@@ -198,6 +200,7 @@ fn advise(
     let advisor = Advisor {
         options,
         samples: &samples,
+        transactions: &transactions,
         catalog: &Catalog::read(admin, history.logs.keys().map(|at| at.topic.as_str()))?,
         registry,
         bootstrap: connection.broker(),

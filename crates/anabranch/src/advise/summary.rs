@@ -28,7 +28,7 @@ pub(super) fn verdict(
         return (Verdict::AlreadyMoved, "is served by Anabranch already".to_owned());
     }
     match advice.obstacles.iter().find(|one| !one.lifted_by_enable) {
-        Some(obstacle) if !advice.partitions.is_empty() => {
+        Some(obstacle) if !advice.partitions.is_empty() || advice.members == 0 => {
             let remedy = on_kafka(load, assessment).map(|words| format!("{words}; it "));
             cannot_be_split(&format!(
                 "{}cannot be split: {}",
@@ -38,7 +38,8 @@ pub(super) fn verdict(
         }
         None if advice.members == 0 => (
             Verdict::NoMembers,
-            "has no members, so there is nothing to gain until it runs".to_owned(),
+            "has no members, and has committed nothing during the watch. Either it is stopped, or it reads with \
+             assign(), as Flink does, and cannot be split".to_owned(),
         ),
         _ => of_finding(load, assessment, advice),
     }

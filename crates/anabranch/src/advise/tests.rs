@@ -4,6 +4,7 @@ use anabranch_advice::{Fetched, History, KEY_SCHEMA_HEADER, Partition};
 use anabranch_wire::batch::BatchBuilder;
 
 use super::advice::{DrainTime, Verdict};
+use super::transactions::{OpenTransaction, OpenTransactions};
 use super::watch::WatchedGroup;
 use super::*;
 use crate::client::{GroupDescription, GroupMember, SHARE, STREAMS, TopicPartition};
@@ -27,6 +28,15 @@ fn group(members: usize, partitions: usize) -> GroupDescription {
 
 /// Advises after 100 s. Each partition has 50,000 records, which are committed at its rate.
 fn advise_with(description: GroupDescription, rates: &[i64], key: fn(u64) -> u64) -> Advice {
+    advise_beside(&OpenTransactions::default(), description, rates, key)
+}
+
+fn advise_beside(
+    transactions: &OpenTransactions,
+    description: GroupDescription,
+    rates: &[i64],
+    key: fn(u64) -> u64,
+) -> Advice {
     let mut history = History {
         times: (0..=100).map(f64::from).collect(),
         ..History::default()
@@ -61,6 +71,7 @@ fn advise_with(description: GroupDescription, rates: &[i64], key: fn(u64) -> u64
     let advisor = Advisor {
         options: &Options::default(),
         samples: &samples,
+        transactions,
         catalog: &Catalog::default(),
         registry: None,
         bootstrap: "kafka:1",
@@ -165,4 +176,42 @@ fn a_ready_made_program_is_named_with_its_settings() {
         );
     }
     assert_eq!(uniform(group(4, 1), &[100]).programs, [""; 0]);
+}
+
+#[test]
+fn an_open_transaction_is_named_unless_the_group_has_passed_it() {
+    let advise = |first_offset, rate| {
+        let at = Partition {
+            topic: "orders".to_owned(),
+            index: 0,
+        };
+        let open = OpenTransaction {
+            first_offset,
+            transactional_id: Some("checkout".to_owned()),
+        };
+        advise_beside(
+            &OpenTransactions([(at, open)].into()),
+            group(4, 1),
+            &[rate],
+            |offset| offset,
+        )
+    };
+    let blocked = advise(0, 0);
+    let words = "waits for an open transaction of \"checkout\" at offset 0 of orders-0";
+    assert!(blocked.summary.starts_with(words), "{}", blocked.summary);
+    assert_eq!(blocked.next[1], "anabranch txn list -b kafka:1");
+    for (first_offset, is_ahead) in [(40_000, true), (5_000, false)] {
+        let advice = advise(first_offset, 100);
+        assert_eq!(advice.verdict, Verdict::Gains);
+        assert_eq!(advice.notes.concat().contains("open transaction"), is_ahead);
+    }
+}
+
+#[test]
+fn a_group_without_members_may_be_a_running_reader() {
+    for (rate, verdict) in [(0, Verdict::NoMembers), (500, Verdict::CannotBeSplit)] {
+        let advice = uniform(group(0, 1), &[rate]);
+        assert_eq!(advice.verdict, verdict);
+        assert!(advice.summary.contains("assign()"), "{}", advice.summary);
+    }
 }

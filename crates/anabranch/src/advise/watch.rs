@@ -30,14 +30,14 @@ pub(super) struct Watched {
     pub(super) groups: Vec<WatchedGroup>,
 }
 
-fn partition(at: TopicPartition) -> Partition {
+pub(super) fn partition(at: TopicPartition) -> Partition {
     Partition {
         topic: at.topic,
         index: at.partition,
     }
 }
 
-fn topic_partition(at: &Partition) -> TopicPartition {
+pub(super) fn topic_partition(at: &Partition) -> TopicPartition {
     TopicPartition {
         topic: at.topic.clone(),
         partition: at.index,

@@ -82,6 +82,19 @@ impl Admin {
         Ok(offsets.collect())
     }
 
+    /// Returns the last stable offsets of partitions. One whose leader responds with an error is left out.
+    pub(crate) fn last_stable_offsets(&self, partitions: &[TopicPartition]) -> Outcome<Vec<PartitionOffset>> {
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names = Vec::from_iter(partitions.iter().map(|at| (at.topic.clone(), at.partition)));
+        let offsets = self.whole(self.run(async |client| client.last_stable_offsets(&names).await))?;
+        let offsets = offsets.into_iter().filter_map(|((topic, partition), offset)| {
+            Some(PartitionOffset::new(&topic, partition, offset.ok()?, 0))
+        });
+        Ok(offsets.collect())
+    }
+
     /// Returns the bytes that each partition takes on its leader's disk. A leader that does not say is left out.
     pub(crate) fn sizes(&self, topics: &[TopicDescription]) -> BTreeMap<TopicPartition, i64> {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
