@@ -89,13 +89,19 @@ tests:
               description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
               runbook_url: docs/operate/alerts.md
 
-  - name: a group that was left alone with its records
+  - name: a group that was left alone with its records, and one of another exporter
     interval: 1m
     input_series:
       - series: 'kafka_consumergroup_members{job="anabranch",instance="a:9099",consumergroup="g"}'
         values: "0x30"
       - series: 'kafka_consumergroup_lag_sum{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
         values: "0x5 7x25"
+      - series: 'anabranch_build_info{job="anabranch",instance="a:9099"}'
+        values: "1x30"
+      - series: 'kafka_consumergroup_members{job="kafka",instance="e:9308",consumergroup="other"}'
+        values: "0x30"
+      - series: 'kafka_consumergroup_lag_sum{job="kafka",instance="e:9308",consumergroup="other",topic="t"}'
+        values: "7x30"
     alert_rule_test:
       - eval_time: 15m
         alertname: AnabranchGroupWithoutMembers

@@ -93,7 +93,7 @@ groups:
           severity: warning
         annotations:
           summary: "Group {{ $labels.consumergroup }} has committed nothing in a partition of {{ $labels.topic }} for {{ $value | humanizeDuration }}"
-          description: "Records wait there, and the group has members. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
+          description: "Records wait there, and the group has members, or they keep restarting. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
           runbook_url: docs/operate/alerts.md
 
       # The series begins with the first loss, which is no increase.
@@ -116,8 +116,9 @@ groups:
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
           runbook_url: docs/operate/alerts.md
 
+      # kafka_exporter has series of the same names.
       - alert: AnabranchGroupWithoutMembers
-        expr: kafka_consumergroup_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (kafka_consumergroup_lag_sum) > 0
+        expr: kafka_consumergroup_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (kafka_consumergroup_lag_sum) > 0 and on (job, instance) anabranch_build_info
         for: 15m
         labels:
           severity: warning

@@ -13,7 +13,7 @@ import { loadRecord } from "./record.js";
 /**
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
- * @typedef {Address & { may_read: boolean }} Stall
+ * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
  * @typedef {Address & { key: Text | null, text: string }} HotKey
  * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], custody_text?: string }} Health
  */
@@ -47,7 +47,7 @@ export function healthBanner(group) {
       const pieces = visible(health.action ?? "").split("`");
       if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
       // Rows stay while they name the same records, so that their buttons keep the focus.
-      const wanted = JSON.stringify([health.stalls, health.hot_keys].map((all) => all.map(recordLink)));
+      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
       shownRows = wanted;
       health.hot_keys.forEach((hot, at) => put(rows.querySelectorAll(".hot")[at], health.summary.includes(hot.text) ? "" : `A hot key: ${hot.text}.`));
@@ -67,7 +67,8 @@ export function healthBanner(group) {
  */
 function stallRow(group, stall) {
   const open = stall.may_read ? h("a", { href: recordLink(stall) }, "Open the record") : copyButton(() => cli.record(stall));
-  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, button("Skip…", () => skipDialog(group, stall)));
+  const skip = stall.at_gap ? null : button("Skip…", () => skipDialog(group, stall));
+  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, skip);
 }
 
 /** @param {HotKey} hot */

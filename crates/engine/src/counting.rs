@@ -39,6 +39,17 @@ pub struct CountTask {
 }
 
 impl CountTask {
+    /// Returns the log that is counted.
+    pub fn log(&self) -> LogId {
+        self.log
+    }
+
+    /// Returns the result of this task, if `counted` has it.
+    pub fn result(&self, counted: &Counted) -> Option<SlotCounts> {
+        let wanted = &self.wanted;
+        counted.records_by_rule((wanted.topic, wanted.partition), wanted.from, wanted.rule)
+    }
+
     fn tally_key(&self) -> (LogId, SlotRule) {
         (self.log, self.wanted.rule)
     }

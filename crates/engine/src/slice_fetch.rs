@@ -361,6 +361,20 @@ impl<J: Appender> Engine<J> {
         (look, outcome)
     }
 
+    /// Notes which whole partitions are fetched on a connection. Returns whether it has last fetched a slice of one.
+    pub(crate) fn returns_from_slice(&mut self, connection: Connection, look: &Look) -> bool {
+        if !self.node.groups().has_fetched_slices(connection) {
+            return false;
+        }
+        let mut returns = false;
+        for seen in look.iter().flatten().filter(|seen| seen.part == Part::Whole) {
+            if let Some(key) = self.node.log(seen.log).map(|log| (log.topic(), log.partition())) {
+                returns |= self.node.groups_mut().0.whole_fetched(connection, key);
+            }
+        }
+        returns
+    }
+
     /// Notes which slices are fetched on a connection, by a request that waits so many milliseconds if it finds nothing; see
     /// [`Coordinator::slice_fetched`].
     ///

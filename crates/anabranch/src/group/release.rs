@@ -178,7 +178,7 @@ struct Blocker {
     /// Its offset and partition, in words.
     place: String,
     /// What an operator can do, the least costly first.
-    ways_out: [String; 3],
+    ways_out: Vec<String>,
 }
 
 impl Blocker {
@@ -187,16 +187,24 @@ impl Blocker {
         let id = output::argument(&health.group);
         let flags = format!("{}{}", url.broker_flags(), url.listener_flag());
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
+        let mut ways_out = if stall.at_gap {
+            // After a restart or a skip, the member would stall at the next gap.
+            Vec::new()
+        } else {
+            vec![
+                "fix or restart the member, whose log shows whether a record fails".to_owned(),
+                format!(
+                    "if this one does, skip the record: `anabranch group skip{flags} {id} {topic}:{partition} {offset}`"
+                ),
+            ]
+        };
+        ways_out.push(format!(
+            "deliver about {} again: `anabranch group release --force{flags} {id}`",
+            committed_records(custody.repeated_records)
+        ));
         Some(Self {
             place: format!("offset {offset} of {topic}-{partition}"),
-            ways_out: [
-                "fix or restart the member, whose log shows the record that fails".to_owned(),
-                format!("skip the record: `anabranch group skip{flags} {id} {topic}:{partition} {offset}`"),
-                format!(
-                    "deliver about {} again: `anabranch group release --force{flags} {id}`",
-                    committed_records(custody.repeated_records)
-                ),
-            ],
+            ways_out,
         })
     }
 }

@@ -43,10 +43,10 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     };
     let mut lines = vec![health.summary.clone()];
     lines.extend(health.action.clone());
-    for stall in &health.stalls {
+    for stall in health.stalls.iter().filter(|stall| !stall.at_gap) {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(
-            "  {} prints the record; `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",
+            "  {} prints the record. Only if the member's log shows that it fails: `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",
             print(topic, partition, offset, "json")
         ));
     }

@@ -256,4 +256,20 @@ impl Coordinator {
     fn positions<'a>(&'a self, group: &'a str) -> Positions<'a> {
         self.elastic().ownership.positions(self.model().view(group))
     }
+
+    /// Returns those of the members that are `stalled` in a partition which seem to wait for offsets of other slices.
+    pub fn stalled_at_gaps(&self, group: &str, key: TopicPartition, stalled: &[&str]) -> Vec<String> {
+        self.elastic()
+            .stalled_at_gaps(self.model().view(group), key, stalled)
+    }
+
+    /// Returns whether a connection has ever fetched a slice. Only then does it need [`Self::whole_fetched`].
+    pub fn has_fetched_slices(&self, connection: Connection) -> bool {
+        self.elastic().clients.has_fetched_slices(connection)
+    }
+
+    /// Notes a Fetch of a whole partition. Returns whether the connection's Fetch of it before was of a slice.
+    pub fn whole_fetched(&mut self, connection: Connection, key: TopicPartition) -> bool {
+        self.inner.parts_mut().1.clients.whole_fetched(connection, key)
+    }
 }

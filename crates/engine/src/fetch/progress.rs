@@ -163,6 +163,10 @@ impl Progress {
         } else if now_ms < wake_ms && look == self.look {
             return (Step::Park(wake_ms), outcome);
         }
+        // Until this response, librdkafka reports the end of the slice minus a log offset as its lag.
+        if engine.returns_from_slice(at.caller.connection, &look) {
+            self.deadline_ms = self.deadline_ms.min(now_ms);
+        }
         (self.look, self.looked_ms) = (look, now_ms);
         self.watched = engine.watched(&self.look);
         let wait_ms = self.deadline_ms.saturating_sub(now_ms);

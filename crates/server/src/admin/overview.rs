@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
-use anabranch_core::cursor::{ChainState, Cursor};
+use anabranch_core::cursor::ChainState;
 use anabranch_core::elastic::{MemberState, MemberView, Snapshot};
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
@@ -308,7 +308,7 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
         row.partitions += 1;
         row.lag = row.lag.saturating_add(progress.lag());
         done = done.saturating_add(progress.committed);
-        if let Cursor::Divided(cursor) = progress.cursor {
+        if let Some(cursor) = progress.split {
             row.divided += 1;
             let chains = cursor.chains().map(|(_, chain)| chain);
             let held = chains.filter(|chain| chain.state() == ChainState::Held);

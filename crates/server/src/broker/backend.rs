@@ -213,6 +213,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(KafkaOffsets::new()) })
     }
 
+    /// Returns the latest known offsets of the groups whose members have left, and whose cursors the engine has dropped.
+    fn offsets_of_empty_groups(&self) -> Vec<(String, Arc<KafkaOffsets>)> {
+        Vec::new()
+    }
+
     /// Runs background work on a group, unless or until the group leaves for another node.
     fn while_group_stays<'a>(&self, _group: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {
         work

@@ -1,6 +1,5 @@
 //! Finds out whether the broker, and not its members, limits a group.
 
-use anabranch_core::cursor::Cursor;
 use anabranch_core::ids::LogId;
 
 use super::Broker;
@@ -37,7 +36,7 @@ impl From<Progress<'_>> for PartitionLag {
         Self {
             log: progress.log,
             records: progress.lag(),
-            is_split: matches!(progress.cursor, Cursor::Divided(_)),
+            is_split: progress.split.is_some(),
         }
     }
 }

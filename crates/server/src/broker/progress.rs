@@ -5,11 +5,13 @@
 
 use std::ops::RangeBounds;
 
-use anabranch_core::cursor::Cursor;
+use anabranch_core::cursor::{Cursor, Divided};
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::log::Log;
 use anabranch_core::meta::Topic;
 use anabranch_core::node::Node;
+
+use super::backend::KafkaOffsets;
 
 /// A group in a partition that it has a committed offset in.
 #[derive(Clone, Copy)]
@@ -20,7 +22,8 @@ pub(crate) struct Progress<'a> {
     /// First offset that is there, and high watermark; 0 if there is no such partition any more.
     pub(crate) start: Offset,
     pub(crate) end: Offset,
-    pub(crate) cursor: &'a Cursor,
+    /// The cursor, if the partition is split.
+    pub(crate) split: Option<&'a Divided>,
     /// The committed offset that others see.
     pub(crate) committed: Offset,
     found: Option<&'a Log>,
@@ -30,8 +33,12 @@ impl Progress<'_> {
     /// Records from the committed offset to the end of the partition; what was deleted unread does not count, nor
     /// do transaction markers and aborted records.
     pub(crate) fn lag(&self) -> u64 {
-        self.found
-            .map_or(0, |log| log.records_between(self.committed, self.end))
+        self.records_from(self.committed)
+    }
+
+    /// Counts the records from an offset on, as [`Self::lag`] does.
+    pub(crate) fn records_from(&self, offset: Offset) -> u64 {
+        self.found.map_or(0, |log| log.records_between(offset, self.end))
     }
 }
 
@@ -42,19 +49,34 @@ pub(crate) fn of<'a>(
     keys: impl RangeBounds<(TopicId, i32)>,
 ) -> impl Iterator<Item = Progress<'a>> {
     let committed = node.groups().committed_in(group, keys);
-    committed.filter_map(|((topic, partition), cursor, committed)| {
-        let topic = node.topic_by_id(topic)?;
-        let id = topic.log(partition);
-        let log = id.and_then(|id| node.log(id));
-        Some(Progress {
-            topic,
-            partition,
-            log: id,
-            start: log.map_or(0, Log::start),
-            end: log.map_or(0, Log::high_watermark),
-            cursor,
-            committed,
-            found: log,
-        })
+    committed.filter_map(|(key, cursor, committed)| {
+        let mut progress = unsplit(node, key, committed)?;
+        if let Cursor::Divided(split) = cursor {
+            progress.split = Some(split);
+        }
+        Some(progress)
+    })
+}
+
+/// Iterates over a group's progress by its offsets in Kafka; topics that are gone are left out.
+pub(crate) fn in_kafka<'a>(node: &'a Node, offsets: &'a KafkaOffsets) -> impl Iterator<Item = Progress<'a>> {
+    offsets
+        .iter()
+        .filter_map(|(key, committed)| unsplit(node, *key, *committed))
+}
+
+fn unsplit(node: &Node, key: (TopicId, i32), committed: Offset) -> Option<Progress<'_>> {
+    let topic = node.topic_by_id(key.0)?;
+    let id = topic.log(key.1);
+    let log = id.and_then(|id| node.log(id));
+    Some(Progress {
+        topic,
+        partition: key.1,
+        log: id,
+        start: log.map_or(0, Log::start),
+        end: log.map_or(0, Log::high_watermark),
+        split: None,
+        committed,
+        found: log,
     })
 }

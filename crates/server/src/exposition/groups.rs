@@ -16,13 +16,14 @@ rows! {
     OFFSET_SUM: Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup", "topic"] "Sum of the committed offsets of the topic's partitions";
     LAG: Gauge "kafka_consumergroup_lag" ["consumergroup", "topic", "partition"] "Records from the committed offset to the end of the partition";
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
+    UNPROCESSED: Gauge "anabranch_group_unprocessed_records" ["consumergroup", "topic"] "The lag without the records that faster slices have committed; for split partitions an estimate, by how their records were last seen to be spread over the slots";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a slice of one";
-    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read what is unread, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; no more than it has while `anabranch_group_bottleneck` is set; 0 if there is nothing to read";
+    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set; 0 if there is nothing to read";
     BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of a `kafka-quota`, its own `read-rate` or its `cpu`; else absent";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
     GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
-    STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, as seen by scrapes; of the partition where that is longest";
+    STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, or members that keep returning and leaving, as seen by scrapes; of the partition where that is longest";
     HOTTEST: Gauge "anabranch_group_hottest_slot_share" ["consumergroup", "topic"] "Part of the unread records of a split partition that lies in its fullest slot, which one member must read alone: 0 to 1; of the partition where it is largest, as counted after the scrape before; absent below 100 records";
     SHARING: Gauge "anabranch_group_sharing_members" ["consumergroup", "topic", "partition"] "Members that share a split partition; absent while it is unsplit";
     MOVING: Gauge "anabranch_group_moving_slots" ["consumergroup", "topic", "partition"] "Of the 4,096 slots of a split partition, those in transit from one member to another";
@@ -65,6 +66,12 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
         sums(&OFFSET_SUM, scrape, |place| place.committed),
         places(&LAG, scrape, |place| Some(place.lag.into())),
         sums(&LAG_SUM, scrape, |place| place.lag),
+        UNPROCESSED.with(outlook.topics.iter().map(|((group, topic), found)| {
+            (
+                vec![group.clone(), topic.clone()],
+                Value::Count(found.unprocessed),
+            )
+        })),
         IDLE.with(
             scrape
                 .groups
@@ -150,6 +157,7 @@ mod tests {
             end: 12,
             log: None,
             division: (partition == 0).then_some((3, 17)),
+            ..Place::default()
         }
     }
 
@@ -162,6 +170,7 @@ mod tests {
                 room: 8,
                 member_per_s: None,
                 places: (0..partitions).map(place).collect(),
+                ..Group::default()
             }],
             ..Scrape::default()
         }

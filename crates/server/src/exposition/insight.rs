@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::elastic::{DividedView, Reading, Snapshot};
+use anabranch_core::elastic::{DividedView, Reading, SlotCounts, Snapshot};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::METRIC_SERIES_MAX;
-use anabranch_engine::counting::CountTask;
+use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::{SLOTS, Slot};
 
@@ -139,6 +139,9 @@ fn count(insight: &Insight, broker: &Broker, group: &str) {
             return;
         }
     };
+    insight
+        .trends()
+        .learn_counts(group, longest_counts(&tasks, &counted));
     if let Some((snapshot, _)) = broker.look_at(group, &counted) {
         let shares = hottest(&snapshot);
         // A member that committed meanwhile may have made the count useless.
@@ -147,6 +150,19 @@ fn count(insight: &Insight, broker: &Broker, group: &str) {
         }
         insight.trends().learn_hottest(group, shares);
     }
+}
+
+/// Returns the count with the most records of each log, if those are enough to show how keys are spread.
+fn longest_counts(tasks: &[CountTask], counted: &Counted) -> BTreeMap<LogId, SlotCounts> {
+    let mut longest = BTreeMap::new();
+    for task in tasks {
+        if let Some(counts) = task.result(counted)
+            && counts.total() >= longest.get(&task.log()).map_or(RECORDS_MIN, SlotCounts::total)
+        {
+            longest.insert(task.log(), counts);
+        }
+    }
+    longest
 }
 
 /// The share of the slot with the most unread records in a partition, for each topic that has divided partitions the
@@ -169,7 +185,7 @@ fn hottest(snapshot: &Snapshot) -> BTreeMap<String, f64> {
 /// `None` if not all of it was counted, or there is too little to tell.
 fn hottest_of(divided: &DividedView) -> Option<f64> {
     let mut records = vec![0_u64; SLOTS];
-    let mut add = |counts: &anabranch_core::elastic::SlotCounts| {
+    let mut add = |counts: &SlotCounts| {
         for slot in (0..SLOTS as u16).filter_map(Slot::new) {
             if let Some(sum) = records.get_mut(slot.index()) {
                 *sum = sum.saturating_add(counts.get(slot));
@@ -192,7 +208,7 @@ fn hottest_of(divided: &DividedView) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anabranch_core::elastic::{ShareCounts, ShareView, SlotCounts};
+    use anabranch_core::elastic::{ShareCounts, ShareView};
 
     fn share(counts: Option<&[(u16, u64)]>) -> ShareView {
         let exact = |counts: &[(u16, u64)]| {

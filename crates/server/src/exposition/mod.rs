@@ -34,11 +34,13 @@ mod scrape;
 mod security;
 mod shard;
 mod share_groups;
+mod stall_clock;
 mod storage;
 mod text;
 mod topics;
 mod transactions;
 mod trend;
+mod unprocessed;
 
 pub(crate) use insight::Insight;
 pub use reference::metrics_page;
@@ -96,7 +98,7 @@ pub(crate) async fn handle(
     let format = Format::of(accept.unwrap_or_default());
     // With many partitions all this takes long, and a worker's connections would wait.
     let taker = Arc::clone(&broker);
-    let Some(scrape) = on_thread(move || Scrape::take(&taker)).await else {
+    let Some(mut scrape) = on_thread(move || Scrape::take(&taker)).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     let is_serving = match broker.backend.confirm_scrape(scrape.after).await {
@@ -105,6 +107,7 @@ pub(crate) async fn handle(
     };
     let render = move || {
         let mut outlook = if is_serving {
+            unprocessed::mark_stalls(&admin, &broker, &mut scrape);
             insight.look(&broker, &scrape)
         } else {
             Outlook::default()

@@ -1,17 +1,20 @@
 //! One look at topics and groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::ControlFlow;
 
-use anabranch_core::cursor::{ChainState, Cursor};
+use anabranch_core::cursor::{ChainState, Divided};
 use anabranch_core::elastic::{Gain, Totals};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
 use anabranch_core::node::is_internal;
 use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
+use anabranch_core::slots::SlotSet;
 
+use super::unprocessed::{SlotLag, slot_lags};
+use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
 use crate::broker::progress::{self, Progress};
 use crate::broker::{Broker, Core};
@@ -48,10 +51,13 @@ pub(super) struct Topic {
 }
 
 /// A group.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Group {
     pub(super) id: String,
     pub(super) members: usize,
+    pub(super) stalled_members: usize,
+    /// When its last member left, in milliseconds since 1970; `None` if that is not known.
+    pub(super) empty_since_ms: Option<i64>,
     /// Members that hold no partition; `None` where a client assigns them and the broker does not know.
     pub(super) idle: Option<usize>,
     /// Members that could have work, if each of its topics is divided as far as it may be.
@@ -63,7 +69,7 @@ pub(super) struct Group {
 }
 
 /// A partition as a group has read it.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Place {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -77,6 +83,10 @@ pub(super) struct Place {
     pub(super) log: Option<LogId>,
     /// If it is divided: how many members share it, and how many slots are on their way between them.
     pub(super) division: Option<(usize, usize)>,
+    /// Empty unless it is split.
+    pub(super) slot_lags: Vec<SlotLag>,
+    /// The slots of stalled members.
+    pub(super) stalled: Option<Box<SlotSet>>,
 }
 
 /// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
@@ -89,7 +99,7 @@ struct Position {
     topic: Option<TopicId>,
 }
 
-/// Units of work of a group beside its members and offsets.
+/// Units of work of a group beside its members and offsets, and of a slice.
 const GROUP_UNITS: usize = 4;
 
 impl Scrape {
@@ -117,10 +127,39 @@ impl Scrape {
             }
             ControlFlow::Continue(())
         });
+        // After the cursors: the back end copies an offset before the engine drops it.
+        for (id, offsets) in broker.backend.offsets_of_empty_groups() {
+            broker.with(|core| scrape.add_offsets_in_kafka(core.node(), id, &offsets));
+        }
         scrape
             .topics
             .retain(|topic| !is_internal(&topic.name) && !broker.backend.is_elsewhere(&topic.name));
         scrape
+    }
+
+    /// Adds the partitions in which a group had no cursor, and the group if the engine has forgotten it.
+    fn add_offsets_in_kafka(&mut self, node: &Node, id: String, offsets: &KafkaOffsets) {
+        let found = self.groups.binary_search_by(|group| group.id.cmp(&id));
+        let index = found.unwrap_or_else(|index| {
+            self.groups.insert(
+                index,
+                Group {
+                    id,
+                    idle: Some(0),
+                    ..Group::default()
+                },
+            );
+            index
+        });
+        let group = &mut self.groups[index];
+        let logs = BTreeSet::from_iter(group.places.iter().map(|place| place.log));
+        let mut topics = BTreeSet::from_iter(group.places.iter().map(|place| place.topic.clone()));
+        for progress in progress::in_kafka(node, offsets).filter(|progress| !logs.contains(&progress.log)) {
+            if topics.insert(progress.topic.name.clone()) {
+                group.add_room(node, progress.topic.id);
+            }
+            group.places.push(place(node, &group.id, progress));
+        }
     }
 
     /// Looks at the next group, or at more of the last, and at up to `work` of its offsets. Returns the work done.
@@ -132,7 +171,7 @@ impl Scrape {
                 .groups
                 .last()
                 .map_or(Unbounded, |last| Excluded(last.id.as_str()));
-            let Some((id, _)) = all.range::<str, _>((from, Unbounded)).next() else {
+            let Some((id, state)) = all.range::<str, _>((from, Unbounded)).next() else {
                 position.has_all_groups = true;
                 return 0;
             };
@@ -145,9 +184,9 @@ impl Scrape {
                 id: id.clone(),
                 members: members.len(),
                 idle: idle.sum(),
-                room: 0,
+                empty_since_ms: state.empty_since_ms,
                 member_per_s: node.groups().member_rate(id),
-                places: Vec::new(),
+                ..Group::default()
             });
         }
         let Some((state, group)) = self
@@ -157,21 +196,21 @@ impl Scrape {
         else {
             return done;
         };
-        let (from, topics) = (after.map_or(Unbounded, Excluded), node.partitions());
+        let from = after.map_or(Unbounded, Excluded);
         let (mut last, mut cursors) = (after, 0);
         for (key, _) in state.cursors.range((from, Unbounded)).take(work) {
             if last.replace(*key).is_none_or(|(topic, _)| topic != key.0) {
-                let more = room(node, &topics, &group.id, key.0, group.members == 0);
-                let limit = node.groups().downstream_limit(&group.id);
-                group.room = group.room.saturating_add(more).min(limit.unwrap_or(u64::MAX));
+                group.add_room(node, key.0);
             }
             cursors += 1;
         }
         position.cursor = last.filter(|_| cursors == work);
         let keys = (from, position.cursor.map_or(Unbounded, Included));
-        group
-            .places
-            .extend(progress::of(node, &group.id, keys).map(place));
+        for progress in progress::of(node, &group.id, keys) {
+            let place = place(node, &group.id, progress);
+            done += place.slot_lags.len() * GROUP_UNITS;
+            group.places.push(place);
+        }
         done + cursors
     }
 
@@ -223,6 +262,14 @@ impl Scrape {
     }
 }
 
+impl Group {
+    fn add_room(&mut self, node: &Node, topic: TopicId) {
+        let more = room(node, &node.partitions(), &self.id, topic, self.members == 0);
+        let limit = node.groups().downstream_limit(&self.id);
+        self.room = self.room.saturating_add(more).min(limit.unwrap_or(u64::MAX));
+    }
+}
+
 /// Members that could have work in a topic: one for each partition, or as many as may share each of them.
 fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_empty: bool) -> u64 {
     let found = topics.by_id(topic);
@@ -242,7 +289,7 @@ fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_em
     }
 }
 
-fn place(progress: Progress<'_>) -> Place {
+fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
     Place {
         topic: progress.topic.name.clone(),
         partition: progress.partition,
@@ -251,7 +298,9 @@ fn place(progress: Progress<'_>) -> Place {
         start: progress.start,
         end: progress.end,
         log: progress.log,
-        division: division(progress.cursor),
+        division: progress.split.map(division),
+        slot_lags: slot_lags(node, group, &progress),
+        stalled: None,
     }
 }
 
@@ -262,12 +311,9 @@ impl Place {
     }
 }
 
-fn division(cursor: &Cursor) -> Option<(usize, usize)> {
-    let Cursor::Divided(divided) = cursor else {
-        return None;
-    };
+fn division(divided: &Divided) -> (usize, usize) {
     let chains = || divided.chains().map(|(_, chain)| chain);
     let held = chains().filter(|chain| chain.state() == ChainState::Held);
     let moving = chains().map(|chain| chain.transit_slots().len()).sum();
-    Some((held.count(), moving))
+    (held.count(), moving)
 }

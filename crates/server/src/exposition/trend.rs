@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_core::elastic::Workload;
+use anabranch_core::elastic::{SlotCounts, Workload};
 use anabranch_core::ids::{LogId, Now, Offset};
 
 use super::scrape::{Group, Place, Scrape};
+use super::stall_clock::StallClock;
+use super::unprocessed::fraction;
 use crate::broker::bottleneck::Bottleneck;
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
@@ -31,15 +33,31 @@ struct OfGroup {
     room: Room,
     /// Share of the hottest slot among the unread records of a topic, as last counted.
     hottest: BTreeMap<String, f64>,
+    /// How the records of split partitions are spread over their slots, as last counted.
+    counts: BTreeMap<LogId, SlotCounts>,
+    members: usize,
+    empty_since_ms: Option<i64>,
+}
+
+/// The work of a group, summed over its partitions.
+#[derive(Default)]
+struct Demand {
+    unprocessed: u64,
+    /// The unprocessed records that wait for no stalled member.
+    movable: u64,
+    /// The records that arrive for stalled members.
+    stalled_per_s: f64,
 }
 
 /// A committed offset over time.
 #[derive(Clone, Copy, Debug)]
 struct OfPlace {
     committed: Offset,
-    /// Since when it has been there with records behind it and members to read them, monotonic milliseconds; `None` if these
-    /// or those are missing.
-    since_ms: Option<u64>,
+    /// `None` without lag, and while the group is stopped.
+    stall: Option<StallClock>,
+    /// The end offset when the group's [`Speed`] was last sampled, and the records per second that had arrived until then.
+    sampled_end: Offset,
+    arrivals_per_s: f64,
     /// The newest timestamp of the batch at that offset, or at an earlier one.
     known: Option<(Offset, i64)>,
 }
@@ -111,6 +129,7 @@ pub(super) struct OfTopic {
     oldest_s: Option<f64>,
     /// For how long a committed offset has not moved that should.
     pub(super) stuck_s: f64,
+    pub(super) unprocessed: u64,
     pub(super) hottest: Option<f64>,
 }
 
@@ -126,23 +145,38 @@ impl Trends {
         let mut former = std::mem::take(&mut self.groups);
         let mut outlook = Outlook::default();
         for group in &scrape.groups {
-            let before = former.remove(&group.id).unwrap_or_default();
+            let before = former.remove(&group.id);
+            let has_emptied = before.as_ref().is_some_and(|before| before.has_emptied(group));
+            let mut before = before.unwrap_or_default();
             let mut trend = OfGroup {
                 places: BTreeMap::new(),
                 speed: before.speed.after(now.mono_ms, group),
                 room: before.room.after(now.mono_ms, group.room),
                 hottest: before.hottest,
+                counts: BTreeMap::new(),
+                members: group.members,
+                empty_since_ms: group.empty_since_ms,
             };
+            let sampled_ms = trend.speed.sampled_ms().saturating_sub(before.speed.sampled_ms());
+            let mut demand = Demand::default();
             for place in &group.places {
                 let key = (place.topic.clone(), place.partition);
+                let split_log = place.log.filter(|_| place.division.is_some());
+                let counts = split_log.and_then(|log| before.counts.remove(&log));
                 let before = before.places.get(&key).copied();
-                let one = OfPlace::after(before, now.mono_ms, group, place, &timestamp);
+                let mut one = OfPlace::after(before, sampled_ms, place, &timestamp);
+                if place.lag > 0 {
+                    one.stall = StallClock::after(one.stall, now.mono_ms, group, has_emptied);
+                }
                 let seen = outlook.topics.entry((group.id.clone(), key.0.clone()));
                 let hottest = trend.hottest.get(&key.0).copied();
                 let topic = seen.or_insert_with(|| OfTopic {
                     hottest,
                     ..OfTopic::default()
                 });
+                let unprocessed = demand.add(place, &one, counts.as_ref());
+                topic.unprocessed = topic.unprocessed.saturating_add(unprocessed);
+                trend.counts.extend(split_log.zip(counts));
                 if place.lag > 0 {
                     topic.add(&one, now);
                     if one.known.is_none_or(|(offset, _)| offset < place.from()) {
@@ -151,7 +185,7 @@ impl Trends {
                 }
                 trend.places.insert(key, one);
             }
-            let desired = trend.speed.desired(group, trend.room.members);
+            let desired = trend.speed.desired(group, &demand, trend.room.members);
             outlook
                 .desired
                 .extend(desired.map(|desired| (group.id.clone(), desired)));
@@ -174,18 +208,50 @@ impl Trends {
             group.hottest = shares;
         }
     }
+
+    /// Takes in how the records of a group's split partitions are spread over their slots.
+    pub(super) fn learn_counts(&mut self, group: &str, counts: BTreeMap<LogId, SlotCounts>) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.counts = counts;
+        }
+    }
+}
+
+impl OfGroup {
+    /// Returns whether a group has lost its last member since this scrape, perhaps one that no scrape has seen.
+    fn has_emptied(&self, group: &Group) -> bool {
+        group.members == 0 && (self.members > 0 || group.empty_since_ms > self.empty_since_ms)
+    }
+}
+
+impl Demand {
+    /// Adds a partition, and returns its unprocessed records.
+    fn add(&mut self, place: &Place, trend: &OfPlace, counts: Option<&SlotCounts>) -> u64 {
+        let unprocessed = place.unprocessed(None, counts);
+        self.unprocessed = self.unprocessed.saturating_add(unprocessed);
+        if trend.stall.is_some_and(StallClock::is_crash_loop) {
+            self.stalled_per_s += trend.arrivals_per_s;
+        } else if let Some(slots) = place.stalled.as_deref() {
+            self.stalled_per_s += trend.arrivals_per_s * fraction(slots, counts);
+            self.movable = self
+                .movable
+                .saturating_add(place.unprocessed(Some(slots), counts));
+        } else {
+            self.movable = self.movable.saturating_add(unprocessed);
+        }
+        unprocessed
+    }
 }
 
 impl OfPlace {
+    /// Continues a partition's trend. `sampled_ms` is the time that a new sample of the speed covers, or 0.
     fn after(
         before: Option<Self>,
-        now_ms: u64,
-        group: &Group,
+        sampled_ms: u64,
         place: &Place,
         timestamp: impl Fn(&Place) -> Option<i64>,
     ) -> Self {
-        let is_waiting = place.lag > 0 && group.members > 0;
-        let stood = before.filter(|before| is_waiting && before.committed == place.committed);
+        let stood = before.filter(|before| place.lag > 0 && before.committed == place.committed);
         let older = before.and_then(|before| before.known);
         // An offset that went back has older records before it.
         let older = older.filter(|(offset, _)| *offset <= place.from());
@@ -194,9 +260,17 @@ impl OfPlace {
             _ if place.lag == 0 => None,
             _ => timestamp(place).map(|at| (place.from(), at)).or(older),
         };
+        let sampled_end = before.map_or(place.end, |before| before.sampled_end);
+        let arrivals_per_s = if sampled_ms >= WINDOW_MS {
+            (place.end - sampled_end).max(0) as f64 * 1e3 / sampled_ms as f64
+        } else {
+            before.map_or(0.0, |before| before.arrivals_per_s)
+        };
         Self {
             committed: place.committed,
-            since_ms: is_waiting.then(|| stood.and_then(|before| before.since_ms).unwrap_or(now_ms)),
+            stall: stood.and_then(|before| before.stall),
+            sampled_end: if sampled_ms > 0 { place.end } else { sampled_end },
+            arrivals_per_s,
             known,
         }
     }
@@ -205,8 +279,7 @@ impl OfPlace {
 impl OfTopic {
     /// A partition with unread records.
     fn add(&mut self, place: &OfPlace, now: Now) {
-        let since_ms = place.since_ms.unwrap_or(now.mono_ms);
-        let stuck_s = now.mono_ms.saturating_sub(since_ms) as f64 / 1e3;
+        let stuck_s = place.stall.map_or(0, |clock| clock.stalled_ms(now.mono_ms)) as f64 / 1e3;
         self.stuck_s = self.stuck_s.max(stuck_s);
         // A timestamp is the producer's word: it may lie in the future.
         let age = place
@@ -254,6 +327,10 @@ impl Room {
 }
 
 impl Speed {
+    fn sampled_ms(&self) -> u64 {
+        self.before.map_or(0, |sample| sample.at_ms)
+    }
+
     fn after(mut self, now_ms: u64, group: &Group) -> Self {
         let sum = |value: fn(&Place) -> i64| group.places.iter().map(value).fold(0, i64::saturating_add);
         let now = Sample {
@@ -300,7 +377,9 @@ impl Speed {
 
     /// How many members would read what is there, and what comes, within a minute; no more than find work. Without a
     /// measured speed as many as there are, and one if there is none.
-    fn desired(&self, group: &Group, room: u64) -> Option<u64> {
+    ///
+    /// No new member could take the records of a stalled one, so those keep the present members and ask for no more.
+    fn desired(&self, group: &Group, demand: &Demand, room: u64) -> Option<u64> {
         if group.places.is_empty() {
             return None;
         }
@@ -313,12 +392,22 @@ impl Speed {
             return Some(0);
         }
         let wanted = match group.member_per_s.or(self.member_per_s) {
-            Some(member_per_s) => Workload {
-                backlog: lag.unsigned_abs(),
-                arrivals_per_s: self.arrivals_per_s,
-                member_per_s,
+            Some(member_per_s) => {
+                let all = Workload {
+                    backlog: demand.unprocessed,
+                    arrivals_per_s: self.arrivals_per_s,
+                    member_per_s,
+                };
+                let movable = Workload {
+                    backlog: demand.movable,
+                    arrivals_per_s: (self.arrivals_per_s - demand.stalled_per_s).max(0.0),
+                    member_per_s,
+                };
+                let useful = movable
+                    .members_needed()
+                    .saturating_add(group.stalled_members as u64);
+                all.members_needed().min(useful.max(group.members as u64))
             }
-            .members_needed(),
             None => group.members as u64,
         };
         Some(wanted.clamp(1, room.max(1)))

@@ -1,6 +1,10 @@
 //! Scrapes after scrapes of a made-up group.
 
+use anabranch_core::slots::SlotSet;
+use anabranch_wire::slot::Slot;
+
 use super::*;
+use crate::exposition::unprocessed::SlotLag;
 
 struct World {
     trends: Trends,
@@ -21,7 +25,7 @@ impl World {
             start: 0,
             end: 0,
             log: Some(LogId(1)),
-            division: None,
+            ..Place::default()
         };
         let group = Group {
             id: "g".to_owned(),
@@ -30,6 +34,7 @@ impl World {
             room: 4,
             member_per_s: None,
             places: vec![place],
+            ..Group::default()
         };
         let now = Now {
             mono_ms: 5_000,
@@ -57,14 +62,8 @@ impl World {
     }
 
     fn look(&mut self) -> Outlook {
-        let group = &self.group;
-        let copy = Group {
-            id: group.id.clone(),
-            places: group.places.iter().map(copy).collect(),
-            ..*group
-        };
         let scrape = Scrape {
-            groups: vec![copy],
+            groups: vec![self.group.clone()],
             ..Scrape::default()
         };
         let memory = &self.memory;
@@ -78,13 +77,6 @@ impl World {
 
     fn desired(&mut self) -> Option<u64> {
         self.look().desired.get("g").copied()
-    }
-}
-
-fn copy(place: &Place) -> Place {
-    Place {
-        topic: place.topic.clone(),
-        ..*place
     }
 }
 
@@ -271,4 +263,74 @@ fn a_group_that_the_broker_holds_up_is_to_get_no_more_members() {
     assert_eq!(outlook.desired["g"], 4);
     outlook.note_bottleneck(&world.group, Bottleneck::Cpu);
     assert_eq!(outlook.desired["g"], 2);
+}
+
+#[test]
+fn a_crash_loop_is_one_stall_although_no_scrape_sees_a_member() {
+    let mut world = World::new(0);
+    world.group.member_per_s = Some(1.0);
+    world.work(1_000, 0);
+    assert_eq!(world.desired(), Some(4));
+    for expected_s in [0.0, 300.0, 600.0, 900.0] {
+        world.pass(300);
+        world.group.empty_since_ms = Some(world.now.wall_ms);
+        assert_eq!(world.topic().stuck_s, expected_s);
+    }
+    assert_eq!(world.desired(), Some(1));
+    world.pass(599);
+    assert_eq!(world.topic().stuck_s, 1_499.0);
+    world.pass(1);
+    assert_eq!(world.topic().stuck_s, 0.0, "the group is stopped");
+    assert_eq!(world.desired(), Some(4));
+}
+
+/// Splits the partition into a slice with the first quarter of the slots and all the lag, and others with less.
+fn split(world: &mut World, others_lag: u64) -> SlotSet {
+    let quarter: SlotSet = (0..1_024).filter_map(Slot::new).collect();
+    let place = &mut world.group.places[0];
+    place.division = Some((4, 0));
+    place.slot_lags = vec![
+        SlotLag {
+            slots: quarter.clone(),
+            log_records: place.lag.unsigned_abs(),
+        },
+        SlotLag {
+            slots: SlotSet::all().difference(&quarter),
+            log_records: others_lag,
+        },
+    ];
+    quarter
+}
+
+#[test]
+fn records_that_faster_slices_have_committed_are_not_unprocessed() {
+    let mut world = World::new(4);
+    world.work(8_000, 0);
+    assert_eq!(world.topic().unprocessed, 8_000);
+    split(&mut world, 400);
+    assert_eq!(world.topic().unprocessed, 2_000 + 300);
+    let hot_key = [(0, 750), (4_000, 250)].map(|(slot, records)| (Slot::new(slot).unwrap(), records));
+    world
+        .trends
+        .learn_counts("g", [(LogId(1), SlotCounts::exact(hot_key))].into());
+    assert_eq!(world.topic().unprocessed, 6_000 + 100);
+}
+
+#[test]
+fn the_records_of_a_stalled_member_neither_add_nor_remove_members() {
+    let mut world = World::new(4);
+    world.group.room = 64;
+    world.group.member_per_s = Some(10.0);
+    world.look();
+    world.pass(600);
+    world.work(24_000, 0);
+    let quarter = split(&mut world, 0);
+    assert_eq!(world.desired(), Some(14));
+    world.group.stalled_members = 1;
+    world.group.places[0].stalled = Some(Box::new(quarter));
+    assert_eq!(world.desired(), Some(4));
+    split(&mut world, 1_600);
+    assert_eq!(world.desired(), Some(6), "the others have a backlog too");
+    world.group.places[0].stalled = Some(Box::new(SlotSet::all()));
+    assert_eq!(world.desired(), Some(4));
 }

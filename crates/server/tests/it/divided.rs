@@ -262,6 +262,7 @@ async fn lag_is_not_changed_by_a_division_and_who_shares_is_told() {
     for (name, labels, value) in [
         ("kafka_consumergroup_lag", place, RECORDS),
         ("kafka_consumergroup_lag_sum", of_topic, RECORDS),
+        ("anabranch_group_unprocessed_records", of_topic, RECORDS),
         ("anabranch_group_sharing_members", place, members.len() as i64),
         ("anabranch_group_moving_slots", place, 0),
     ] {

@@ -51,3 +51,23 @@ async fn a_parked_fetch_ends_when_its_slice_is_revoked() {
     let (found, ()) = soon(async { tokio::join!(parked, revoke) }).await;
     assert_eq!((found.error_code, values(&found).len()), (0, 0));
 }
+
+#[tokio::test]
+async fn only_the_first_fetch_of_the_log_after_a_slice_does_not_wait() {
+    let server = TestServer::start().await;
+    let members = divided(&server, LIBRDKAFKA).await;
+    let mut reader = LIBRDKAFKA.connect(&server).await;
+    let slice = reader.fetch("t", 0, members[0].1.to_wire(), 0).await;
+    assert!(slice.high_watermark > RECORDS);
+    for (mut member, _) in members {
+        member.client.call(1, &request::leave(&member.joined)).await;
+    }
+    let whole = soon(reader.fetch("t", 0, RECORDS, WAIT_MS)).await;
+    assert_eq!(whole.high_watermark, RECORDS);
+    let next = reader.fetch("t", 0, RECORDS, WAIT_MS);
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), next)
+            .await
+            .is_err()
+    );
+}

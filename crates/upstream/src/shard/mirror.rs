@@ -470,6 +470,7 @@ impl<H: Host> Mirror<H> {
 
     /// A split cursor stays: if the members come back before anybody commits in Kafka, nothing is repeated.
     pub(super) fn drop_unsplit_cursors(&self) -> Lsn {
+        super::empty_groups::remember(&self.shard, &self.group);
         drop_cursors(&self.shard, &self.group, |_, _, cursor| {
             matches!(cursor, Cursor::Plain(_))
         })

@@ -8,12 +8,14 @@
 //! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
+//! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
 //! | [`topics`], `adoption`, `topic_usage` | Kafka's topics in the state; adding many at once; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
 //! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
 
 mod adoption;
 pub mod bounds;
+pub mod empty_groups;
 pub mod group_lock;
 mod lease;
 mod mirror;
@@ -159,6 +161,7 @@ pub struct ShardState {
     runtime: Runtime,
     mark: split_mark::SplitMark,
     share_locks: share_locks::ShareLocks,
+    empty_groups: empty_groups::EmptyGroups,
     topics: topics::Directory,
     adoptions: adoption::Batches,
     earlier_losses: Mutex<truncation::EarlierLosses>,
@@ -182,6 +185,7 @@ impl ShardState {
             mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
             settings: settings.clone(),
             share_locks: share_locks::ShareLocks::default(),
+            empty_groups: empty_groups::EmptyGroups::default(),
             topics: topics::Directory::default(),
             adoptions: adoption::Batches::default(),
             earlier_losses: Mutex::default(),

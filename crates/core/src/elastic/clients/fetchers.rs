@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::Clients;
 use crate::cursor::{ChainState, SliceId, SliceOffset};
-use crate::group::Caller;
 use crate::group::model::{GroupView, TopicPartition};
+use crate::group::{Caller, Connection};
 
 impl Clients {
     /// Returns the member of a group that may have sent a Fetch. That is enough to delay or shorten the response
@@ -33,6 +33,18 @@ impl Clients {
             }
             (Some(_), None) | (None, Some(_)) => None,
         }
+    }
+
+    /// Returns whether a connection has ever fetched a slice.
+    pub(crate) fn has_fetched_slices(&self, connection: Connection) -> bool {
+        let state = self.connections.get(&connection);
+        state.is_some_and(|state| !state.last_fetches.is_empty())
+    }
+
+    /// Notes a Fetch of a whole partition. Returns whether the connection's Fetch of it before was of a slice.
+    pub(crate) fn whole_fetched(&mut self, connection: Connection, tp: TopicPartition) -> bool {
+        let state = self.connections.get_mut(&connection);
+        state.is_some_and(|state| state.last_fetches.note_whole(tp))
     }
 
     /// Returns the slices of a partition that are the last that an open connection has fetched.

@@ -10,10 +10,19 @@ use crate::cursor::SliceId;
 use crate::ids::TopicId;
 use crate::limits::{SLICES_SEEN_MAX, reached};
 
-/// Slices by partition, each with the time of its last fetch, counted in fetches.
+#[derive(Debug)]
+struct LastFetch {
+    slice: SliceId,
+    /// Its time, counted in fetches.
+    at: u64,
+    /// Whether the whole partition has been fetched since.
+    is_left: bool,
+}
+
+/// Slices by partition.
 #[derive(Debug, Default)]
 pub(super) struct LastFetches {
-    slices: BTreeMap<(TopicId, i32), (SliceId, u64)>,
+    slices: BTreeMap<(TopicId, i32), LastFetch>,
     clock: u64,
 }
 
@@ -25,17 +34,32 @@ impl LastFetches {
         if !self.slices.contains_key(&key)
             && reached::SLICES_SEEN_MAX.when(self.slices.len() >= SLICES_SEEN_MAX)
         {
-            let oldest = self.slices.iter().min_by_key(|(_, (_, at))| *at);
+            let oldest = self.slices.iter().min_by_key(|(_, last)| last.at);
             if let Some(oldest) = oldest.map(|(key, _)| *key) {
                 self.slices.remove(&oldest);
             }
         }
-        self.slices.insert(key, (slice, self.clock));
+        let last = LastFetch {
+            slice,
+            at: self.clock,
+            is_left: false,
+        };
+        self.slices.insert(key, last);
+    }
+
+    /// Notes a fetch of a whole partition. Returns whether the fetch before it was of a slice.
+    pub(super) fn note_whole(&mut self, key: (TopicId, i32)) -> bool {
+        let last = self.slices.get_mut(&key);
+        last.is_some_and(|last| !std::mem::replace(&mut last.is_left, true))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.slices.is_empty()
     }
 
     /// The last slice fetched of a partition.
     pub(super) fn last(&self, topic: TopicId, partition: i32) -> Option<SliceId> {
-        self.slices.get(&(topic, partition)).map(|(slice, _)| *slice)
+        self.slices.get(&(topic, partition)).map(|last| last.slice)
     }
 }
 

@@ -23,8 +23,11 @@
 //!
 //! A declared group gets no limit and no mark. Its gaps are still counted, in case the declaration is taken back.
 
+mod diagnosis;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::gap_limit::GapLimit;
 use super::gap_marks::{AT_GAP, GapMark};
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
 use crate::elastic::clients::{Certain, Family};
@@ -39,28 +42,6 @@ use crate::limits::{
     COMMIT_INTERVAL_ASSUMED_MS, GAP_STALL_MS_MIN, GAP_TRIAL_INTERVAL_MS_MAX, GAP_TRIAL_STEP,
     GAP_TRIAL_WAIT_MS_MIN, GAPS_CROSSED_MIN,
 };
-
-/// How many gaps in its offsets a Fetch response may span.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GapLimit {
-    /// The offset of the last record that was delivered of the slice, if there is one.
-    pub last: Option<Offset>,
-    /// The response ends with the first record after so many gaps. 0: the member gets nothing for now.
-    pub gaps: usize,
-}
-
-impl GapLimit {
-    /// Returns how many of the records at these offsets may be delivered.
-    pub fn allows(self, offsets: impl IntoIterator<Item = Offset>) -> usize {
-        let (mut last, mut gaps) = (self.last, 0);
-        let is_allowed = |offset: &Offset| {
-            let has_room = gaps < self.gaps;
-            gaps += usize::from(last.replace(*offset).is_some_and(|last| last + 1 != *offset));
-            has_room
-        };
-        offsets.into_iter().take_while(is_allowed).count()
-    }
-}
 
 /// What is known of how each group commits at gaps.
 #[derive(Debug, Default)]

@@ -17,6 +17,7 @@
 //! `clients::admission` takes an [`Inference`] too, to reject libraries that are untested but not known to
 //! break, and programs that lose records at a revocation with their default settings.
 
+mod gap_limit;
 mod gap_marks;
 mod gap_stalls;
 mod lull;
@@ -26,7 +27,7 @@ mod pauses;
 mod sibling_gate;
 mod stalled_split;
 
-pub use gap_stalls::GapLimit;
+pub use gap_limit::GapLimit;
 pub(super) use gap_stalls::GapStalls;
 pub(crate) use lull::{Ration, Surroundings};
 pub(super) use sibling_gate::SiblingGate;

@@ -78,6 +78,33 @@ fn mark(world: &World) -> Option<String> {
 }
 
 #[test]
+fn a_stall_is_put_down_to_a_gap_only_until_the_group_has_shown_that_it_copes() {
+    let (mut world, mut readers) = split_under(Handover::Seamless, 100);
+    let at_gaps = |world: &World, stalled: &[&str]| {
+        world
+            .bench
+            .coordinator
+            .stalled_at_gaps("g", world.key(), stalled)
+            .len()
+    };
+    for reader in &mut readers {
+        reader.fetch(&mut world, 500);
+        assert_eq!(at_gaps(&world, &[reader.name]), 0, "its first record may fail");
+        reader.commit(&mut world, 1, 10);
+        assert_eq!(at_gaps(&world, &[reader.name]), 1);
+    }
+    for count in 2..GAPS_CROSSED_MIN + 3 {
+        readers[1].commit(&mut world, count, 10);
+        if readers[1].delivered.len() == count {
+            readers[1].fetch(&mut world, 500);
+        }
+        assert_eq!(at_gaps(&world, &["a"]), 0, "the other member crosses gaps");
+        let expected = if count <= GAPS_CROSSED_MIN { 2 } else { 0 };
+        assert_eq!(at_gaps(&world, &["a", "b"]), expected, "{count}");
+    }
+}
+
+#[test]
 fn a_stall_that_began_before_a_restart_is_noticed() {
     let (mut world, mut readers) = split(100);
     for reader in &mut readers {

@@ -16,6 +16,15 @@ const TREND_SAMPLES: usize = 13;
 /// Characters of a key in a sentence.
 const KEY_CHARS_MAX: usize = 80;
 
+/// The action for a stall at a gap.
+const AT_GAP: &str = "Its commits end at a gap in its slice, as if the application commits only unbroken runs of offsets. \
+    Do not skip the record, which would lead to the next gap. Unless the member's log shows an error, set \
+    elastic.order=auto: the broker then ends the split, and delivers the records after the gap again.";
+
+/// The action for a partition that waits while its member commits in others.
+const WAITS: &str = "The member may be working through other partitions first, or may have paused this one. Skip the \
+    record only if the member's log shows that it fails.";
+
 /// Whether the group's longest backlog may be split.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Splitting {
@@ -147,7 +156,7 @@ impl Facts {
             let (here, action) = if self.may_be_elsewhere {
                 (
                     " at this node",
-                    "Start its consumers, unless they use Kafka directly or another shard. `anabranch advise` estimates the gain for a group on Kafka.",
+                    "Start its consumers, unless they use Kafka directly or another shard. If a record makes them exit, `anabranch group skip` takes the offset that they log. `anabranch advise` estimates the gain for a group on Kafka.",
                 )
             } else {
                 (
@@ -183,7 +192,7 @@ impl Facts {
                     "has {unread} and has not passed {place} for {time}, while member {} commits other records",
                     owner?
                 ),
-                "The member may be working through other partitions first, or may have paused this one. Skip the record only if the member's log shows that it fails.",
+                if stall.at_gap { AT_GAP } else { WAITS },
             ));
         }
         let stalled = self.stalls.iter().filter(|one| !one.commits_elsewhere);
@@ -195,10 +204,12 @@ impl Facts {
         let owner = owner.map(|name| format!(" (member {name})")).unwrap_or_default();
         let action = if self.is_rebalancing {
             "The group is rebalancing, and waits for all its members. Restart those that no longer poll."
+        } else if stall.at_gap {
+            AT_GAP
         } else if others.is_empty() {
-            "This is the first uncommitted record; the member's log shows whether it fails there or at a later one. Fix or restart the member, or skip the record that fails."
+            "This is the first uncommitted record, and it may be a good one. The member's log shows whether it fails there, fails at a later one, or has only stopped committing."
         } else {
-            "These are the first uncommitted records. Check the members' logs for a common cause, such as a service that is down, before you skip one."
+            "These are the first uncommitted records, and they may be good ones. Check the members' logs for a common cause, such as a service that is down, or commits that have stopped."
         };
         Some(found(
             "stalled",
@@ -381,111 +392,4 @@ fn duration(ms: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(condition: &str, words: &str, change: impl FnOnce(&mut Facts)) {
-        let mut facts = Facts {
-            group: "g".to_owned(),
-            client_ids: ["app-111111", "app-222222"]
-                .map(|id| (id.to_owned(), "app".to_owned()))
-                .into(),
-            has_offsets: true,
-            unread: 9_000,
-            work_ms: Some(180_000),
-            ..Facts::default()
-        };
-        change(&mut facts);
-        let health = facts.into_health();
-        assert!(
-            health.condition == condition && health.summary.contains(words),
-            "{health:?}"
-        );
-    }
-
-    #[test]
-    fn a_stall_outweighs_the_former_rate() {
-        let stall = |partition, commits_elsewhere| Stall {
-            topic: "t".to_owned(),
-            partition,
-            offset: 3_000,
-            waited_ms: 90_000,
-            member: Some("app-222222".to_owned()),
-            commits_elsewhere,
-            may_read: false,
-        };
-        let sentence = "Group g has been stalled for 90 s at offset 3000 of t-0 (member app..222222), with 9,000 unread records.";
-        check("stalled", sentence, |facts| {
-            (facts.work_ms, facts.stalls) = (Some(3_600), vec![stall(0, false)]);
-        });
-        check("stalled", "at 1 other record,", |facts| {
-            facts.stalls = vec![stall(0, false), stall(1, false), stall(2, true)];
-        });
-        check("partition-waiting", "commits other records", |facts| {
-            facts.stalls = vec![stall(0, true)];
-        });
-        check("no-members", "and 9,000 unread", |facts| facts.client_ids.clear());
-    }
-
-    #[test]
-    fn a_group_is_caught_up_only_if_that_is_known() {
-        check("caught-up", "no unread records", |facts| facts.unread = 0);
-        check("caught-up", "about 3 s of work", |facts| {
-            facts.work_ms = Some(3_600);
-        });
-        check("backlog", "9,000 unread records.", |facts| facts.work_ms = None);
-        check("caught-up", "keeps up", |facts| facts.keeps_up = true);
-        check("no-offsets", "in t-1", |facts| {
-            (facts.unread, facts.without_offset) = (0, Some("t-1".to_owned()));
-        });
-        check("open-transaction", "all but 7 records", |facts| {
-            (facts.unread, facts.unstable) = (0, 7);
-        });
-    }
-
-    #[test]
-    fn a_member_that_resumes_after_a_stall_does_not_set_the_time_of_a_split_group() {
-        let paces = [1.0, 19.0].map(|per_second| Pace {
-            unread: 600,
-            per_second,
-        });
-        assert_eq!(Splitting::Allowed.work_ms(&paces), 60_000);
-        assert_eq!(Splitting::Off.work_ms(&paces), 600_000);
-        assert_eq!(Splitting::Allowed.work_ms(&[]), 0);
-    }
-
-    #[test]
-    fn a_canary_is_not_the_whole_group() {
-        check("backlog", "also has 3 members directly on Kafka", |facts| {
-            facts.direct_members = 3;
-        });
-    }
-
-    #[test]
-    fn a_burst_is_no_trend_and_a_frequent_key_is_no_limit() {
-        let samples = |lags: [u64; 3]| {
-            Vec::from_iter((0..).zip(lags).map(|(n, lag)| LagSample {
-                time_ms: n * 5_000,
-                lag,
-                ..LagSample::default()
-            }))
-        };
-        check("falling-behind", "by 8,000 in the last 10 s", |facts| {
-            facts.samples = samples([1_000, 5_000, 9_000]);
-        });
-        check("backlog", "about 3 min", |facts| {
-            facts.samples = samples([0, 9_500, 9_000]);
-        });
-        let hot = |unread| {
-            vec![HotKey {
-                unread,
-                partition_unread: 9_000,
-                ..HotKey::default()
-            }]
-        };
-        check("hot-key", "one key in slot 0 has about 90 %", |facts| {
-            facts.hot_keys = hot(8_100);
-        });
-        check("backlog", "9,000", |facts| facts.hot_keys = hot(3_000));
-    }
-}
+mod tests;

@@ -58,6 +58,9 @@ pub struct Stall {
     pub member: Option<String>,
     /// Whether that member still commits in other partitions.
     pub commits_elsewhere: bool,
+    /// Whether the member seems to wait for offsets of other slices before this record. Skipping it would not help then.
+    #[serde(default)]
+    pub at_gap: bool,
     /// Whether this user may read the record over HTTP.
     pub may_read: bool,
 }

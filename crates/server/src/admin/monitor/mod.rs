@@ -7,7 +7,7 @@ mod share_groups;
 mod stalls;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroI64;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -15,10 +15,11 @@ use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anabranch_core::cursor::{ChainState, Cursor};
+use anabranch_core::cursor::ChainState;
 use anabranch_core::elastic::Snapshot;
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::node::Node;
+use anabranch_engine::counting::Counted;
 
 use super::model::{LagSample, Stall};
 use super::state::Admin;
@@ -55,6 +56,20 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
 /// Returns how many members each share group should have, as of the last round.
 pub(crate) fn desired_share_members(admin: &Admin) -> Vec<(String, u64)> {
     lock(&admin.monitor().share_demand).desired().collect()
+}
+
+/// Returns where members of a group are stalled.
+pub(crate) fn stalls_of(admin: &Admin, broker: &Broker, group: &str) -> Vec<Stall> {
+    let monitor = admin.monitor();
+    if !monitor.suspects(group) {
+        return Vec::new();
+    }
+    let snapshot = broker
+        .look_at(group, &Counted::default())
+        .map(|(snapshot, _)| snapshot);
+    let mut stalls = broker.with(|core| monitor.stalls(core.node(), group, snapshot.as_ref()));
+    stalls.retain(|stall| !stall.commits_elsewhere);
+    stalls
 }
 
 /// Its locks may be taken under the engine's, but not the other way round.
@@ -229,6 +244,25 @@ impl Monitor {
             }
             ControlFlow::Continue(())
         });
+        for (id, offsets) in broker.backend.offsets_of_empty_groups() {
+            let index = groups
+                .binary_search_by(|(other, _)| other.cmp(&id))
+                .unwrap_or_else(|index| {
+                    groups.insert(index, (id.clone(), Observed::default()));
+                    index
+                });
+            let group = &mut groups[index].1;
+            let seen = BTreeSet::from_iter(group.backlogs.iter().map(|backlog| backlog.key));
+            broker.with(|core| {
+                let node = core.node();
+                for progress in progress::in_kafka(node, &offsets) {
+                    let key = (progress.topic.id, progress.partition);
+                    if !seen.contains(&key) && node.groups().cursor_of(&id, key).is_none() {
+                        group.add(node, &id, &progress, &mut followed);
+                    }
+                }
+            });
+        }
         groups
     }
 }
@@ -243,7 +277,7 @@ impl Observed {
         followed: &mut usize,
     ) -> usize {
         let (lag, mut holders) = (progress.lag(), 0);
-        if let Cursor::Divided(split) = progress.cursor {
+        if let Some(split) = progress.split {
             holders = split
                 .chains()
                 .filter(|(_, chain)| chain.state() == ChainState::Held)

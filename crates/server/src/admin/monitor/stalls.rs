@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use anabranch_core::cursor::{ChainState, Cursor, Pieces};
+use anabranch_core::cursor::{ChainState, Pieces};
 use anabranch_core::elastic::{MemberView, Reading, Snapshot};
 use anabranch_core::ids::{Offset, TopicId};
 use anabranch_core::node::Node;
@@ -87,7 +87,7 @@ pub(super) struct Position {
 /// Returns the positions of a group in a partition.
 pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Vec<Position> {
     let lowest = progress.committed.max(progress.start);
-    let Cursor::Divided(split) = progress.cursor else {
+    let Some(split) = progress.split else {
         return vec![Position {
             offset: lowest,
             slice: None,
@@ -204,13 +204,34 @@ pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<
                     waited_ms: wait.waited_ms,
                     member,
                     commits_elsewhere,
-                    may_read: false,
+                    ..Stall::default()
                 });
             }
         }
     }
+    for in_partition in
+        stalls.chunk_by_mut(|one, next| one.topic == next.topic && one.partition == next.partition)
+    {
+        mark_gaps(node, group, in_partition);
+    }
     stalls.sort_by_key(|stall| (stall.commits_elsewhere, std::cmp::Reverse(stall.waited_ms)));
     stalls
+}
+
+/// Sets [`Stall::at_gap`] in all stalls of one partition.
+fn mark_gaps(node: &Node, group: &str, stalls: &mut [Stall]) {
+    let key_of = |stall: &Stall| Some((node.topic_by_name(&stall.topic)?.id, stall.partition));
+    let Some(key) = stalls.first().and_then(key_of) else {
+        return;
+    };
+    let stalled = Vec::from_iter(stalls.iter().filter_map(|stall| stall.member.as_deref()));
+    let at_gaps = node.groups().stalled_at_gaps(group, key, &stalled);
+    for stall in stalls {
+        stall.at_gap = stall
+            .member
+            .as_ref()
+            .is_some_and(|member| at_gaps.contains(member));
+    }
 }
 
 /// Returns for how long a member may commit nothing before it counts as stalled. One whose interval is not known yet may

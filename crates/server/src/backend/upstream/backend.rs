@@ -15,7 +15,7 @@ use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::directory::Item;
 use anabranch_upstream::logs::{Throttle, unmark};
-use anabranch_upstream::shard::{bounds, release, shares, spread, topics};
+use anabranch_upstream::shard::{bounds, empty_groups, release, shares, spread, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -312,6 +312,10 @@ impl Backend for Shard {
 
     fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(shown::kafka_offsets(self, group))
+    }
+
+    fn offsets_of_empty_groups(&self) -> Vec<(String, Arc<KafkaOffsets>)> {
+        empty_groups::offsets(self)
     }
 
     fn while_group_stays<'a>(&self, group: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {

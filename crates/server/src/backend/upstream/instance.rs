@@ -248,6 +248,10 @@ impl Instance {
                     .push(tokio::spawn(monitor::run(admin.clone(), Arc::clone(broker))));
             }
         }
+        if self.shard.is_owner {
+            let watch = shard::empty_groups::watch(self.shard.rules.clone());
+            self.tasks.push(tokio::spawn(watch));
+        }
         self.tasks.extend(sockets.serve(dispatch, &self.door, admin));
     }
 }

@@ -103,6 +103,34 @@ async fn a_canary_works_beside_a_direct_member_and_is_not_taken() {
 }
 
 #[tokio::test]
+async fn a_crash_loop_has_its_lag_and_one_stall_until_the_group_moves_to_kafka() {
+    const LAG: &str = "kafka_consumergroup_lag_sum{consumergroup=\"g\",topic=\"t\"}";
+    const STUCK: &str = "anabranch_group_stuck_seconds{consumergroup=\"g\",topic=\"t\"}";
+    let (link, node) = start().await;
+    for _ in 0..3 {
+        let mut member = Member::enter(&node, LIBRDKAFKA).await;
+        member.commit(10).await;
+        member.client.call(1, &request::leave(&member.joined)).await;
+        until(async || custody(&node).await.state == "free").await;
+        assert_eq!(find_metric(&node, LAG).await, Some(90.0));
+    }
+    assert!(metric(&node, STUCK).await > 0.0);
+
+    let mut direct = link.kafka.client().await;
+    direct.produce("t", 0, numbered(100..150)).await;
+    direct.call(7, &request::commit("g", 0, 30)).await;
+    until(async || find_metric(&node, LAG).await == Some(120.0)).await;
+    assert_eq!(find_metric(&node, STUCK).await, Some(0.0));
+
+    let mut member = Member::enter(&link.kafka, LIBRDKAFKA).await;
+    until(async || {
+        member.follow().await;
+        find_metric(&node, LAG).await.is_none()
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_member_without_a_common_assignor_is_rejected_as_on_kafka() {
     let (_link, node) = start().await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
