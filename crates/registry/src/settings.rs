@@ -45,7 +45,7 @@ impl Settings {
                 self.urls = value
                     .split(',')
                     .map(RegistryUrl::parse)
-                    .collect::<Result<_, _>>()?
+                    .collect::<Result<_, _>>()?;
             }
             "basic.auth.user.info" if !value.contains(':') => return Err("expected USER:PASSWORD".to_owned()),
             "basic.auth.user.info" => {

@@ -125,7 +125,7 @@ impl Model {
             GroupChange::History { group, change } => self.apply_to_history(group, change),
             // Decisions are part of the history, and stay with it.
             GroupChange::Gone { group } if !self.histories.contains_key(group) => {
-                self.decisions.remove(group)
+                self.decisions.remove(group);
             }
             _ => {}
         }
