@@ -6,11 +6,19 @@ import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { field, panel } from "../lib/parts.js";
 
+/**
+ * @typedef {{ at_ms: number | null, topic?: string, partition?: string, offset?: string, key?: string }} Question
+ * @typedef {{ time_ms: number, kind: string, text: string }} Entry
+ * @typedef {{ member: string, is_match: boolean, is_current: boolean, since_ms: number, until_ms: number,
+ *   slot: number | null, from_offset: number | null, committed_offset: number | null }} Term
+ */
+
 /** The most events that are listed. */
 const EVENTS = 200;
 
 const HINT = "Name an offset or a key to find the member that had it. Without them, the group's events are listed.";
 
+/** @param {string} group */
 export function eventsPanel(group) {
   const inputs = {
     topic: h("input", { maxlength: 249 }),
@@ -43,6 +51,7 @@ export function eventsPanel(group) {
     return { ...Object.fromEntries(filled), at_ms };
   }
 
+  /** @param {Event} event */
   async function submit(event) {
     event.preventDefault();
     const asked = question();
@@ -51,10 +60,11 @@ export function eventsPanel(group) {
     if (asked === latest) result.replaceChildren(...shown);
   }
 
-  /** Resolves to whether a group that is gone has left a history. */
+  /** @type {Promise<boolean> | null} Resolves to whether a group that is gone has left a history. */
   let remains = null;
   let turn = 0;
 
+  /** @param {{ isGone?: boolean, isShareGroup?: boolean }} state */
   async function show({ isGone, isShareGroup }) {
     const own = ++turn;
     if (isGone) remains ??= get(["groups", group, "history"], { limit: 0 }).then(() => true, () => false);
@@ -66,6 +76,10 @@ export function eventsPanel(group) {
   return { element: box.element, show };
 }
 
+/**
+ * @param {string} group
+ * @param {Question} question
+ */
 async function lookUp(group, question) {
   if (question.offset == null && question.key == null) {
     return events(await get(["groups", group, "history"], { until_ms: question.at_ms, limit: EVENTS }));
@@ -74,17 +88,20 @@ async function lookUp(group, question) {
   return [...owners.partitions.flatMap(answer), h("p", { class: "quiet" }, beginning(owners))];
 }
 
+/** @param {{ begins_ms: number | null }} history */
 function beginning({ begins_ms }) {
   if (begins_ms == null) return "The history has not begun: no member has joined, or a node of an older version is still running.";
   return `The history begins at ${text.stamp(begins_ms)}.`;
 }
 
+/** @param {{ begins_ms: number | null, entries: Entry[], has_earlier: boolean }} history */
 function events(history) {
   const rows = history.entries.toReversed().map((entry) => [text.stamp(entry.time_ms), entry.kind, h("span", { class: "sentence" }, entry.text)]);
   const earlier = history.has_earlier ? " Name a time for earlier events." : "";
   return [...grid("Events", ["Time", "Event", "What happened"], rows), h("p", { class: "quiet" }, beginning(history) + earlier)];
 }
 
+/** @param {{ text: string, terms: Term[] }} partition */
 function answer(partition) {
   const rows = partition.terms.map((term) => [
     term.is_match ? h("strong", {}, term.member) : term.member,
@@ -97,7 +114,12 @@ function answer(partition) {
   return [h("p", {}, partition.text), ...grid("Owners", ["Member", "Since", "Until", "Slot", "From offset", "Committed"], rows)];
 }
 
-/** Returns a table as the only element of a list, which is empty without rows. */
+/**
+ * Returns a table as the only element of a list, which is empty without rows.
+ * @param {string} name
+ * @param {string[]} headings
+ * @param {(string | Node)[][]} rows
+ */
 function grid(name, headings, rows) {
   if (rows.length === 0) return [];
   const head = h("thead", {}, h("tr", {}, headings.map((heading) => h("th", { scope: "col" }, heading))));
