@@ -6,8 +6,8 @@ use super::*;
 fn long_backlog() -> Application {
     let mut application = small_backlog();
     application.is_declared = true;
-    application.streams[0].arrivals = Arrivals::Burst(4_000);
-    application.streams[0].record_s = 0.3;
+    application.streams[0].arrivals = Arrivals::Burst(8_000);
+    application.streams[0].record_s = 0.15;
     application
 }
 
