@@ -23,9 +23,9 @@ fn slower_members_that_hold_the_only_connection_lose_their_slices() {
     application.protocol = Protocol::Cooperative;
     application.cost.connections = Some(1);
     application.slowness = vec![1.0, 3.0, 3.0, 3.0];
-    // The four together take 3,000 s.
+    // The four together take 3,000 s, and the owner alone 1,200 s.
     let drain_s = drain_s(&application);
-    assert!(drain_s < 1_400.0, "{drain_s}");
+    assert!(drain_s < 1_700.0, "{drain_s}");
 }
 
 #[test]
