@@ -14,7 +14,8 @@ pub struct GapLimit {
 impl GapLimit {
     /// Returns how many of the records at these offsets may be delivered.
     pub fn allows(self, offsets: impl IntoIterator<Item = Offset>) -> usize {
-        let (mut last, mut gaps) = (self.last, 0);
+        let mut last = self.last;
+        let mut gaps = 0;
         let is_allowed = |offset: &Offset| {
             let has_room = gaps < self.gaps;
             gaps += usize::from(last.replace(*offset).is_some_and(|last| last + 1 != *offset));
