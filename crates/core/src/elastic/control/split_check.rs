@@ -14,6 +14,9 @@ use crate::group::model::TopicPartition;
 const WINDOW_MS: u64 = 30_000;
 const RECORDS_MIN: u64 = 60;
 
+/// A split has proved faster at so many times the speed of its former owner.
+const GAIN_MIN: f64 = 1.3;
+
 /// The owner must have become so many times as slow by the split.
 const SLOWDOWN_MIN: f64 = 1.5;
 
@@ -115,14 +118,28 @@ impl SplitCheck {
             .values()
             .flat_map(|topic| topic.partitions.values());
         let backlog: f64 = all.map(|partition| partition.remaining() as f64).sum();
-        if view.quiet_since_ms.is_some()
+        // A partition also seems quiet for the moment in which its slots have no owner.
+        let is_over = |since_ms: u64| snapshot.now.mono_ms.saturating_sub(since_ms) >= WINDOW_MS;
+        if view.quiet_since_ms.is_some_and(is_over)
             || view.remaining() as f64 <= backlog * BACKLOG_PART_MIN
             || snapshot.settings.is_standing
         {
             return None;
         }
-        let Reading::Divided(split) = &view.reading else {
-            return view.awaits_yield.then_some(self);
+        let split = match (&view.reading, self.merge) {
+            (Reading::Divided(split), _) => split,
+            // A merged partition gets log offsets again when its members are replaced.
+            (Reading::Plain(unsplit), Some(merge)) => {
+                if let Some(holder) = unsplit.holder.as_ref().filter(|id| **id != self.owner) {
+                    self.owner.clone_from(holder);
+                    self.measure_again(snapshot);
+                }
+                return self.judge_merge(snapshot, merge);
+            }
+            (Reading::Plain(_), None) => {
+                self.measure_again(snapshot);
+                return (view.awaits_yield || self.merges > 0).then_some(self);
+            }
         };
         if !snapshot.members.contains_key(&self.owner) {
             let holders = split
@@ -160,12 +177,23 @@ impl SplitCheck {
             per_s(self.alone) * (1.0 + (self.alone.records as f64).sqrt().recip()).min(DOUBT_MAX);
         let own = self.period(snapshot, &self.owner);
         let trial_s = (WINDOW_MS as f64 / 1e3).max(RECORDS_MIN as f64 / together_per_s);
+        // The sum of the speeds is too high if the members have worked in different parts of the window.
+        let of_window = Period {
+            ms: window_ms,
+            records,
+        };
+        if together_per_s.min(per_s(of_window)) >= alone_per_s * GAIN_MIN {
+            return None;
+        }
+        let is_long = remaining as f64 / per_s(self.alone) >= trial_s * WINDOWS_MIN as f64;
+        // A later measurement may differ: a stream lets the backlog grow, and members come and go.
         if together_per_s >= alone_per_s
             || own.ms == 0
             || per_s(own) * SLOWDOWN_MIN > per_s(self.alone)
-            || remaining as f64 / per_s(self.alone) < trial_s * WINDOWS_MIN as f64
+            || (self.merges == 0 && !is_long)
         {
-            return None;
+            self.measure_again(snapshot);
+            return Some(self);
         }
         if !self.end_window(snapshot, together_per_s) {
             return Some(self);

@@ -16,16 +16,38 @@ fn drain_s(application: &Application) -> f64 {
     Figures::of(application, &input::records(application), &history).drains_s[0]
 }
 
-#[test]
-fn slower_members_that_hold_the_only_connection_lose_their_slices() {
-    let mut application = long_backlog();
+/// Lets three slow members join a fast one, with which they share one connection.
+fn with_one_connection(mut application: Application) -> Application {
     application.scaling = Scaling::Joins { early: 1, at_s: 20.0 };
     application.protocol = Protocol::Cooperative;
     application.cost.connections = Some(1);
     application.slowness = vec![1.0, 3.0, 3.0, 3.0];
+    application
+}
+
+#[test]
+fn slower_members_that_hold_the_only_connection_lose_their_slices() {
     // The four together take 3,000 s, and the owner alone 1,200 s.
-    let drain_s = drain_s(&application);
-    assert!(drain_s < 1_700.0, "{drain_s}");
+    let drain_s = drain_s(&with_one_connection(long_backlog()));
+    assert!(drain_s < 1_400.0, "{drain_s}");
+}
+
+#[test]
+fn a_backlog_that_grows_long_after_its_split_gets_a_trial() {
+    let stream = Stream {
+        arrivals: Arrivals::Flow {
+            for_s: 300.0,
+            first_rate: 30.0,
+            last_rate: 30.0,
+        },
+        ..long_backlog().streams.remove(0)
+    };
+    // The four together take 3,075 s after the stream's end, and the owner alone 1,050 s.
+    let drain_s = drain_s(&with_one_connection(Application {
+        is_declared: true,
+        ..cases::group(1, 4, 1, vec![stream])
+    }));
+    assert!(drain_s < 1_400.0, "{drain_s}");
 }
 
 #[test]
