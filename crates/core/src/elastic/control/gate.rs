@@ -36,6 +36,9 @@ const BUDGETS: [Budget; 2] = [
     },
 ];
 
+/// A merge needs room in the budgets for up to so many revocations beyond its first.
+const FURTHER_MAX: usize = 2;
+
 const HOUR_MS: u64 = 3_600_000;
 
 /// So many revocations of a member are remembered.
@@ -51,6 +54,8 @@ const CAUSED_WITHIN_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     members: BTreeMap<MemberId, MemberMoves>,
+    /// The members that have timed out in a move, and have not joined again.
+    timed_out: usize,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +95,11 @@ impl MemberMoves {
         end_ms
             .saturating_sub(now_ms)
             .max(self.budget_wait_ms(now_ms, |budget| budget.reserved))
+    }
+
+    /// Returns whether the revocation for a move has been outstanding for long.
+    fn is_overdue(&self, now_ms: u64) -> bool {
+        self.expected.is_some() && now_ms.saturating_sub(self.moved_ms) > CAUSED_WITHIN_MS
     }
 
     fn charge(&mut self, now_ms: u64) -> Charge {
@@ -136,15 +146,24 @@ impl Gate {
         ids: impl Iterator<Item = &'a MemberId> + Clone,
         has_splits: bool,
     ) {
-        if !self.members.keys().eq(ids.clone()) {
-            let kept = ids.map(|id| (id.clone(), self.members.remove(id).unwrap_or_default()));
-            self.members = kept.collect();
-            for moves in self.members.values_mut() {
-                moves.cooldown_ms = 0;
-                // Otherwise a client may lead the group, and its members have revoked unseen.
-                if has_splits {
-                    moves.free_until_ms = now_ms.saturating_add(CAUSED_WITHIN_MS);
-                }
+        if self.members.keys().eq(ids.clone()) {
+            return;
+        }
+        let mut gone = std::mem::take(&mut self.members);
+        let joined = ids.clone().filter(|id| !gone.contains_key(*id)).count();
+        self.members = ids
+            .map(|id| (id.clone(), gone.remove(id).unwrap_or_default()))
+            .collect();
+        // A timeout in a move is the broker's doing, so neither it nor the member's return pays for another move.
+        let timed_out = gone.values().filter(|moves| moves.is_overdue(now_ms)).count();
+        self.timed_out += timed_out;
+        let is_own_doing = timed_out == gone.len() && joined <= self.timed_out;
+        self.timed_out = self.timed_out.saturating_sub(joined);
+        for moves in self.members.values_mut() {
+            moves.cooldown_ms = 0;
+            // Without splits a client may lead the group, and its members have revoked unseen.
+            if has_splits && !is_own_doing {
+                moves.free_until_ms = now_ms.saturating_add(CAUSED_WITHIN_MS);
             }
         }
     }
@@ -184,8 +203,9 @@ impl Gate {
     /// Drops the decisions of a round that come too early for a member. The others count as one move.
     pub(super) fn admit(&mut self, snapshot: &Snapshot, mut decisions: Vec<Decision>) -> Vec<Decision> {
         let now_ms = snapshot.now.mono_ms;
-        // With several merges, a member may have to revoke once to give and once to take.
-        let further = usize::from(decisions.len() > 1);
+        // A member may have to revoke once to give and once to take, and again if slots reach it at different times.
+        let moves: usize = decisions.iter().map(|decision| decision.change.moves.len()).sum();
+        let further = moves.saturating_sub(1).min(FURTHER_MAX);
         decisions.retain(|Decision { change, .. }| {
             let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
             !drops_deleted(snapshot, change)

@@ -157,6 +157,36 @@ fn revocations_that_were_not_planned_use_the_budget_unless_an_operator_asked() {
     }
 }
 
+#[test]
+fn a_member_that_times_out_in_a_move_and_returns_pays_for_no_other_move() {
+    for (gone_after_ms, is_free) in [(1_000, true), (100_000, false)] {
+        let mut group = Group::of(3);
+        group.round(1, vec![decision(Kind::Steal, How::Regrant, 2, 1)]);
+        for _ in 0..6 {
+            group.revoke(1);
+        }
+        group.snapshot.members.remove("2");
+        group.round(gone_after_ms, Vec::new());
+        group.join(3);
+        assert_eq!(group.admits(Kind::Fold, How::Regrant), is_free);
+    }
+}
+
+#[test]
+fn a_merge_of_many_slices_needs_room_for_several_revocations() {
+    let mut group = Group::of(4);
+    for _ in 0..4 {
+        group.revoke(1);
+    }
+    let mut merge = decision(Kind::Fold, How::Regrant, 1, 0);
+    for from in [2, 3] {
+        let other = decision(Kind::Fold, How::Regrant, from, 0);
+        merge.change.moves.extend(other.change.moves);
+    }
+    assert!(group.round(1, vec![merge.clone()]).is_empty());
+    assert_eq!(group.round(300_000, vec![merge]).len(), 1);
+}
+
 fn proposals() -> impl Strategy<Value = Vec<Decision>> {
     let kinds = prop::sample::select(Kind::ALL.to_vec());
     let hows = prop::sample::select(vec![How::Divide, How::Regrant, How::Assign, How::Plain]);
