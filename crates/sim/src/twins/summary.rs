@@ -31,7 +31,20 @@ struct Exemptions {
     joins_and_leaves: usize,
     merges: usize,
     hot_keys: usize,
-    off_losses: usize,
+}
+
+/// What one twin has lost to retention.
+#[derive(Default)]
+struct Losses {
+    records: usize,
+    seeds: usize,
+}
+
+impl Losses {
+    fn add(&mut self, records: usize) {
+        self.records += records;
+        self.seeds += usize::from(records > 0);
+    }
 }
 
 #[derive(Default)]
@@ -45,6 +58,8 @@ pub(super) struct Summary {
     without_allowance: Vec<f64>,
     of_long_backlogs: Vec<f64>,
     exemptions: Exemptions,
+    off_losses: Losses,
+    elastic_losses: Losses,
     /// For each case and oracle that is known to fail, in how many seeds it has.
     known: BTreeMap<(&'static str, &'static str), usize>,
     /// The worst first.
@@ -64,7 +79,8 @@ impl Summary {
         self.exemptions.joins_and_leaves += comparison.elastic.moves.exempt;
         self.exemptions.merges += comparison.settling.map_or(0, |settling| settling.exempt);
         self.exemptions.hot_keys += usize::from(comparison.drift == Drift::HotKey);
-        self.exemptions.off_losses += usize::from(comparison.off.expired > 0);
+        self.off_losses.add(comparison.off.expired);
+        self.elastic_losses.add(comparison.elastic.expired);
         let verdicts = comparison.verdicts();
         let mut violations = Vec::new();
         for verdict in verdicts.into_iter().filter(|it| !known.contains(&it.oracle)) {
@@ -185,13 +201,20 @@ impl fmt::Display for Summary {
             joins_and_leaves,
             merges,
             hot_keys,
-            off_losses,
         } = self.exemptions;
         writeln!(
             out,
             "exempt: {joins_and_leaves} revocations for joins and leaves, {merges} for merges, \
-             {hot_keys} seeds for a hot key, {off_losses} in which the off twin loses records"
+             {hot_keys} seeds for a hot key"
         )?;
+        for (twin, Losses { records, seeds }) in
+            [("off", &self.off_losses), ("elastic", &self.elastic_losses)]
+        {
+            writeln!(
+                out,
+                "lost to retention by the {twin} twin: {records} records in {seeds} seeds"
+            )?;
+        }
         for ((case, oracle), seeds) in &self.known {
             if *seeds == 0 {
                 writeln!(
