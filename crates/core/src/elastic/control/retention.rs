@@ -59,10 +59,11 @@ fn holds_deleted(
         Some(Reading::Plain(unsplit)) => {
             let committed = ownership.positions(group.view()).lowest(tp);
             let signs = || steering.signs(group.view(), ownership, member, tp, snapshot.now.mono_ms);
+            // Its latest Fetch may be far below the log start: the response can have hours of work.
             committed.is_some_and(|offset| {
                 offset < log_start
                     && may_be_unprocessed(unsplit.remaining.saturating_add(log_start.abs_diff(offset)))
-            }) && signs().fetched_at > Some(log_start)
+            }) && signs().fetched_at.is_some()
         }
         // A slice that is mostly unfetched would lose more if it stayed with a member that retention outruns.
         Some(Reading::Divided(split)) => split.shares.get(&member.member_id).is_some_and(|slice| {

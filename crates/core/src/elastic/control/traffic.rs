@@ -1,4 +1,5 @@
-//! Measures when and how fast records arrive in the partitions of a group, and remembers how they spread over the slots.
+//! Measures when and how fast records arrive in the partitions of a group and are deleted there, and remembers how they
+//! spread over the slots.
 
 use std::collections::VecDeque;
 
@@ -22,6 +23,9 @@ const BURST_INTERVALS: usize = 2;
 /// The most log ends that are remembered of a partition. Beyond it every other one is forgotten.
 const ENDS_MAX: usize = 128;
 
+/// A deletion lets another be expected for so many milliseconds: over two of Kafka's default checks of retention.
+const DELETION_REPEATS_MS: u64 = 660_000;
+
 /// The measurements of all groups.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
@@ -43,6 +47,9 @@ struct Meter {
     hottest: Option<(u64, Offset)>,
     /// When a count was last asked for.
     asked_ms: Option<u64>,
+    log_start: Option<Offset>,
+    /// When the log start last moved, and by how many offsets.
+    deletion: Option<(u64, Offset)>,
 }
 
 impl Traffic {
@@ -69,8 +76,10 @@ impl Traffic {
                     (meter.unwatched_end, meter.last) = (end, None);
                     meter.rates.clear();
                     meter.steady_per_min = 0;
+                    meter.log_start = None;
                 }
                 meter.sample(now_ms, end);
+                meter.note_start(now_ms, topics.log_start(topic, partition));
                 meter.note_end(now_ms, lowest.unwrap_or(0), end);
                 let earlier = meter.hottest.filter(|(_, until)| lowest < Some(*until));
                 meter.hottest = state.hottest_permille().map(|share| (share, end)).or(earlier);
@@ -95,6 +104,19 @@ impl Traffic {
         let ends = &self.partitions.get(group, tp)?.ends;
         ends.get(ends.partition_point(|(end, _)| *end <= offset))
             .map(|(_, at_ms)| *at_ms)
+    }
+
+    /// Returns whether two more deletions like a recent one would pass an offset.
+    pub(in crate::elastic) fn may_expire_soon(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let meter = self.partitions.get(group, tp);
+        meter
+            .and_then(|meter| meter.log_start.zip(meter.deletion))
+            .is_some_and(|(start, (_, deleted))| offset.saturating_sub(start) < deleted.saturating_mul(2))
     }
 
     /// Returns whether a record arrived while the planner did not watch the group.
@@ -133,6 +155,14 @@ impl Traffic {
 }
 
 impl Meter {
+    fn note_start(&mut self, now_ms: u64, start: Offset) {
+        if let Some(before) = self.log_start.replace(start).filter(|before| *before < start) {
+            self.deletion = Some((now_ms, start - before));
+        }
+        self.deletion
+            .take_if(|(at_ms, _)| now_ms.saturating_sub(*at_ms) > DELETION_REPEATS_MS);
+    }
+
     fn note_end(&mut self, now_ms: u64, committed: Offset, end: Offset) {
         while self.ends.pop_front_if(|(seen, _)| *seen <= committed).is_some() {}
         while self.ends.pop_back_if(|(seen, _)| *seen > end).is_some() {}

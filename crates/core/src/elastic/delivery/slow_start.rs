@@ -3,7 +3,7 @@
 //! A client that hands a whole response to the application in one poll, as Java's does up to 500 records, neither commits
 //! nor revokes before that is processed. So a response has about what the client gets through in a second.
 //! Nothing is held back: a client that is fast, or that fetches in the background, has no limit after a few round trips.
-//! `ramp` has the sizes.
+//! Nor has a member that retention is about to overtake, since it keeps only what it has fetched. `ramp` has the sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,6 +119,8 @@ impl Elastic {
             groups.find_map(|group| Some((group, self.clients.likely_fetcher(group, caller, (tp, at))?)))?;
         let family = group.member(member_id)?.member.habits().family;
         let flow = self.delivery.flows.get(group.id, tp, member_id);
+        let exempt = self.delivery.slow_start.exempt.get(group.id);
+        let catches_up_alone = at.slice().is_none() && exempt.is_some_and(|ids| ids.contains(member_id));
         let fetch = Fetch {
             at,
             arrived_ms: request.arrived_ms,
@@ -128,13 +130,7 @@ impl Elastic {
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
-            is_exempt: at.slice().is_none()
-                && self
-                    .delivery
-                    .slow_start
-                    .exempt
-                    .get(group.id)
-                    .is_some_and(|ids| ids.contains(member_id)),
+            is_exempt: catches_up_alone || self.control.traffic.may_expire_soon(group.id, tp, at.offset()),
         };
         let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);

@@ -1,6 +1,7 @@
 mod contention;
 mod long_runs;
 mod members;
+mod retention;
 
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};
