@@ -7,6 +7,7 @@ use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
 use crate::group::OffsetLookup;
 use crate::group::elastic::{DeletedRecords, SliceFetch};
+use crate::group::history::EventKind;
 use crate::ids::Offset;
 
 impl World {
@@ -302,6 +303,11 @@ fn latest_skips_to_the_end_once_all_slices_are_overtaken_and_that_is_counted() {
     assert_eq!(end, moved(a, 1_000).to_wire());
     assert!(world.fetch_at("a", end) && world.fetch_at("a", end));
     assert_eq!(lost(&world), 650);
+    let events = world.bench.coordinator.histories()["g"].events();
+    let losses = Vec::from_iter(events.filter(|event| event.kind == EventKind::Loss));
+    assert_eq!(losses.len(), 2);
+    assert!(losses[0].sentence().contains("about 400 records of t-0 are lost"));
+    assert!(losses[1].sentence().contains("about 250 records of t-0 are lost"));
 }
 
 #[test]

@@ -115,6 +115,26 @@ fn commits_add_nothing_and_a_timeout_is_named() {
 }
 
 #[test]
+fn a_pause_and_its_end_are_each_noted_once() {
+    let mut world = World::new(&["a"]);
+    for paused in [true, true, false] {
+        call(&mut world.bench, |groups, now, topics| {
+            groups.set_paused(now, topics, "g", paused).1
+        });
+    }
+    let pauses = history(&world)
+        .events()
+        .filter(|event| event.kind == EventKind::Pause);
+    assert_eq!(
+        Vec::from_iter(pauses.map(|event| event.sentence())),
+        [
+            "an operator paused the planner",
+            "an operator resumed the planner"
+        ]
+    );
+}
+
+#[test]
 fn an_owner_from_before_a_truncated_history_has_no_first_offset() {
     let mut world = World::new(&["a"]);
     world.bench.pass(1_000);
