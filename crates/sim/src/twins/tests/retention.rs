@@ -1,6 +1,6 @@
 //! Members that lose nothing on Kafka, because they fetch their records long before retention deletes them.
 
-use super::super::application::Retention;
+use super::super::application::{OffsetReset, Retention};
 use super::*;
 
 fn lost(application: &Application) -> [usize; 2] {
@@ -49,4 +49,25 @@ fn a_member_whose_only_response_is_partly_deleted_keeps_it_when_another_joins() 
     application.partitions = 1;
     application.streams[0].partitions = 1;
     assert_eq!(lost(&application), [0, 0]);
+}
+
+#[test]
+fn after_short_responses_a_first_deletion_makes_latest_skip_nothing_that_is_left() {
+    // With four members both partitions are split, and all slices are overtaken.
+    for members in [2, 4] {
+        let application = Application {
+            members,
+            offset_reset: OffsetReset::Latest,
+            retention: Some(Retention {
+                from_s: 0.0,
+                to_s: 50.0,
+                check_interval_s: 50.0,
+                records_per_s: 12.0,
+            }),
+            ..race()
+        };
+        // Of the 600 deleted records each member has processed up to 100, and all have processed 180 or more.
+        let [_, lost] = lost(&application);
+        assert!((150..=420).contains(&lost), "{members} members lose {lost}");
+    }
 }
