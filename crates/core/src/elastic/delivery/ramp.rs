@@ -60,7 +60,7 @@ pub(in crate::elastic) struct RampPart {
 impl RampPart {
     /// Returns whether the latest Fetch is at this offset, and continues a limited response.
     pub(in crate::elastic) fn follows_limit(&self, at: SliceOffset) -> bool {
-        self.at == Some(at) && self.limited_at.is_some_and(|offset| offset <= at.offset())
+        self.at == Some(at) && self.limited_at.is_some_and(|offset| offset < at.offset())
     }
 }
 
