@@ -390,7 +390,6 @@ impl Coordinator {
                     &mut snapshot,
                 );
             }
-            control::describe_deleted(group, &elastic.ownership, &elastic.steering, &mut snapshot);
             snapshot
         }))
     }

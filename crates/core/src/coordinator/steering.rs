@@ -134,7 +134,7 @@ impl Coordinator {
 
     /// Notes a ListOffsets for the end of a partition, which is the log offset `end`. Returns the offset to respond with.
     ///
-    /// That is an earlier one if `auto.offset.reset=latest` would otherwise skip records because of a split or a limited response.
+    /// That is an earlier one if `auto.offset.reset=latest` would otherwise skip records because of a split.
     pub fn list_end(
         &mut self,
         now: Now,
@@ -146,7 +146,7 @@ impl Coordinator {
         let log_start = topics.log_start(key.0, key.1);
         let numbering = self.numbering(caller, key).unwrap_or_default();
         let (model, elastic) = self.inner.parts_mut();
-        if let Some(at) = elastic.reset_of_overtaken(model, caller, key, log_start) {
+        if let Some(at) = elastic.reset_in_slice(model, caller, key, log_start) {
             return at.to_wire();
         }
         let start = elastic

@@ -208,14 +208,13 @@ impl Gate {
         let further = moves.saturating_sub(1).min(FURTHER_MAX);
         decisions.retain(|Decision { change, .. }| {
             let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
-            !drops_deleted(snapshot, change)
-                && members.all(|moves| {
-                    if is_merge(change) {
-                        moves.budget_wait_ms(now_ms, |_| further) == 0
-                    } else {
-                        moves.wait_ms(now_ms) == 0
-                    }
-                })
+            members.all(|moves| {
+                if is_merge(change) {
+                    moves.budget_wait_ms(now_ms, |_| further) == 0
+                } else {
+                    moves.wait_ms(now_ms) == 0
+                }
+            })
         });
         let mut moved: BTreeMap<&MemberId, bool> = BTreeMap::new();
         for Decision { change, .. } in &decisions {
@@ -255,14 +254,6 @@ fn revoking<'a>(snapshot: &Snapshot, change: &'a Change) -> impl Iterator<Item =
 
 fn ends(one: &Move) -> impl Iterator<Item = &MemberId> {
     one.from.iter().chain([&one.to])
-}
-
-/// Returns whether a change would make a member drop the only copy of some records.
-fn drops_deleted(snapshot: &Snapshot, change: &Change) -> bool {
-    let mut members = revoking(snapshot, change)
-        .flat_map(ends)
-        .filter_map(|id| snapshot.members.get(id));
-    members.any(|member| member.progress.holds_deleted)
 }
 
 /// Iterates over the members that a change may make revoke, as far as the gate applies.

@@ -5,7 +5,6 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
 //! - `price`: what the latest moves have cost.
-//! - `retention`: who has the only copy of deleted records.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a split is faster than its former owner alone.
 //! - `throughput`: whether more members made a group faster.
@@ -20,7 +19,6 @@ mod gains;
 mod gate;
 mod planted;
 mod price;
-mod retention;
 mod revocations;
 mod slice_view;
 mod snapshot;
@@ -34,7 +32,6 @@ use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
-pub(crate) use retention::describe_deleted;
 pub use snapshot::Counts;
 
 use super::inference::{Inference, Ration, SiblingGate, Surroundings, slot_rule, split_mode};

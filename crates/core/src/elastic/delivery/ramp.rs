@@ -6,7 +6,6 @@
 
 use crate::cursor::SliceOffset;
 use crate::elastic::estimator::{AVAILABLE_MIN, POLL_COST_FACTOR, Period, PollTimer, Stage, Timed};
-use crate::ids::Offset;
 
 /// A client that may have so many records has no limit.
 const LIMIT_MAX: u64 = 4_096;
@@ -53,15 +52,6 @@ pub(in crate::elastic) struct RampPart {
     /// The most records that it got, and [`Ramp::looks`] then.
     records_max: u64,
     look: u64,
-    /// The log offset of the latest Fetch within the log, if its response was limited.
-    pub(super) limited_at: Option<Offset>,
-}
-
-impl RampPart {
-    /// Returns whether the latest Fetch is at this offset, and continues a limited response.
-    pub(in crate::elastic) fn follows_limit(&self, at: SliceOffset) -> bool {
-        self.at == Some(at) && self.limited_at.is_some_and(|offset| offset < at.offset())
-    }
 }
 
 /// The limit of one connection. Times are monotonic milliseconds.

@@ -134,9 +134,6 @@ impl Elastic {
         };
         let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
-        if at.offset() >= topics.log_start(tp.0, tp.1) {
-            part.limited_at = limit.map(|_| at.offset());
-        }
         if let Some(timed) = timed {
             self.delivery
                 .estimators

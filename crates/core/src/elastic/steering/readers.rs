@@ -125,14 +125,6 @@ impl Watched {
         self.wait.map_or(self.reassigned.is_some(), |wait| !wait.is_over)
     }
 
-    /// Returns the offset of the latest Fetch, if the log start has passed it since a limited response, and the client
-    /// has not looked that start up.
-    pub(super) fn overtaken_after_limit(&self, log_start: Offset) -> Option<SliceOffset> {
-        let at = SliceOffset::from_wire(self.fetch?.0.offset)?;
-        (at.offset() < log_start && self.start != Some(log_start) && self.ramp.follows_limit(at))
-            .then_some(at)
-    }
-
     /// Returns whether the end or a time was looked up.
     pub(super) fn has_listed(&self) -> bool {
         self.listed_end_at.is_some() || self.has_listed_time

@@ -190,7 +190,6 @@ impl<'a> Gather<'a> {
         let is_revocable =
             self.load(id).1 == 1 || self.snapshot.unrevocable.keys().all(|(holder, ..)| holder != id);
         is_revocable
-            && !member.progress.holds_deleted
             && self.takes_in_ms(id) == 0
             && member.progress.revocations_in_hour < REVOCATIONS_MAX
             && !is_unresponsive(self.snapshot, id)
