@@ -69,6 +69,9 @@ struct Args {
     /// With --twins, requires only the oracles that forbid harm, of every seed.
     #[arg(long, requires = "twins")]
     no_harm: bool,
+    /// With --twins, writes all failing seeds of each oracle to this file, as tab-separated values.
+    #[arg(long, value_name = "FILE", requires = "twins", conflicts_with = "advise")]
+    failures: Option<std::path::PathBuf>,
     /// With --twins, checks the verdicts of `anabranch advise` against the off twin and the ideal.
     #[arg(long, requires = "twins", conflicts_with_all = ["no_harm", "jobs"])]
     advise: bool,
@@ -167,6 +170,7 @@ fn main() -> anyhow::Result<ExitCode> {
             has_default_seeds: args.seeds.is_none() && args.first == 1,
             is_basic: args.basic,
             settings: &args.set,
+            failures: args.failures.as_deref(),
             is_harm_only: args.no_harm,
             is_traced: args.trace,
             jobs: args.jobs(),

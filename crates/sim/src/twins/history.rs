@@ -32,6 +32,8 @@ pub(super) struct History {
     expired: Vec<Option<Micros>>,
     /// The expired records that were unprocessed when a later one of their key was begun.
     overtaken: BTreeSet<u32>,
+    /// Whether the log start has passed a committed log offset.
+    pub(super) has_deleted_commit: bool,
     /// When the latest first processing ends.
     pub(super) last_progress: Micros,
     /// How often a record was processed again.
@@ -63,6 +65,7 @@ impl History {
             unprocessed: records,
             expired: vec![None; records],
             overtaken: BTreeSet::new(),
+            has_deleted_commit: false,
             last_progress: ORIGIN,
             repeats: 0,
             out_of_order: Vec::new(),

@@ -101,6 +101,8 @@ impl World<'_> {
                 self.broker.delete_records(partition, below as Offset)?;
                 self.history
                     .note_expired(&written.ids[written.deleted..below], now);
+                self.history.has_deleted_commit |=
+                    self.history.group_log.committed(partition) < Some(below as Offset);
                 written.deleted = below;
             }
         }

@@ -12,6 +12,8 @@ const MEDIAN_EFFICIENCY_MIN: f64 = 0.9;
 /// How many of the worst seeds, and of each oracle's failing seeds, are listed.
 const LISTED: usize = 5;
 
+const WITH_BUFFERS: &str = "retention, counting the clients' buffers";
+
 #[derive(Default)]
 struct Tally {
     applied: usize,
@@ -58,6 +60,8 @@ pub(super) struct Summary {
     without_allowance: Vec<f64>,
     of_long_backlogs: Vec<f64>,
     exemptions: Exemptions,
+    /// By [`Comparison::keeps_buffered_records`].
+    with_buffers: Tally,
     off_losses: Losses,
     elastic_losses: Losses,
     /// For each case and oracle that is known to fail, in how many seeds it has.
@@ -81,6 +85,12 @@ impl Summary {
         self.exemptions.hot_keys += usize::from(comparison.drift == Drift::HotKey);
         self.off_losses.add(comparison.off.expired);
         self.elastic_losses.add(comparison.elastic.expired);
+        if let Some(is_met) = comparison.keeps_buffered_records() {
+            self.with_buffers.applied += 1;
+            self.with_buffers
+                .violated
+                .extend((!is_met).then(|| name.to_owned()));
+        }
         let verdicts = comparison.verdicts();
         let mut violations = Vec::new();
         for verdict in verdicts.into_iter().filter(|it| !known.contains(&it.oracle)) {
@@ -126,6 +136,27 @@ impl Summary {
     pub(super) fn add_aborted(&mut self, name: &str) {
         self.runs += 1;
         self.aborted.push(name.to_owned());
+    }
+
+    /// Returns a table of all failing seeds, with a line for each oracle and tabs between its columns.
+    pub(super) fn failing_seeds(&self) -> String {
+        let aborted = Tally {
+            applied: self.runs,
+            violated: self.aborted.clone(),
+        };
+        let oracles = Oracle::ALL.map(Oracle::name).into_iter().zip(&self.tallies);
+        let mut lines = vec!["oracle\tapplied\tfailed\tseeds".to_owned()];
+        for (name, Tally { applied, violated }) in
+            oracles.chain([(WITH_BUFFERS, &self.with_buffers), ("aborted", &aborted)])
+        {
+            let seeds = if violated.is_empty() {
+                "-".to_owned()
+            } else {
+                violated.join(",")
+            };
+            lines.push(format!("{name}\t{applied}\t{}\t{seeds}", violated.len()));
+        }
+        lines.join("\n") + "\n"
     }
 
     fn is_met(&self, oracle: Oracle) -> bool {
@@ -215,6 +246,12 @@ impl fmt::Display for Summary {
                 "lost to retention by the {twin} twin: {records} records in {seeds} seeds"
             )?;
         }
+        let Tally { applied, violated } = &self.with_buffers;
+        writeln!(
+            out,
+            "{WITH_BUFFERS} (not required): met by {} of {applied}",
+            applied - violated.len()
+        )?;
         for ((case, oracle), seeds) in &self.known {
             if *seeds == 0 {
                 writeln!(

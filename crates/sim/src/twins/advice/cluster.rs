@@ -38,6 +38,11 @@ impl GroupLog {
         timeline.extend(found.map(|(_, offset)| (now, *offset)));
     }
 
+    /// Returns the offset that a member has last committed in a partition, as it was sent.
+    pub(in crate::twins) fn committed(&self, partition: i32) -> Option<Offset> {
+        Some(self.commits.get(&partition)?.last()?.1)
+    }
+
     pub(in crate::twins) fn assign(&mut self, now: Micros, partition: i32, member: usize) {
         self.owners.entry(partition).or_default().push((now, member));
     }

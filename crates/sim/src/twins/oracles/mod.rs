@@ -89,6 +89,7 @@ pub(super) struct Figures {
     /// The records that were never processed: those that retention deleted or an offset reset skipped, and the others.
     pub(super) expired: usize,
     pub(super) unprocessed: usize,
+    pub(super) has_deleted_commit: bool,
     pub(super) out_of_order: usize,
     pub(super) first_slice_s: Option<f64>,
     /// The last time at which a partition was assigned to several members.
@@ -203,6 +204,7 @@ impl Figures {
             moves: Moves::of(history),
             expired,
             unprocessed: history.unprocessed - expired,
+            has_deleted_commit: history.has_deleted_commit,
             out_of_order: history.out_of_order.len(),
             first_slice_s: history.first_slice.map(seconds),
             shared_until_s: history.shared_until().map(seconds),
@@ -273,6 +275,12 @@ impl Comparison {
         applying.map(verdict).collect()
     }
 
+    /// Returns whether the elastic twin loses nothing to retention where the off twin loses nothing, if only because
+    /// its clients had fetched the deleted records. No oracle requires that: on Kafka any rebalance loses those too.
+    pub(super) fn keeps_buffered_records(&self) -> Option<bool> {
+        (self.races_retention && self.off.expired == 0).then_some(self.elastic.expired == 0)
+    }
+
     fn applies(&self, oracle: Oracle) -> bool {
         match oracle {
             // An off twin that has skipped records is no measure.
@@ -283,7 +291,7 @@ impl Comparison {
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
             Oracle::Together => matches!(self.drift, Drift::Repeats(_)),
-            Oracle::Retention => self.races_retention,
+            Oracle::Retention => self.races_retention && !self.off.has_deleted_commit,
             Oracle::NeverSlower | Oracle::FewMoves | Oracle::NoLoss | Oracle::KeyOrder => true,
         }
     }

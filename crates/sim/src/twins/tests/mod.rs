@@ -360,6 +360,7 @@ fn a_bad_setting_is_rejected_before_any_run() {
             settings: &[Setting::new(key, "soon")],
             is_harm_only: false,
             is_traced: false,
+            failures: None,
             jobs: 1,
         };
         let error = run(&mut Vec::new(), &options).unwrap_err();

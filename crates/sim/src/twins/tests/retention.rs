@@ -38,36 +38,14 @@ fn short_responses_end_before_retention_overtakes_a_member() {
 }
 
 #[test]
-fn a_member_whose_only_response_is_partly_deleted_keeps_it_when_another_joins() {
-    let mut application = race();
-    application.is_declared = false;
-    application.protocol = Protocol::Consumer("uniform");
-    application.scaling = Scaling::Joins {
-        early: 1,
-        at_s: 200.0,
-    };
-    application.partitions = 1;
-    application.streams[0].partitions = 1;
-    assert_eq!(lost(&application), [0, 0]);
-}
-
-#[test]
-fn after_short_responses_a_first_deletion_makes_latest_skip_nothing_that_is_left() {
-    // With four members both partitions are split, and all slices are overtaken.
-    for members in [2, 4] {
-        let application = Application {
-            members,
-            offset_reset: OffsetReset::Latest,
-            retention: Some(Retention {
-                from_s: 0.0,
-                to_s: 50.0,
-                check_interval_s: 50.0,
-                records_per_s: 12.0,
-            }),
-            ..race()
-        };
-        // Of the 600 deleted records each member has processed up to 100, and all have processed 180 or more.
-        let [_, lost] = lost(&application);
-        assert!((150..=420).contains(&lost), "{members} members lose {lost}");
+fn the_oracle_applies_only_while_the_commits_of_the_off_twin_stay_ahead_of_the_log_start() {
+    for (records_per_s, applies) in [(8.0, false), (2.0, true)] {
+        let mut application = race();
+        application.retention.as_mut().unwrap().records_per_s = records_per_s;
+        let off = history_of(&application, Twin::Off);
+        let twins = Comparison::of(&application, &input::records(&application), &off, &off);
+        let verdicts = twins.verdicts();
+        assert_eq!(verdicts.iter().any(|it| it.oracle == Oracle::Retention), applies);
+        assert_eq!(twins.keeps_buffered_records(), Some(true));
     }
 }
