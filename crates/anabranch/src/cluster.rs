@@ -1,8 +1,10 @@
 //! `anabranch cluster`: which cluster this is, its nodes, and the settings that its broker stores.
 
 mod drain;
+mod finalize;
 
 use anabranch_core::node::is_internal;
+use anabranch_server::admin::model::DataFormat;
 use clap::Subcommand;
 use serde::Serialize;
 
@@ -19,7 +21,8 @@ Examples:
   anabranch cluster config elastic.mode=off         split nothing, except where a topic or group says so
   anabranch cluster config --unset elastic.mode
   anabranch cluster drain 2                         move all work off node 2 (upstream mode)
-  anabranch cluster undrain 2";
+  anabranch cluster undrain 2
+  anabranch cluster finalize                        end an upgrade; it cannot be rolled back afterwards";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
@@ -40,6 +43,8 @@ enum ClusterCommand {
     Drain(drain::Args),
     /// Let a node get work again: one that is drained, or that the deployment takes for unfit, unreached or crashing.
     Undrain(drain::Args),
+    /// End an upgrade: raise the data format to the newest, which new features may need. Older releases cannot run afterwards.
+    Finalize,
 }
 
 #[derive(Debug, Serialize)]
@@ -50,12 +55,15 @@ struct Cluster {
     topics: usize,
     /// The release of Kafka whose protocol the broker says it speaks; brokers from Kafka 4.0 on no longer say.
     protocol: Option<String>,
+    /// `None` for Kafka, and for releases up to 0.5.0.
+    data_format: Option<DataFormat>,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     match &args.command {
         Some(ClusterCommand::Drain(which)) => return drain::run(&args.admin, which, true, format),
         Some(ClusterCommand::Undrain(which)) => return drain::run(&args.admin, which, false, format),
+        Some(ClusterCommand::Finalize) => return finalize::run(&args.admin, format),
         _ => {}
     }
     let admin = Admin::connect(&args.connection)?;
@@ -76,6 +84,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         None => None,
     };
     let cluster = Cluster {
+        data_format: admin.instance()?.and_then(|instance| instance.data_format),
         protocol,
         cluster_id,
         controller,
@@ -109,6 +118,10 @@ fn text(cluster: &Cluster) -> String {
     let mut text = format!("Cluster   {}\n", cluster.cluster_id);
     if let Some(protocol) = &cluster.protocol {
         text.push_str(&format!("Protocol  Kafka {protocol}\n"));
+    }
+    if let Some(format) = cluster.data_format {
+        let described = anabranch_core::data_format::describe(format.current, format.supported);
+        text.push_str(&format!("Format    {described}\n"));
     }
     text.push_str(&format!("Topics    {}\n\n{}", cluster.topics, table.render()));
     text

@@ -14,6 +14,7 @@ pub mod compaction;
 pub mod config;
 mod coordinator;
 pub mod cursor;
+pub mod data_format;
 pub mod elastic;
 pub mod group;
 pub mod ids;

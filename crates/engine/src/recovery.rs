@@ -31,6 +31,11 @@ impl Recovery {
         &self.node
     }
 
+    /// Takes the data format that the back end has stored. Call it after the replay.
+    pub fn set_data_format(&mut self, format: u32) {
+        self.node.set_data_format(format);
+    }
+
     /// The store is open: sessions of group members run from now on, and the store, which does not remember it, is told
     /// where each log begins and which are gone.
     pub fn finish<J: Journal>(self, now: Now, journal: J) -> Engine<J> {
@@ -49,6 +54,13 @@ impl Recovery {
 }
 
 impl<J: Appender> Engine<J> {
+    /// Takes a data format that the back end has stored durably. Returns whether it is higher than the one before.
+    pub fn raise_data_format(&mut self, format: u32) -> bool {
+        let before = self.node.data_format();
+        self.node.set_data_format(before.max(format));
+        format > before
+    }
+
     /// Sets the start of each log in a store that was just opened, and drops the deleted logs.
     pub fn restore_log_starts(&self, store: &Store) {
         for log in store.logs() {

@@ -16,6 +16,9 @@ pub const KEYS: [&str; 3] = [
     "anabranch.owner.admin.url",
 ];
 
+/// Further entries of the response: the data format in use, and the newest that the broker supports.
+pub const FORMAT_KEYS: [&str; 2] = ["anabranch.data.format", "anabranch.data.format.supported"];
+
 /// The settings that `group redrive` must know of a topic. A DescribeConfigs for exactly these keys needs only Describe on
 /// the topic. The first is no setting: it keeps the requests of all other programs under Kafka's rule.
 pub const REDRIVE_KEYS: [&str; 4] = [

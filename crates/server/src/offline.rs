@@ -16,6 +16,14 @@ fn recovery() -> Result<Recovery, OpenError> {
     })
 }
 
+/// Returns the data format of a directory, in use or not.
+///
+/// # Errors
+/// `META` cannot be read, or is of a later release.
+pub fn data_format(directory: &Path) -> Result<u32, OpenError> {
+    offline::data_format(directory, &RealDisk)
+}
+
 /// Checks every checksum of a stopped directory, and that no record is missing. Writes nothing.
 ///
 /// # Errors

@@ -1,6 +1,7 @@
 //! The store as its owner sees it.
 
 mod bundle;
+mod data_format;
 mod restore;
 mod spare;
 

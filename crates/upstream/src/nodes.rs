@@ -25,7 +25,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The highest data format of the journals that this node reads.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = anabranch_core::data_format::NEWEST;
 
 /// What a node announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +86,15 @@ struct Assignment {
 }
 
 impl Assignment {
+    fn older_nodes(&self) -> Vec<i32> {
+        let older = self
+            .placement
+            .nodes
+            .iter()
+            .filter(|node| self.format_of(node) < FORMAT);
+        older.map(|node| node.id).collect()
+    }
+
     /// Returns the highest data format that a node reads; 0 if it has announced none.
     fn format_of(&self, node: &Node) -> u32 {
         let listed = self.formats.iter().find(|(id, _)| *id == node.id);
@@ -158,6 +167,8 @@ pub struct View {
     pub lacks_format_6: bool,
     /// Whether a node cannot read the entries of data format 7.
     pub lacks_format_7: bool,
+    /// The nodes that cannot read this version's newest data format.
+    pub older_nodes: Vec<i32>,
 }
 
 /// This node's membership.
@@ -231,6 +242,7 @@ impl Membership {
                             .map(|node| assignment.format_of(node))
                             .min()
                     });
+                    let older_nodes = assignment.as_ref().map(Assignment::older_nodes);
                     let placement = assignment.map(
                         |Assignment {
                              placement, spreading, ..
@@ -248,6 +260,7 @@ impl Membership {
                             view.has_older_node = format < 5;
                             view.lacks_format_6 = format < 6;
                             view.lacks_format_7 = format < 7;
+                            view.older_nodes = older_nodes.unwrap_or_default();
                         }
                         view.confirmed_at = (!has_missed).then_some(sent_at);
                     });

@@ -330,13 +330,13 @@ impl AdminApi {
         self.body(request.timeout_global(Some(self.patience)).build().call())
     }
 
-    fn get<T: DeserializeOwned>(&self, path: &str, wait: Duration) -> Outcome<T> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, wait: Duration) -> Outcome<T> {
         let timeout = wait.saturating_add(self.patience);
         let request = self.logged_in(self.agent.get(self.url(path))).config();
         self.answer(path, request.timeout_global(Some(timeout)).build().call())
     }
 
-    fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Outcome<T> {
+    pub(crate) fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Outcome<T> {
         let body = serde_json::to_vec(body)
             .map_err(|error| Failure::failed(format!("cannot write the request as JSON: {error}")))?;
         let request = self

@@ -44,6 +44,7 @@ fn ask(api: &AdminApi) -> Outcome<Vec<Finding>> {
         "http",
         format!("{} is a running broker", api.base()),
     )];
+    findings.extend(super::data_format::of_broker(api));
     findings.extend(judge(&metrics));
     Ok(findings)
 }

@@ -15,6 +15,7 @@
 //! file in the data folder that is written to measure the disk, and removed.
 
 mod broker;
+mod data_format;
 mod disk;
 mod finding;
 mod machine;
@@ -126,6 +127,9 @@ pub(crate) fn examine(resolved: &Resolved, subject: &Subject) -> Report {
     findings.extend(network::examine(settings, &subject.connection));
     findings.extend(security::examine(settings));
     findings.extend(broker::examine(settings, &subject.addresses(settings)));
+    if findings.iter().all(|finding| finding.check != data_format::CHECK) {
+        findings.extend(data_format::of_directory(settings));
+    }
     Report::of(findings)
 }
 

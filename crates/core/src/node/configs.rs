@@ -230,6 +230,7 @@ impl Node {
     }
 
     fn changed(&self, resource: &Resource, configs: Values) -> Result<Vec<Command>, Refused> {
+        self.check_data_format(&configs)?;
         if let Resource::Group(id) = resource {
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;

@@ -32,6 +32,7 @@
 mod appending;
 mod compaction;
 mod configs;
+mod data_format;
 mod drill;
 mod logs;
 mod observed;
@@ -117,6 +118,7 @@ impl LogEffect {
 #[derive(Debug)]
 pub struct Node {
     options: Options,
+    data_format: u32,
     state: State,
     logs: logs::Logs,
     groups: Coordinator,
@@ -170,6 +172,7 @@ impl Node {
         let producers_total = logs.values().map(Log::producer_count).sum();
         let mut node = Self {
             auto_create: topics::Allowance::full(options.started),
+            data_format: crate::data_format::NEWEST,
             options,
             state,
             logs: logs::Logs::new(logs),

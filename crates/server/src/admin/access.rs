@@ -126,10 +126,12 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         .collect();
     Some(match segments[..] {
         ["" | "overview" | "events" | "decisions"] => Vec::new(),
-        ["metrics" | "counters" | "broker" | "cluster"] => {
+        ["metrics" | "counters" | "broker" | "cluster"] | ["cluster", "format"] => {
             vec![DESCRIBE_CLUSTER]
         }
-        ["cluster", "nodes", _, "drain" | "undrain"] => vec![(Alter, ResourceType::Cluster, CLUSTER_NAME)],
+        ["cluster", "finalize"] | ["cluster", "nodes", _, "drain" | "undrain"] => {
+            vec![(Alter, ResourceType::Cluster, CLUSTER_NAME)]
+        }
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
         ["groups", _]
         | [

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 
-use super::model::{BrokerConfigs, BrokerInfo, Cluster, DiskSpace, ListenerInfo};
+use super::model::{BrokerConfigs, BrokerInfo, Cluster, DataFormat, DiskSpace, ListenerInfo};
 use super::routes::{Live, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::config;
@@ -82,23 +82,51 @@ pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>,
     }))
 }
 
-pub(super) async fn cluster(Live(broker): Live) -> Result<Json<Cluster>, Rejection> {
-    let described = broker.backend.cluster();
-    let text = "this broker runs on its embedded log, and has no nodes or shards";
-    Ok(Json(described.ok_or_else(|| {
-        refused(StatusCode::NOT_FOUND, "not-found", text)
-    })?))
+/// The deployment, as one shard of one node sees it.
+#[derive(serde::Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Cluster"))]
+pub(super) struct DescribedCluster {
+    #[serde(flatten)]
+    cluster: Cluster,
+    /// The data format in use, and the newest that this node supports.
+    data_format: DataFormat,
 }
 
-pub(super) async fn drain(live: Live, Path(node): Path<i32>) -> Result<Json<Cluster>, Rejection> {
+fn data_format_of(broker: &Broker) -> DataFormat {
+    DataFormat {
+        current: broker.backend.data_format(),
+        supported: anabranch_core::data_format::NEWEST,
+    }
+}
+
+pub(super) async fn data_format(Live(broker): Live) -> Json<DataFormat> {
+    Json(data_format_of(&broker))
+}
+
+pub(super) async fn finalize(Live(broker): Live) -> Result<Json<DataFormat>, Rejection> {
+    let finalized = std::sync::Arc::clone(&broker.backend).finalize().await;
+    finalized.map_err(|why| refused(StatusCode::BAD_REQUEST, "not-possible", &why))?;
+    Ok(Json(data_format_of(&broker)))
+}
+
+pub(super) async fn cluster(Live(broker): Live) -> Result<Json<DescribedCluster>, Rejection> {
+    let described = broker.backend.cluster();
+    let text = "this broker runs on its embedded log, and has no nodes or shards";
+    Ok(Json(DescribedCluster {
+        cluster: described.ok_or_else(|| refused(StatusCode::NOT_FOUND, "not-found", text))?,
+        data_format: data_format_of(&broker),
+    }))
+}
+
+pub(super) async fn drain(live: Live, Path(node): Path<i32>) -> Result<Json<DescribedCluster>, Rejection> {
     set_drained(live, node, true).await
 }
 
-pub(super) async fn undrain(live: Live, Path(node): Path<i32>) -> Result<Json<Cluster>, Rejection> {
+pub(super) async fn undrain(live: Live, Path(node): Path<i32>) -> Result<Json<DescribedCluster>, Rejection> {
     set_drained(live, node, false).await
 }
 
-async fn set_drained(live: Live, node: i32, is_drained: bool) -> Result<Json<Cluster>, Rejection> {
+async fn set_drained(live: Live, node: i32, is_drained: bool) -> Result<Json<DescribedCluster>, Rejection> {
     let changed = live.0.backend.set_drained(node, is_drained).await;
     changed.map_err(|why| refused(StatusCode::BAD_REQUEST, "not-possible", &why))?;
     cluster(live).await

@@ -22,7 +22,7 @@ mod topic_changes;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody};
+pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use drill::{DrillMember, DrillRequest, DrillStatus};

@@ -8,6 +8,7 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Value, json};
 
+use super::broker_info::DescribedCluster;
 use super::model::{self, Decisions, Order, Queues};
 use super::{events, groups, messages, records, routes, topics};
 
@@ -77,7 +78,8 @@ fn operations() -> Vec<Operation> {
             .query::<routes::Rows>(),
         get::<model::BrokerInfo>("/api/v1/broker", "Describe the broker: version, listeners, disk"),
         get::<model::BrokerConfigs>("/api/v1/broker/configs", "List the broker's settings"),
-        get::<model::Cluster>("/api/v1/cluster", "List the nodes and shards of upstream mode; a standby responds too"),
+        get::<DescribedCluster>("/api/v1/cluster", "List the nodes and shards of upstream mode; a standby responds too"),
+        get::<model::DataFormat>("/api/v1/cluster/format", "Show the data format in use, and the newest supported"),
         get::<model::Group>("/api/v1/groups/{group}", "Describe a group: members, partitions, slices")
             .query::<groups::How>(),
         get::<model::Offsets>("/api/v1/groups/{group}/offsets", "List a group's committed offsets and lag"),
@@ -131,8 +133,9 @@ fn operations() -> Vec<Operation> {
             .body::<model::DrillRequest>(),
         post::<model::Skip>("/api/v1/groups/{group}/skip", "Keep one record from a group")
             .body::<model::Skip>(),
-        post::<model::Cluster>("/api/v1/cluster/nodes/{node}/drain", "Have a node give its work away, and take none (upstream mode)"),
-        post::<model::Cluster>("/api/v1/cluster/nodes/{node}/undrain", "Have a node take work, whatever has hindered it (upstream mode)"),
+        post::<model::DataFormat>("/api/v1/cluster/finalize", "Raise the data format to the newest; older releases cannot run afterwards"),
+        post::<DescribedCluster>("/api/v1/cluster/nodes/{node}/drain", "Have a node give its work away, and take none (upstream mode)"),
+        post::<DescribedCluster>("/api/v1/cluster/nodes/{node}/undrain", "Have a node take work, whatever has hindered it (upstream mode)"),
         post::<Queues>("/api/v1/topics/{topic}/queues/wish", "Override a topic's queue count")
             .body::<model::QueueWish>(),
         post::<Queues>("/api/v1/topics/{topic}/queues/force", "Remove queues without waiting until they are read"),

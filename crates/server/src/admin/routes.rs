@@ -90,6 +90,7 @@ pub(super) fn gauges() -> Vec<Route> {
         ("/api/v1/counters", get(counters)),
         ("/api/v1/broker", get(broker_info::info)),
         ("/api/v1/cluster", get(broker_info::cluster)),
+        ("/api/v1/cluster/format", get(broker_info::data_format)),
     ]
 }
 
@@ -105,6 +106,7 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/drill", post(super::drill::drill)),
         ("/api/v1/groups/{group}/reset", post(offsets::reset)),
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
+        ("/api/v1/cluster/finalize", post(broker_info::finalize)),
         ("/api/v1/cluster/nodes/{node}/drain", post(broker_info::drain)),
         ("/api/v1/cluster/nodes/{node}/undrain", post(broker_info::undrain)),
         ("/api/v1/topics/{topic}/queues/wish", post(wish_queues)),

@@ -7,7 +7,7 @@ use anabranch_wire::msg::describe_configs::{DescribeConfigsResourceResult, Descr
 use anabranch_wire::msg::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use crate::api::dispatch::Call;
-use crate::discovery::KEYS;
+use crate::discovery::{FORMAT_KEYS, KEYS};
 use crate::net::connection::{Close, Pending};
 
 /// Responds to the CLI's request. Returns `None` for any other.
@@ -46,6 +46,13 @@ pub(crate) fn respond(call: &Call<'_>, incoming: &Incoming) -> Option<Result<Pen
         ))
     });
     let values = [Some(call.broker.discovery.id.clone()), own.clone(), owner.or(own)];
+    let formats = [
+        call.broker.backend.data_format(),
+        anabranch_core::data_format::NEWEST,
+    ];
+    let formats = FORMAT_KEYS
+        .into_iter()
+        .zip(formats.map(|format| Some(format.to_string())));
     let entry = |(name, value): (&str, _)| DescribeConfigsResourceResult {
         name: name.to_owned(),
         value,
@@ -54,7 +61,7 @@ pub(crate) fn respond(call: &Call<'_>, incoming: &Incoming) -> Option<Result<Pen
     };
     let result = DescribeConfigsResult {
         resource_type: resource.resource_type,
-        configs: KEYS.into_iter().zip(values).map(entry).collect(),
+        configs: KEYS.into_iter().zip(values).chain(formats).map(entry).collect(),
         ..Default::default()
     };
     Some(call.now(&DescribeConfigsResponse {

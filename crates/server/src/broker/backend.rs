@@ -77,6 +77,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the figures of the back end's own metrics.
     fn statistics(&self) -> Statistics;
 
+    /// Returns the data format in use. Takes the engine's lock.
+    fn data_format(&self) -> u32;
+
+    /// Stores the newest data format, and then lets the engine use it.
+    fn finalize(self: Arc<Self>) -> Later<'static, ()>;
+
     /// Returns the work that must precede the next step of a Fetch, which yields the partitions that get an error.
     /// The caller keeps `prepared_at` between the steps; it starts as `None`.
     fn prepare_fetch<'a>(

@@ -25,6 +25,17 @@ pub struct Cluster {
     pub knot: Option<ClusterKnot>,
 }
 
+/// The data format of a broker, or of a deployment in upstream mode.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DataFormat {
+    /// The format in use. Every release that supports it can run.
+    pub current: u32,
+    /// The newest format of the responding broker's release. Finalizing the upgrade makes it the current one.
+    pub supported: u32,
+}
+
 /// Topics that groups tie to one node, which then has over one and a half times its part of the traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

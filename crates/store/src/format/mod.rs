@@ -15,9 +15,12 @@ pub(crate) mod snapshot;
 
 /// Version of the data directory, which META carries. It covers the bytes inside state entries and snapshots too, so
 /// that a broker that cannot read those rejects the directory before it touches it.
-pub(crate) const FORMAT_VERSION: u32 = 7;
+pub(crate) const FORMAT_VERSION: u32 = 8;
 
-/// Version in the headers and footers of segments and snapshots. Their layout is the same in formats 1 to 7.
+/// A start raises an older directory to this version. Only [`crate::Store::finalize_format`] goes further.
+pub(crate) const AUTOMATIC_VERSION: u32 = 7;
+
+/// Version in the headers and footers of segments and snapshots. Their layout is the same in all formats.
 pub(crate) const FILE_VERSION: u32 = 1;
 
 /// Groups start and end on multiples of this, and so do all writes to segments.

@@ -18,6 +18,14 @@ use crate::layout::Layout;
 /// Receives the bytes that are done and the bytes in all.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
+/// Returns the data format of a directory, in use or not.
+///
+/// # Errors
+/// `META` cannot be read, or is of a later release.
+pub fn data_format(directory: &Path, disk: &dyn crate::Disk) -> Result<u32, OpenError> {
+    Ok(crate::recovery::folder::read_meta(disk, &Layout::new(directory))?.version)
+}
+
 fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(std::io::Error) -> OpenError + 'a {
     move |error| OpenError::from_io(path, action, error)
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::disk::{Disk, LockError, LockGuard};
 use crate::error::{CREATE, OpenError};
-use crate::format::FORMAT_VERSION;
 use crate::format::meta::{Meta, MetaError, cluster_id_from};
+use crate::format::{AUTOMATIC_VERSION, FORMAT_VERSION};
 use crate::layout::Layout;
 use crate::options::Options;
 use crate::snapshot::{read_file, write_file};
@@ -77,16 +77,16 @@ pub(super) fn open(
 /// Call it once recovery has succeeded, so that a start that fails leaves the directory to the older version, and
 /// before the first entry is written.
 pub(super) fn upgrade(disk: &dyn Disk, layout: &Layout, meta: &Meta) -> Result<(), OpenError> {
-    if meta.version == FORMAT_VERSION {
+    if meta.version >= AUTOMATIC_VERSION {
         return Ok(());
     }
     let upgraded = Meta {
-        version: FORMAT_VERSION,
+        version: AUTOMATIC_VERSION,
         ..meta.clone()
     };
     write_meta(disk, layout, &upgraded)?;
     tracing::info!(
-        "upgraded the data directory from format {} to {FORMAT_VERSION}; older versions cannot open it any more",
+        "upgraded the data directory from format {} to {AUTOMATIC_VERSION}; older versions cannot open it any more",
         meta.version
     );
     Ok(())

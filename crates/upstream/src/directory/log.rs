@@ -6,10 +6,9 @@ use anabranch_core::codec::{CodecError, Decoder, Encoder};
 use bytes::{Buf, BufMut};
 
 use super::table::{Change, Table};
-use crate::journal::{PART_BYTES_MAX, RECORD_OVERHEAD_BYTES};
+use crate::journal::{PART_BYTES_MAX, RECORD_OVERHEAD_BYTES, check_format_byte, format_byte};
 
 const MAGIC: &[u8; 4] = b"anbd";
-const FORMAT: u8 = 1;
 
 const SNAPSHOT: u8 = 1;
 const LAST: u8 = 2;
@@ -20,6 +19,11 @@ pub(super) fn encode(node: i32, base: u64, is_snapshot: bool, changes: &[Change]
     e.list(changes, |e, change| change.put(e));
     let payload = e.into_bytes();
     let checksum = crc32c::crc32c(&payload);
+    let finalized = changes.iter().filter_map(|change| match change {
+        Change::Finalized(format) => Some(*format),
+        _ => None,
+    });
+    let format = format_byte(finalized.max().unwrap_or(0));
     Vec::from_iter(
         (0..)
             .step_by(PART_BYTES_MAX)
@@ -27,7 +31,7 @@ pub(super) fn encode(node: i32, base: u64, is_snapshot: bool, changes: &[Change]
             .map(|(at, part): (usize, _)| {
                 let flags =
                     (u8::from(is_snapshot) * SNAPSHOT) | (u8::from(at + part.len() == payload.len()) * LAST);
-                let mut record = [&MAGIC[..], &[FORMAT, flags]].concat();
+                let mut record = [&MAGIC[..], &[format, flags]].concat();
                 record.put_u64(base);
                 record.put_i32(node);
                 record.put_u32(checksum);
@@ -89,12 +93,7 @@ impl Reader {
             return Ok(());
         };
         let short = |_| "a record is cut short".to_owned();
-        let format = rest.try_get_u8().map_err(short)?;
-        if format != FORMAT {
-            return Err(format!(
-                "a record has format {format}, and this version reads {FORMAT}: upgrade this node"
-            ));
-        }
+        check_format_byte(rest.try_get_u8().map_err(short)?)?;
         let flags = rest.try_get_u8().map_err(short)?;
         let mut number = || rest.try_get_u64().map_err(short);
         let (base, write, at) = (number()?, number()?, number()?);

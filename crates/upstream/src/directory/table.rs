@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anabranch_core::codec::{CodecError, Decoder, Encoder};
+use anabranch_core::data_format::AUTOMATIC;
 use anabranch_core::node::{Parcel, SharedSettings};
 
 use super::standing::NodeEntry;
@@ -111,6 +112,7 @@ pub(crate) enum Change {
     Setting(Vec<u8>, Option<Vec<u8>>),
     Node(i32, Option<Box<NodeEntry>>),
     Ties(String, Option<Names>),
+    Finalized(u32),
 }
 
 /// Which node has which shard, which shard has which topics and groups, and the settings of all.
@@ -126,6 +128,8 @@ pub(crate) struct Table {
     pub(crate) nodes: BTreeMap<i32, NodeEntry>,
     /// The topics that must be in the shard of a group.
     pub(crate) ties: BTreeMap<String, Names>,
+    /// The data format, unless it is one that comes by itself.
+    pub(crate) finalized: Option<u32>,
 }
 
 pub(crate) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
@@ -145,6 +149,7 @@ impl Table {
             Change::Setting(key, value) => set(Arc::make_mut(&mut self.settings), key, value),
             Change::Node(key, value) => set(&mut self.nodes, key, value.map(|entry| *entry)),
             Change::Ties(key, value) => set(&mut self.ties, key, value),
+            Change::Finalized(format) => self.finalized = Some(format),
         }
     }
 
@@ -185,7 +190,17 @@ impl Table {
                 .into_iter()
                 .map(|(key, one)| Change::Ties(key, Some(one))),
         );
+        all.extend(self.finalized.map(Change::Finalized));
         all
+    }
+
+    pub(crate) fn data_format(&self) -> u32 {
+        self.finalized.unwrap_or(AUTOMATIC)
+    }
+
+    /// Returns the change that raises the data format to `format`, if it is lower.
+    pub(crate) fn finalize(&self, format: u32) -> Option<Change> {
+        (self.data_format() < format).then_some(Change::Finalized(format))
     }
 
     /// Returns the topics that must be in a group's shard; `None` if there are none.
@@ -366,6 +381,10 @@ impl Change {
             }
             Self::Node(id, entry) => as_setting(NODE_KEY, &id.to_be_bytes(), entry.as_ref()).put(e),
             Self::Ties(id, topics) => as_setting(TIES_KEY, id.as_bytes(), topics.as_ref()).put(e),
+            Self::Finalized(format) => {
+                e.u8(6);
+                e.uvar((*format).into());
+            }
         }
     }
 
@@ -414,6 +433,7 @@ impl Change {
                 let (key, value) = (d.bytes()?.to_vec(), d.opt(|d| d.bytes().map(<[u8]>::to_vec))?);
                 from_setting(&key, value.as_deref()).unwrap_or(Self::Setting(key, value))
             }
+            6 => Self::Finalized(d.uvar32()?),
             _ => return Err(d.invalid("the byte before is no kind of change")),
         })
     }

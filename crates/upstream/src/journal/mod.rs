@@ -26,6 +26,7 @@ pub use medium::Medium;
 pub use provision::{Inspection, NewTopic, Remedy, StateTopic, TopicSpec};
 pub use record::{Kind, put_entry};
 use record::{Part, Record};
+pub(crate) use record::{check_format_byte, finalized, format_byte};
 pub use sequence::Contents;
 use sequence::Sequence;
 pub use topic::Partition;
@@ -173,7 +174,9 @@ impl<M: Medium> Follower<M> {
     pub async fn read(&mut self, wait_ms: i32) -> Result<(), Error> {
         for (offset, value) in self.partition.read(self.sequence.next_offset, wait_ms).await? {
             let counted = Record::decode(&value).and_then(|record| self.sequence.take(offset, record));
-            let Some(record) = counted.map_err(|why| self.partition.corrupt(&why))? else {
+            let counted = counted.map_err(|why| self.partition.corrupt(&why))?;
+            self.contents.raise_data_format(record::data_format(&value));
+            let Some(record) = counted else {
                 continue;
             };
             if matches!(record, Record::Part(_)) {
@@ -195,7 +198,9 @@ impl<M: Medium> Follower<M> {
     /// Ends the journal for good unless it has ended, and waits until no owner has a lease.
     pub(crate) async fn retire(&mut self) -> Result<(), Error> {
         if !self.contents.is_retired {
-            self.partition.append(&Record::Retired.encode()).await?;
+            self.partition
+                .append(&Record::Retired.encode(self.contents.data_format()))
+                .await?;
         }
         while !self.contents.is_retired {
             self.read(100).await?;
@@ -209,7 +214,15 @@ impl<M: Medium> Follower<M> {
     /// # Errors
     /// [`Error`]. The follower can go on, or claim again.
     pub async fn claim(&mut self, node: i32) -> Result<Writer<M>, Error> {
-        let term = self.partition.append(&Record::Claim(node).encode()).await?;
+        self.claim_at(node, self.contents.data_format()).await
+    }
+
+    /// Claims as [`Self::claim`] does, and raises the journal to a data format.
+    pub(crate) async fn claim_at(&mut self, node: i32, data_format: u32) -> Result<Writer<M>, Error> {
+        let term = self
+            .partition
+            .append(&Record::Claim(node).encode(data_format))
+            .await?;
         while self.sequence.next_offset <= term {
             self.read(100).await?;
         }
@@ -222,6 +235,7 @@ impl<M: Medium> Follower<M> {
             partition: self.partition.clone(),
             sequence: self.sequence.clone(),
             term,
+            data_format: self.contents.data_format(),
             snapshot_offset: self.contents.snapshot_offset,
         };
         if !self.sequence.is_complete() {
@@ -237,6 +251,8 @@ pub struct Writer<M = Partition> {
     partition: M,
     sequence: Sequence,
     pub(crate) term: i64,
+    /// The highest that any record so far has. Each further record repeats it, so that no trim loses it.
+    pub(crate) data_format: u32,
     /// The offset at which the latest snapshot begins.
     pub(crate) snapshot_offset: Option<i64>,
 }
@@ -276,7 +292,7 @@ impl<M: Medium> Writer<M> {
 
     /// Returns the offset of the copy that counts.
     async fn append_part(&mut self, record: Record) -> Result<i64, Error> {
-        let value = record.encode();
+        let value = record.encode(self.data_format);
         let offset = loop {
             match self.partition.append(&value).await {
                 Err(failure) if failure.is_transient() => tracing::debug!(%failure, "a journal write failed"),
@@ -307,6 +323,7 @@ impl<M: Medium> Writer<M> {
                 let record = Record::decode(&value).map_err(|why| self.partition.corrupt(&why))?;
                 let record = record.filter(|_| !self.partition.breaks(Mutant::GapUnread));
                 counted = counted.or(self.take(at, record)?);
+                self.data_format = self.data_format.max(record::data_format(&value));
             }
         }
         counted.or(self.take(offset, Some(record))?).ok_or(Error::Deposed)

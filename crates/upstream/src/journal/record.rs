@@ -1,16 +1,48 @@
 //! The records of a state topic. Their bytes are described in `docs/format/state-topic.md`.
 
+use anabranch_core::data_format::{AUTOMATIC, NEWEST};
 use bytes::{Buf, BufMut, Bytes};
 
 const MAGIC: &[u8; 4] = b"anbr";
-const VERSION: u8 = 1;
 
 /// The only record of format 2. A node that reads only format 1 stops at it.
 const RETIRED: &[u8] = b"anbr\x02\x04";
 
 const CLAIM: u8 = 0;
+/// The kind of a record that has nothing but its format.
+const FINALIZED: u8 = 5;
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
+
+/// Returns the format byte of a record, here or in the directory, at a data format. An older node stops at a newer one.
+pub(crate) fn format_byte(data_format: u32) -> u8 {
+    if data_format > AUTOMATIC {
+        data_format as u8
+    } else {
+        1
+    }
+}
+
+/// Checks that this version reads a record with this format byte.
+pub(crate) fn check_format_byte(byte: u8) -> Result<(), String> {
+    if byte == 1 || (AUTOMATIC + 1..=NEWEST).contains(&u32::from(byte)) {
+        return Ok(());
+    }
+    Err(format!(
+        "a record has format {byte}, which this version does not read: upgrade this node"
+    ))
+}
+
+/// Returns the data format that a readable record shows its journal to have at least.
+pub(super) fn data_format(value: &[u8]) -> u32 {
+    let byte = value.strip_prefix(MAGIC).and_then(<[u8]>::first);
+    byte.map_or(0, |byte| u32::from(*byte)).max(AUTOMATIC)
+}
+
+/// Returns the record that raises a journal to the newest data format. It fences no owner, so any node may append it.
+pub(crate) fn finalized() -> Vec<u8> {
+    [&MAGIC[..], &[format_byte(NEWEST), FINALIZED]].concat()
+}
 
 /// What a write holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +78,8 @@ pub(super) enum Record {
 }
 
 impl Record {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = [&MAGIC[..], &[VERSION]].concat();
+    pub(super) fn encode(&self, data_format: u32) -> Vec<u8> {
+        let mut bytes = [&MAGIC[..], &[format_byte(data_format)]].concat();
         match self {
             Self::Retired => return RETIRED.to_vec(),
             Self::Claim(node) => {
@@ -65,7 +97,7 @@ impl Record {
         bytes
     }
 
-    /// Returns `None` for a record that no node has written.
+    /// Returns `None` for a record that no node has written, or that has nothing but its format.
     ///
     /// # Errors
     /// The record is a node's, and this version cannot read it.
@@ -77,17 +109,13 @@ impl Record {
             return Ok(None);
         };
         let short = |_| "a record is cut short".to_owned();
-        let version = rest.try_get_u8().map_err(short)?;
-        if version != VERSION {
-            return Err(format!(
-                "a record has format {version}, and this version reads {VERSION}: upgrade this node"
-            ));
-        }
+        check_format_byte(rest.try_get_u8().map_err(short)?)?;
         let kind = match rest.try_get_u8().map_err(short)? {
             CLAIM => return Ok(Some(Self::Claim(rest.try_get_i32().map_err(short)?))),
             1 => Kind::Entries,
             2 => Kind::Snapshot,
             3 => Kind::Release,
+            FINALIZED => return Ok(None),
             kind => return Err(format!("a record is of the unknown kind {kind}")),
         };
         let flags = rest.try_get_u8().map_err(short)?;

@@ -6,6 +6,7 @@
 //! Retention can make a partition begin anywhere. A reader then takes term and sequence number from the records, and its
 //! state from the next snapshot.
 
+use anabranch_core::data_format::AUTOMATIC;
 use bytes::Bytes;
 
 use super::record::{Kind, Part, Record, entries};
@@ -116,6 +117,8 @@ pub struct Contents {
     pub is_leased: bool,
     /// Whether the state has moved to the shards of a directory.
     pub(crate) is_retired: bool,
+    /// See [`Self::data_format`]; 0 before the first record.
+    format: u32,
     /// The offset at which the latest snapshot begins.
     pub(super) snapshot_offset: Option<i64>,
     /// The first offset and the payload of a write whose last part has not come.
@@ -123,6 +126,22 @@ pub struct Contents {
 }
 
 impl Contents {
+    /// Returns the data format: the highest that any record has.
+    pub fn data_format(&self) -> u32 {
+        self.format.max(AUTOMATIC)
+    }
+
+    pub(crate) fn raise_data_format(&mut self, format: u32) {
+        if !self.is_retired {
+            self.format = self.format.max(format);
+        }
+    }
+
+    /// Returns whether no owner has written to the journal yet.
+    pub fn is_unwritten(&self) -> bool {
+        self.stored_bytes == 0 && self.snapshot.is_none() && self.snapshot_offset.is_none()
+    }
+
     /// Takes a record that counts.
     pub(super) fn take(&mut self, offset: i64, record: Record) -> Result<(), String> {
         let Part {
@@ -182,7 +201,7 @@ mod tests {
             is_last,
             payload,
         })
-        .encode()
+        .encode(AUTOMATIC)
     }
 
     fn write(at: (i64, u64), entry: &str) -> Vec<u8> {
@@ -206,7 +225,7 @@ mod tests {
 
     #[test]
     fn repeats_foreign_records_and_the_writes_of_a_former_owner_are_void() {
-        let claim = |node| Record::Claim(node).encode();
+        let claim = |node| Record::Claim(node).encode(AUTOMATIC);
         let values = [
             claim(1),
             write((0, 0), "a"),
@@ -230,9 +249,9 @@ mod tests {
     #[test]
     fn a_claim_does_not_end_the_lease_before_it_but_a_release_does() {
         let mut values = vec![
-            Record::Claim(1).encode(),
+            Record::Claim(1).encode(AUTOMATIC),
             write((0, 0), "a"),
-            Record::Claim(2).encode(),
+            Record::Claim(2).encode(AUTOMATIC),
         ];
         assert!(replay(0, &values).unwrap().is_leased);
         values.insert(2, part(Kind::Release, (0, 1), (true, true), b""));
@@ -241,7 +260,7 @@ mod tests {
 
     #[test]
     fn nothing_counts_after_a_journal_is_retired() {
-        let claim = Record::Claim(1).encode();
+        let claim = Record::Claim(1).encode(AUTOMATIC);
         let values = [
             claim.clone(),
             write((0, 0), "a"),
@@ -279,13 +298,13 @@ mod tests {
     fn a_partition_that_begins_anywhere_gives_the_state_of_its_last_snapshot_or_an_error() {
         let snapshot = |at, text: &str| part(Kind::Snapshot, at, (true, true), text.as_bytes());
         let values = [
-            Record::Claim(1).encode(),
+            Record::Claim(1).encode(AUTOMATIC),
             snapshot((0, 0), "first"),
             write((0, 1), "a"),
             // Kafka stores a repeated write late.
             snapshot((0, 0), "first"),
             write((0, 2), "b"),
-            Record::Claim(2).encode(),
+            Record::Claim(2).encode(AUTOMATIC),
             snapshot((0, 3), "deposed"),
             write((5, 0), "c"),
             part(Kind::Snapshot, (5, 1), (true, false), b"la"),

@@ -161,6 +161,7 @@ pub(super) async fn write(
         }
     });
     let mut snapshot_bytes = 0;
+    let mut format = anabranch_core::data_format::AUTOMATIC;
     let (kept, topic) = (
         writer.partition().watch_retention(true),
         writer.partition().topic.name.clone(),
@@ -191,6 +192,9 @@ pub(super) async fn write(
         let sent = (runtime.now(), runtime.wall());
         bytes += payload.len() + RECORD_OVERHEAD_BYTES;
         append(runtime, &view, &mut writer, Kind::Entries, payload).await?;
+        if std::mem::replace(&mut format, writer.data_format) < format {
+            super::data_format::adopt(&shard, format);
+        }
         lease.renewal.send_replace(Some(Renewal { upto, sent }));
         host.committed(upto);
         if is_last {
@@ -255,11 +259,12 @@ async fn append(
 
 /// Has a shard write only what all nodes can read.
 pub(super) fn keep_formats(shard: &Shard<impl Host>, view: &crate::nodes::View) {
+    let format = super::data_format::in_use(shard, view);
     shard.host.with(|core| {
-        core.share(|shares| shares.keep_format_4(view.has_older_node));
+        core.share(|shares| shares.keep_format_4(format < 5));
         core.group(|groups, topics, now| {
-            groups.keep_format_5(view.lacks_format_6);
-            groups.keep_format_6(now, topics, view.lacks_format_7)
+            groups.keep_format_5(format < 6);
+            groups.keep_format_6(now, topics, format < 7)
         });
     });
 }

@@ -5,6 +5,7 @@
 //! | `role` | the way from standby to owner and back |
 //! | [`spread`] | a shard on every node, between which topics and groups move |
 //! | `lease` | the journal's writes, snapshots, and the lease that they renew |
+//! | [`data_format`] | the format of a new deployment; finalizing an upgrade |
 //! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
@@ -15,6 +16,7 @@
 
 mod adoption;
 pub mod bounds;
+pub mod data_format;
 pub mod empty_groups;
 pub mod group_lock;
 mod lease;

@@ -22,7 +22,8 @@ use tokio::time::Instant;
 use super::split_bounds::Unreported;
 use super::spread::{self, Seat};
 use super::{
-    FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, share_locks, topics,
+    FIRST_WRITE, Host, Settings, Shard, ShardState, data_format, group_lock, lease, offsets, share_locks,
+    topics,
 };
 use crate::Failure;
 use crate::directory::Profile;
@@ -239,7 +240,12 @@ impl<D: Driver> Supervisor<'_, D> {
         let before = follower.contents();
         let may_be_frozen = before.is_leased && before.claimant != Some(self.settings.node_id);
         let grace_ms = if may_be_frozen { FROZEN_OWNER_GRACE_MS } else { 0 };
-        match follower.claim(self.settings.node_id).await {
+        let view = self.view.borrow().clone();
+        let format = match self.seat {
+            Some(_) => before.data_format(),
+            None => data_format::for_claim(&self.settings, before, &view).await?,
+        };
+        match follower.claim_at(self.settings.node_id, format).await {
             Ok(writer) => Ok(Role::Recovering(follower.contents().clone(), writer, grace_ms)),
             Err(error) => self.retry(follower, error).await,
         }
@@ -390,6 +396,7 @@ pub fn replay(settings: &Settings, mut options: Options, journal: &Contents) -> 
     for entry in &journal.entries {
         state.state(Lsn(0), entry).map_err(unreadable)?;
     }
+    state.set_data_format(journal.data_format());
     Ok(state)
 }
 

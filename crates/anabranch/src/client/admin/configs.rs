@@ -1,6 +1,7 @@
 //! Configuration of topics, groups and brokers.
 
 use anabranch_client::Route;
+use anabranch_server::admin::model::DataFormat;
 use anabranch_server::discovery;
 use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -74,6 +75,8 @@ pub(crate) struct Instance {
     pub(crate) url: Option<String>,
     /// The URL of the listener that has the groups: at a standby, that of the shard's owner.
     pub(crate) owner_url: Option<String>,
+    /// `None` for releases up to 0.5.0.
+    pub(crate) data_format: Option<DataFormat>,
 }
 
 impl Admin {
@@ -88,11 +91,24 @@ impl Admin {
             ..Default::default()
         };
         let results = self.whole(self.call(Route::Any, 1..=4, &request, |_| 0))?.results;
-        let [id, url, owner_url] = discovery::KEYS.map(|key| {
+        let value = |key: &str| {
             let mut entries = results.iter().flat_map(|result| &result.configs);
             entries.find(|entry| entry.name == key)?.value.clone()
+        };
+        let [id, url, owner_url] = discovery::KEYS.map(value);
+        let [current, supported] = discovery::FORMAT_KEYS.map(|key| value(key)?.parse::<u32>().ok());
+        let data_format = current.zip(supported).map(|(current, supported)| {
+            let mut format = DataFormat::default();
+            format.current = current;
+            format.supported = supported;
+            format
         });
-        Ok(id.map(|id| Instance { id, url, owner_url }))
+        Ok(id.map(|id| Instance {
+            id,
+            url,
+            owner_url,
+            data_format,
+        }))
     }
 
     /// The configuration of topics; an unknown one is an error of its own.

@@ -3,6 +3,7 @@
 
 mod backup;
 mod compaction;
+mod finalize;
 mod fixture;
 mod format_2;
 mod format_3;

@@ -17,6 +17,7 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use anabranch_core::Refused;
+use anabranch_core::data_format::{NEWEST, describe};
 use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
@@ -113,6 +114,22 @@ impl Backend for Embedded {
 
     fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {
         Box::pin(async move { self.shared.durable.reached(after).await.map(|()| true) })
+    }
+
+    fn data_format(&self) -> u32 {
+        self.with(|core| core.node().data_format())
+    }
+
+    fn finalize(self: Arc<Self>) -> Later<'static, ()> {
+        // Both steps are on the thread, which a client that disconnects does not cancel.
+        let finalize = move || {
+            let format = self.store.finalize_format().map_err(|error| error.to_string())?;
+            if self.lock().engine.raise_data_format(format) {
+                tracing::info!("the upgrade is finalized: {}", describe(format, NEWEST));
+            }
+            Ok::<_, String>(())
+        };
+        Box::pin(async { on_thread(finalize).await.ok_or("the broker is shutting down")? })
     }
 
     fn space(&self) -> Option<Space> {

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anabranch_core::data_format;
 use anabranch_core::elastic::Mode;
 use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
@@ -191,6 +192,9 @@ async fn open(
     let folder = config.data_dir.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let store = Arc::new(Store::open(&folder, disk, options, &mut recovery)?);
+        let format = store.data_format()?;
+        recovery.set_data_format(format);
+        tracing::info!("{}", data_format::describe(format, data_format::NEWEST));
         let journal: BrokerJournal = Arc::new(Arc::clone(&store));
         let engine = recovery.finish_without_store(started, journal);
         engine.restore_log_starts(&store);

@@ -15,7 +15,7 @@ use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::directory::Item;
 use anabranch_upstream::logs::{Throttle, unmark};
-use anabranch_upstream::shard::{bounds, empty_groups, release, shares, spread, topics};
+use anabranch_upstream::shard::{bounds, data_format, empty_groups, release, shares, spread, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -124,6 +124,19 @@ impl Backend for Shard {
         // A node that waits for Kafka must not look dead.
         let durable = timeout(KAFKA_WAIT_MAX, self.host.0.shared.durable.reached(after));
         Box::pin(async { Ok(self.is_owner && matches!(durable.await, Ok(Ok(())))) })
+    }
+
+    fn data_format(&self) -> u32 {
+        let view = self.node.view.borrow().clone();
+        data_format::in_use(self, &view)
+    }
+
+    fn finalize(self: Arc<Self>) -> Later<'static, ()> {
+        Box::pin(async move {
+            let finalized = data_format::finalize(&self.rules, self.node.view.clone());
+            let late = "Kafka has not stored the change in time; it may still take effect. Try again";
+            timeout(2 * KAFKA_WAIT_MAX, finalized).await.or(Err(late))?
+        })
     }
 
     fn space(&self) -> Option<Space> {

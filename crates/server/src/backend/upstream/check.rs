@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_client::ErrorKind;
+use anabranch_core::data_format;
 use anabranch_core::security::Operation;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 use anabranch_upstream::journal::{Error, Follower, Inspection, Retention, StateTopic, TopicSpec};
-use anabranch_upstream::shard::Settings;
+use anabranch_upstream::shard::{self, Settings};
 use anabranch_upstream::{Failure, apis, directory, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{HeartbeatRequest, MetadataRequest, MetadataResponse};
@@ -85,12 +86,13 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
             .topic(&directory::topic_spec(&upstream.name), warning)
             .await;
     }
-    if let Some(state) = state
-        && let Err(Error::Unusable(why)) = read_state(&cluster, upstream, state, shards.is_some()).await
-    {
-        inspector
-            .found
-            .push(Checked::Error(why, "see docs/reference/upstream-mode.md"));
+    if let Some(state) = state {
+        let finding = match read_state(&cluster, upstream, state, shards.is_some()).await {
+            Ok(Some(format)) => Some(Checked::Good(data_format::describe(format, data_format::NEWEST))),
+            Err(Error::Unusable(why)) => Some(Checked::Error(why, "see docs/reference/upstream-mode.md")),
+            _ => None,
+        };
+        inspector.found.extend(finding);
     }
     inspector.nodes_group(&upstream.nodes_group()).await;
     let Inspector {
@@ -140,13 +142,13 @@ pub(super) async fn describe(
     }
 }
 
-/// Reads the records of the state, which retention may have deleted.
+/// Reads the records of the state, which retention may have deleted. Returns their data format, if there are any.
 async fn read_state(
     cluster: &Arc<Cluster>,
     upstream: &UpstreamConfig,
     state: StateTopic,
     has_shards_topic: bool,
-) -> Result<(), Error> {
+) -> Result<Option<u32>, Error> {
     let settings = Settings {
         cluster: Arc::clone(cluster),
         deployment: upstream.name.clone(),
@@ -156,13 +158,12 @@ async fn read_state(
         shards: upstream.shards,
         snapshot_after_bytes: 0,
     };
-    if has_shards_topic && directory::verify(&settings).await? {
-        return Ok(());
+    if !has_shards_topic || !directory::verify(&settings).await? {
+        for shard in 0..upstream.shards {
+            Follower::open(Arc::clone(cluster), state.clone(), shard).await?;
+        }
     }
-    for shard in 0..upstream.shards {
-        Follower::open(Arc::clone(cluster), state.clone(), shard).await?;
-    }
-    Ok(())
+    shard::data_format::stored(&settings, state).await
 }
 
 async fn brokers(cluster: &Cluster, described: &MetadataResponse) -> Vec<Checked> {

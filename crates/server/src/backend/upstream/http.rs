@@ -16,6 +16,7 @@ fn is_served(method: &Method, route: &str) -> bool {
             _,
             "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill",
         ]
+        | ["cluster", "finalize"]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
@@ -43,7 +44,7 @@ fn owner_of(shard: &Shard) -> String {
 
 pub(super) fn reject(shard: &Shard, request: &Request) -> Option<Response> {
     let route = request.uri().path().strip_prefix("/api/v1/")?;
-    if route == "cluster" {
+    if matches!(route, "cluster" | "cluster/format") {
         return None;
     }
     if !shard.is_owner {

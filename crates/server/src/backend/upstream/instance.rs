@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anabranch_core::data_format;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::Options;
@@ -50,6 +51,7 @@ pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: 
         standby: None,
         owner: None,
         seen: (None, 0),
+        data_format: None,
         disk: DiskBudget::default(),
     };
     let (view, stop) = (node.view.clone(), node.stop.subscribe());
@@ -85,11 +87,22 @@ struct Brokers<'a> {
     owner: Option<Instance>,
     /// The snapshot and the number of entries whose users and ACLs the standby has.
     seen: (Option<Bytes>, usize),
+    /// The format that was logged last.
+    data_format: Option<u32>,
     /// As of the last claim.
     disk: DiskBudget,
 }
 
 impl Brokers<'_> {
+    fn note_data_format(&mut self, format: u32) {
+        if self.data_format.replace(format) != Some(format) {
+            tracing::info!("{}", data_format::describe(format, data_format::NEWEST));
+        }
+        if let Some(standby) = &self.standby {
+            standby.shard.host.0.lock().engine.raise_data_format(format);
+        }
+    }
+
     fn options(&self) -> (Options, Sizes) {
         let options = Options {
             node_id: self.node.id,
@@ -152,6 +165,14 @@ impl Driver for Brokers<'_> {
     /// Starts a standby if there is none, or if its users or ACLs are outdated.
     fn stand_by(&mut self, journal: Option<&Contents>) -> Result<(), String> {
         self.owns.send_replace(false);
+        let written = journal.filter(|journal| !journal.is_unwritten());
+        let owned = self
+            .owner
+            .as_ref()
+            .map(|owner| owner.broker.with(|core| core.node().data_format()));
+        if let Some(format) = written.map(Contents::data_format).or(owned) {
+            self.note_data_format(format);
+        }
         let (has_users, mut last) = (self.node.config.auth == Auth::Service, Contents::default());
         if let Some(former) = self.owner.take().filter(|_| has_users) {
             last.snapshot = Some(former.broker.with(|core| core.node().snapshot()).into());
@@ -165,7 +186,8 @@ impl Driver for Brokers<'_> {
         let is_security = |entry: &Bytes| matches!(Command::decode(entry), Ok(Command::Security(_)));
         if first.is_some() || news.is_none_or(|news| news.iter().any(is_security)) {
             let (options, sizes) = self.options();
-            let replayed = shard::replay(&self.settings, options, state)?;
+            let mut replayed = shard::replay(&self.settings, options, state)?;
+            replayed.set_data_format(self.data_format.unwrap_or(data_format::AUTOMATIC));
             let standby = self.instance(replayed, &ShardState::new(&self.settings, &sizes).into(), false)?;
             self.standby.insert(standby).serve(&self.sockets);
         }
@@ -180,6 +202,7 @@ impl Driver for Brokers<'_> {
     }
 
     fn open(&mut self, replayed: Recovery, state: &Arc<ShardState>) -> Result<ShardHost, String> {
+        self.note_data_format(replayed.node().data_format());
         let owner = self.instance(replayed, state, true)?;
         Ok(self.owner.insert(owner).shard.host.clone())
     }

@@ -25,6 +25,8 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/broker", &[CLUSTER]),
     ("GET", "/api/v1/broker/configs", &[(Cluster, DescribeConfigs)]),
     ("GET", "/api/v1/cluster", &[CLUSTER]),
+    ("GET", "/api/v1/cluster/format", &[CLUSTER]),
+    ("POST", "/api/v1/cluster/finalize", &[(Cluster, Alter)]),
     ("GET", "/api/v1/counters", &[CLUSTER]),
     ("GET", "/api/v1/decisions", &[]),
     ("GET", "/api/v1/decisions?group=g", &[(Group, Describe)]),

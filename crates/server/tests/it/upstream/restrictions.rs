@@ -12,11 +12,11 @@ use super::link::Link;
 use super::spread::{spreading, start_spreading};
 use super::*;
 
-const STATE: &str = "_anabranch.default.state";
-const SHARDS: &str = "_anabranch.default.shards";
+pub(super) const STATE: &str = "_anabranch.default.state";
+pub(super) const SHARDS: &str = "_anabranch.default.shards";
 const WEEK: &[(&str, &str)] = &[("retention.ms", "604800000")];
 
-fn cluster(kafka: SocketAddr) -> std::sync::Arc<Cluster> {
+pub(super) fn cluster(kafka: SocketAddr) -> std::sync::Arc<Cluster> {
     Cluster::new(&in_front_of(kafka).bootstrap, Default::default(), 4)
 }
 
@@ -27,7 +27,7 @@ fn strict_policy(topic: &CreatableTopic) -> bool {
 }
 
 /// Returns the findings of `doctor` that are not good.
-async fn faults(kafka: SocketAddr) -> Vec<Checked> {
+pub(super) async fn faults(kafka: SocketAddr) -> Vec<Checked> {
     let mut options = NodeOptions::default();
     options.spreads = true;
     let mut found = check_with(&node_config(), &in_front_of(kafka), &options).await;
@@ -35,7 +35,7 @@ async fn faults(kafka: SocketAddr) -> Vec<Checked> {
     found
 }
 
-async fn until_both_serve(nodes: [&Node; 2]) {
+pub(super) async fn until_both_serve(nodes: [&Node; 2]) {
     until(async || {
         let shards = nodes.map(Node::owned_shards);
         shards == [[0], [1]] || shards == [[1], [0]]

@@ -51,7 +51,7 @@ pub use tenure::{Location, Tenure};
 pub(super) use upkeep::start;
 
 use super::role::{self, FROZEN_OWNER_GRACE_MS, PATIENCE, RETRY};
-use super::{Driver, Settings, replay};
+use super::{Driver, Settings, data_format, replay};
 use crate::directory::table::{Bundle, Change, Phase, ShardEntry, Table, Transfer};
 use crate::directory::{self, Directory, rules};
 use crate::journal::{Contents, Error, Follower, Medium, Partition, StateTopic};
@@ -315,6 +315,8 @@ async fn found(directory: &Directory) -> Result<(), String> {
                 .into_iter()
                 .map(|(key, value)| Change::Setting(key, Some(value))),
         );
+        let format = data_format::of_deployment(&journal, &directory.view.borrow());
+        changes.extend(Table::default().finalize(format));
         changes
     };
     tracing::info!(

@@ -82,6 +82,7 @@ impl Tenure {
 pub async fn refresh_settings(shard: &Shard<impl Host>) -> Result<(), String> {
     if let Some(tenure) = shard.tenure() {
         tenure.directory.catch_up().await?;
+        crate::shard::data_format::adopt(shard, tenure.directory.table().data_format());
         shard.update(|update| tenure.merge_settings(update));
     }
     Ok(())
@@ -108,6 +109,7 @@ pub async fn publish_settings(shard: &Shard<impl Host>) -> bool {
 /// Returns a journal with nothing but the table's settings, by which a node checks logins before it has a shard.
 pub(super) fn as_journal(table: &Table) -> Contents {
     let mut journal = Contents::default();
+    journal.raise_data_format(table.data_format());
     if let Ok(mut node) = Node::new(Options::default()) {
         for command in node.adopt_settings(&table.settings) {
             node.apply(&command);

@@ -68,6 +68,7 @@ impl Seat {
             let removal = Command::Replace(Box::new(node.empty_parcel(&gone.topics, &gone.groups)));
             [vec![removal], node.adopt_settings(&table.settings)].concat()
         };
+        state.set_data_format(table.data_format());
         let mut payload = Vec::new();
         for entry in commands.iter().map(Command::encode) {
             put_entry(&mut payload, &entry);

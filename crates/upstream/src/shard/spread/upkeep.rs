@@ -52,6 +52,7 @@ async fn follow(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
         if !table.is_owned(tenure.shard, tenure.term) {
             return shard.lease.end();
         }
+        crate::shard::data_format::adopt(&shard, table.data_format());
         let values = standing::cautious_values(&table, &tenure.process.profile);
         for (name, value) in values
             .iter()

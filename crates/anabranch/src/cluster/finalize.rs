@@ -1,0 +1,42 @@
+//! `anabranch cluster finalize`.
+
+use std::time::Duration;
+
+use anabranch_server::admin::model::{BrokerInfo, DataFormat};
+use serde_json::json;
+
+use crate::client::AdminUrl;
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Format};
+
+pub(super) fn run(url: &AdminUrl, format: Format) -> Outcome {
+    let api = url.open()?;
+    let before: DataFormat = api.get("cluster/format", Duration::ZERO).map_err(|failure| {
+        // That route needs the same permission, and older releases have it.
+        match api.get::<BrokerInfo>("broker", Duration::ZERO) {
+            Ok(_) => Failure::failed(format!(
+                "the broker at {} is of a release that cannot finalize",
+                api.base()
+            ))
+            .hint("upgrade it first, and every other node"),
+            Err(_) => failure,
+        }
+    })?;
+    // Also if this shard has the newest format: an earlier attempt may have missed another.
+    let after: DataFormat = api.post("cluster/finalize", &json!({}))?;
+    match format {
+        Format::Json => output::print_json(&json!({
+            "previous": before.current,
+            "current": after.current,
+            "supported": after.supported,
+        })),
+        Format::Text if before == after => output::print(&format!(
+            "The data format is already {}, the newest.\n",
+            after.current
+        )),
+        Format::Text => output::print(&format!(
+            "Raised the data format from {} to {}. Older releases can no longer run.\n",
+            before.current, after.current
+        )),
+    }
+}

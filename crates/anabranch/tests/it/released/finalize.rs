@@ -1,0 +1,38 @@
+//! What a release has stored stays at format 7 until `cluster finalize`.
+
+use serde_json::json;
+
+use super::fixture::{Fixture, Server};
+
+fn assert_format(server: &Server, current: u32) {
+    let described = server.run("cluster --format json").expect(0).json();
+    assert_eq!(
+        described["data_format"],
+        json!({ "current": current, "supported": 8 })
+    );
+}
+
+fn assert_only_finalize_raises(start: impl Fn() -> Server) {
+    start().stop();
+    let server = start();
+    assert_format(&server, 7);
+    for words in ["from 7 to 8", "already 8"] {
+        assert!(server.run("cluster finalize").expect(0).text().contains(words));
+        assert_format(&server, 8);
+    }
+    server.stop();
+    assert_format(&start(), 8);
+}
+
+#[test]
+fn a_data_directory_keeps_its_format_until_it_is_finalized() {
+    let fixture = Fixture::of(include_bytes!("../../released/format-7.tar.gz"));
+    assert_only_finalize_raises(|| fixture.serve());
+}
+
+#[test]
+fn a_shards_topic_keeps_its_format_until_it_is_finalized() {
+    let fixture = Fixture::of(include_bytes!("../../released/shards-topic-1.tar.gz"));
+    let kafka = fixture.serve_with(&["elastic.mode=off"]);
+    assert_only_finalize_raises(|| fixture.serve_in_front_of(&kafka));
+}

@@ -1,0 +1,27 @@
+//! The data formats, and the settings that need one.
+//!
+//! A deployment stays at its format until an operator finalizes an upgrade, so that it can go back to the release before.
+//! The back end stores the number and gives it to [`crate::node::Node::set_data_format`]. Whatever an older release cannot
+//! read or honour must pass [`crate::node::Node::require_data_format`] first, usually as a setting that is listed here.
+
+/// The highest format that this version reads and writes. A new deployment starts at it.
+pub const NEWEST: u32 = 8;
+
+/// The highest format that a deployment reaches without an operator.
+pub const AUTOMATIC: u32 = 7;
+
+/// The settings that an older release would ignore to a group's harm, with the format that each needs.
+pub(crate) const SETTINGS: &[(&str, u32)] = &[
+    ("elastic.order.by", 8),
+    ("elastic.rate.records.per.second", 8),
+    ("elastic.suspended", 8),
+];
+
+/// Describes the format in use beside the highest supported one, for logs and tools.
+pub fn describe(current: u32, supported: u32) -> String {
+    let numbers = format!("data format {current} is in use, and the newest supported is {supported}");
+    if current >= supported {
+        return numbers;
+    }
+    format!("{numbers}; the upgrade can be rolled back until `anabranch cluster finalize`")
+}

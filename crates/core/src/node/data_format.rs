@@ -1,0 +1,94 @@
+//! The gate before everything that needs a newer [data format](crate::data_format).
+
+use anabranch_wire::ErrorCode;
+
+use super::Node;
+use crate::Refused;
+use crate::config::Values;
+use crate::data_format::SETTINGS;
+
+impl Node {
+    /// Returns the data format that the deployment is at.
+    pub fn data_format(&self) -> u32 {
+        self.data_format
+    }
+
+    /// Takes the format that the back end has stored durably. Until this call the node is at the newest.
+    pub fn set_data_format(&mut self, format: u32) {
+        self.data_format = format;
+    }
+
+    /// Checks that the deployment is at the format that `feature` needs. INVALID_CONFIG.
+    pub fn require_data_format(&self, needed: u32, feature: &str) -> Result<(), Refused> {
+        if self.data_format >= needed {
+            return Ok(());
+        }
+        let message = format!(
+            "{feature} needs data format {needed}, and format {} is in use. Run `anabranch cluster finalize`; after \
+             that the upgrade cannot be rolled back",
+            self.data_format
+        );
+        Err(Refused::new(ErrorCode::InvalidConfig, message))
+    }
+
+    /// Checks that the deployment's format allows all of these settings. INVALID_CONFIG.
+    pub(super) fn check_data_format(&self, configs: &Values) -> Result<(), Refused> {
+        SETTINGS
+            .iter()
+            .filter(|(name, _)| configs.contains_key(*name))
+            .try_for_each(|(name, needed)| self.require_data_format(*needed, &format!("`{name}`")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::node;
+    use super::super::{AlterConfig, AlterOp};
+    use super::*;
+    use crate::config::{Scope, lookup};
+    use crate::meta::{Command, Resource};
+
+    #[test]
+    fn a_setting_is_rejected_below_its_format() {
+        let mut node = node(&[]);
+        for (name, needed) in SETTINGS {
+            let configs = Values::from([((*name).to_owned(), String::new())]);
+            node.set_data_format(needed - 1);
+            let refused = node.check_data_format(&configs).unwrap_err();
+            assert!(refused.message().contains("`anabranch cluster finalize`"));
+            node.set_data_format(*needed);
+            assert_eq!(node.check_data_format(&configs), Ok(()));
+        }
+    }
+
+    #[test]
+    fn no_file_flag_or_new_topic_can_carry_such_a_setting_past_the_gate() {
+        for (name, _) in SETTINGS {
+            assert!(
+                lookup(Scope::Broker, name)
+                    .or(lookup(Scope::Topic, name))
+                    .is_none(),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_stored_setting_of_a_later_release_stops_nothing_and_is_kept() {
+        let mut node = node(&[]);
+        let change = [AlterConfig {
+            name: "elastic.mode".to_owned(),
+            op: AlterOp::Set,
+            value: Some("off".to_owned()),
+        }];
+        for resource in [Resource::Broker, Resource::Group("g".to_owned())] {
+            node.apply(&Command::SetConfigs {
+                resource: resource.clone(),
+                configs: Values::from([("elastic.later".to_owned(), "1".to_owned())]),
+            });
+            let restored = Node::restore(node.options.clone(), &node.snapshot()).unwrap();
+            let commands = restored.incremental_alter_configs(&resource, &change).unwrap();
+            assert!(matches!(&commands[..], [Command::SetConfigs { configs, .. }] if configs.len() == 2));
+        }
+    }
+}

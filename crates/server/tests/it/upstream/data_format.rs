@@ -1,0 +1,70 @@
+//! A deployment stays at its data format until it is finalized.
+
+use anabranch_upstream::journal::{Follower, Kind, StateTopic};
+use bytes::Bytes;
+
+use super::restrictions::{STATE, cluster, until_both_serve};
+use super::spread::{get, spreading, with_delay};
+use super::*;
+
+pub(super) async fn journal(kafka: &TestServer, shard: u16) -> Follower {
+    let cluster = cluster(kafka.address());
+    let topic = StateTopic::find_or_create(&cluster, STATE, 2).await.unwrap();
+    Follower::open(cluster, topic, shard).await.unwrap()
+}
+
+/// Returns a Kafka with a state topic as release 0.5.0 leaves it.
+pub(super) async fn upgraded() -> TestServer {
+    let kafka = kafka().await;
+    let mut writer = journal(&kafka, 0).await.claim(1).await.unwrap();
+    writer.append(Kind::Release, Bytes::new()).await.unwrap();
+    kafka
+}
+
+pub(super) async fn format(node: &Node) -> u64 {
+    get(node, "cluster").await["data_format"]["current"]
+        .as_u64()
+        .unwrap()
+}
+
+async fn finalize(node: &Node) {
+    let response = http_post(node.http_address().unwrap(), "/api/v1/cluster/finalize", "").await;
+    assert_eq!(parts(&response).0, 200, "{response}");
+}
+
+#[tokio::test]
+async fn a_new_deployment_starts_at_the_newest_format_and_keeps_it_when_it_grows() {
+    let kafka = kafka().await;
+    let first = spreading(&kafka).await;
+    assert_eq!(format(&first).await, 8);
+    let second = spreading(&kafka).await;
+    until_both_serve([&first, &second]).await;
+    assert_eq!(format(&second).await, 8);
+}
+
+#[tokio::test]
+async fn finalizing_at_one_node_reaches_those_that_share_the_work() {
+    let kafka = upgraded().await;
+    let start = || Node::start_with(node_config(), in_front_of(kafka.address()), with_delay(0));
+    let nodes = [start().await.unwrap(), start().await.unwrap()];
+    until_both_serve(nodes.each_ref()).await;
+    assert_eq!(format(&nodes[1]).await, 7);
+    finalize(&nodes[0]).await;
+    until(async || format(&nodes[1]).await == 8).await;
+}
+
+#[tokio::test]
+async fn finalizing_reaches_standbys_and_other_fixed_shards_and_outlasts_a_trim() {
+    let kafka = upgraded().await;
+    let mut other = journal(&kafka, 1).await.claim(9).await.unwrap();
+    let owner = node(&kafka).await;
+    let standby = node(&kafka).await;
+    assert_eq!(format(&owner).await, 7);
+    finalize(&owner).await;
+    until(async || format(&standby).await == 8).await;
+    for _ in 0..2 {
+        other.append(Kind::Snapshot, Bytes::new()).await.unwrap();
+    }
+    until(async || kafka.client().await.fetch(STATE, 1, 1, 0).await.error_code != 0).await;
+    assert_eq!(journal(&kafka, 1).await.contents().data_format(), 8);
+}
