@@ -55,6 +55,11 @@ pub const TARGETS: &[Target] = &[
         seeds: divided,
     },
     Target {
+        name: "ordering",
+        run: crate::ordering::run,
+        seeds: crate::ordering::seeds,
+    },
+    Target {
         name: "recovery",
         run: crate::recovery::run,
         seeds: damages,

@@ -8,7 +8,9 @@ use anyhow::Result;
 
 use crate::step::{command, finish, root, rustc_print, target};
 
-const TARGETS: [&str; 6] = ["frame", "request", "sasl", "batch", "sift", "recovery"];
+const TARGETS: [&str; 7] = [
+    "frame", "request", "sasl", "batch", "sift", "ordering", "recovery",
+];
 
 /// The coverage instrumentation of cargo-fuzz 0.13. The toolchain is stable, so there is no sanitizer: debug
 /// assertions and overflow checks find the bugs.

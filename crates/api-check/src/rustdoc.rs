@@ -8,12 +8,13 @@ use anyhow::{Context, Result, ensure};
 use rustdoc_types::{Crate, FORMAT_VERSION};
 
 /// The crates whose items are public. The simulator and the other development tools are not among them.
-const PACKAGES: [&str; 11] = [
+const PACKAGES: [&str; 12] = [
     "anabranch-checker",
     "anabranch-client",
     "anabranch-core",
     "anabranch-engine",
     "anabranch-ids",
+    "anabranch-ordering",
     "anabranch-peer",
     "anabranch-server",
     "anabranch-store",

@@ -15,8 +15,12 @@ pub struct Slot(u16);
 
 impl Slot {
     /// The slot of this number; `None` from [`SLOTS`] on.
-    pub fn new(number: u16) -> Option<Self> {
-        (usize::from(number) < SLOTS).then_some(Self(number))
+    pub const fn new(number: u16) -> Option<Self> {
+        if (number as usize) < SLOTS {
+            Some(Self(number))
+        } else {
+            None
+        }
     }
 
     /// The number, `0..SLOTS`.

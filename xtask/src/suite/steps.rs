@@ -275,7 +275,14 @@ pub(super) const STEPS: &[Step] = &[
     .tools(&[GO, SYSTEMD, PROMETHEUS])
     .full_only(),
     step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60)))
-        .reads(&["fuzz", "crates/ids", "crates/store", "crates/wire*", ":!*.md"])
+        .reads(&[
+            "fuzz",
+            "crates/ids",
+            "crates/ordering",
+            "crates/store",
+            "crates/wire*",
+            ":!*.md",
+        ])
         .needs(&["fuzz-build"])
         .full_only(),
     // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear. Cargo
@@ -337,7 +344,13 @@ pub(super) const STEPS: &[Step] = &[
     .needs(&["build"])
     .full_only(),
     step("explore", Background, |_| tasks::explore(&[]).map(drop))
-        .reads(&["crates/core", "crates/ids", "crates/wire*", ":!*.md"])
+        .reads(&[
+            "crates/core",
+            "crates/ids",
+            "crates/ordering",
+            "crates/wire*",
+            ":!*.md",
+        ])
         .after(&["build"])
         .full_only(),
     step("full-disk", Background, |_| unit::full_disk())

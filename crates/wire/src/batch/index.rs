@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::compress::DecompressLimits;
 use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN};
-use super::records::{RecordSet, records};
+use super::records::{Record, RecordIter, RecordSet, records};
 use super::varint::Cursor;
 use crate::slot::{Slot, SlotRule, key_tag, slot_of_batch, slot_of_key, slot_of_offset};
 
@@ -64,9 +64,21 @@ pub struct IndexedBatch {
 /// What [`records`] refuses, a record that does not parse, and offsets that do not rise or that leave the range which
 /// the header names. Produced batches are believed about all this on receipt, so a stored one can be at fault.
 pub fn index_records(batch: &Bytes, limits: &DecompressLimits) -> Result<IndexedBatch, BatchError> {
+    index_records_by(batch, limits, |record| record.key.map(slot_of_key))
+}
+
+/// Does [`index_records`] with the slots that `slot_of` gives. `None` stands for a record without a key.
+///
+/// # Errors
+/// Those of [`index_records`].
+pub fn index_records_by(
+    batch: &Bytes,
+    limits: &DecompressLimits,
+    slot_of: impl Fn(&Record<'_>) -> Option<Slot>,
+) -> Result<IndexedBatch, BatchError> {
     let set = records(batch, limits)?;
     let header = *set.header();
-    let entries = find(&set)?;
+    let entries = find(&set, slot_of)?;
     let stored = batch.slice(..header.size());
     let body = match set.into_body() {
         Cow::Borrowed(_) => stored.slice(HEADER_LEN..),
@@ -81,7 +93,10 @@ pub fn index_records(batch: &Bytes, limits: &DecompressLimits) -> Result<Indexed
     })
 }
 
-fn find(set: &RecordSet<'_>) -> Result<Vec<Entry>, BatchError> {
+fn find(
+    set: &RecordSet<'_>,
+    slot_of: impl Fn(&Record<'_>) -> Option<Slot>,
+) -> Result<Vec<Entry>, BatchError> {
     let header = set.header();
     let mut entries = Vec::with_capacity(usize::try_from(header.record_count).unwrap_or(0));
     let keyless = slot_of_batch(header.base_offset);
@@ -94,7 +109,7 @@ fn find(set: &RecordSet<'_>) -> Result<Vec<Entry>, BatchError> {
             return Err(misplaced(&entries, "its offset is not above the one before"));
         }
         last = record.offset_delta;
-        let keyed = record.key.map(slot_of_key);
+        let keyed = slot_of(&record);
         let offset = header.base_offset.saturating_add(i64::from(last));
         entries.push(Entry {
             end: place(end).ok_or_else(|| misplaced(&entries, "it lies beyond 2 GiB"))?,
@@ -114,6 +129,7 @@ fn find(set: &RecordSet<'_>) -> Result<Vec<Entry>, BatchError> {
 }
 
 /// An end that a batch of its own, which has a signed length, could have as well.
+#[inline]
 fn place(end: usize) -> Option<u32> {
     u32::try_from(end)
         .ok()
@@ -179,6 +195,14 @@ impl IndexedBatch {
             let start = index.checked_sub(1).map_or(0, |before| self.entries[before].end);
             key_tag(self.key_at(start), self.offset_of(&self.entries[index]))
         })
+    }
+
+    /// Iterates over the records from the offset `from` on, in order.
+    pub fn records_from(&self, from: i64) -> impl Iterator<Item = Record<'_>> {
+        let first = self.entries.partition_point(|entry| self.offset_of(entry) < from);
+        let start = first.checked_sub(1).map_or(0, |before| self.entries[before].end);
+        let body = self.body.get(start as usize..).unwrap_or_default();
+        RecordIter::new(body, i32::try_from(self.len() - first).unwrap_or(i32::MAX)).flatten()
     }
 
     /// Returns the key of the record that begins at `start`.

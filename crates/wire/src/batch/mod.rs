@@ -60,7 +60,7 @@ pub use check::{ProduceLimits, check_produced, check_records};
 pub use compress::{Compression, DecompressLimits};
 pub use error::BatchError;
 pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time, set_max_timestamp};
-pub use index::{IndexedBatch, index_records};
+pub use index::{IndexedBatch, index_records, index_records_by};
 pub use merge::merge_and_compress;
 pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};

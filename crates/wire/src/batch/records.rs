@@ -69,11 +69,7 @@ impl<'a> RecordSet<'a> {
 
     /// Walks the records.
     pub fn iter(&self) -> RecordIter<'_> {
-        RecordIter {
-            cursor: Cursor { rest: &self.body },
-            index: 0,
-            count: self.header.record_count,
-        }
+        RecordIter::new(&self.body, self.header.record_count)
     }
 
     /// The offset of a record of this batch.
@@ -133,6 +129,16 @@ pub struct RecordIter<'a> {
 }
 
 impl<'a> RecordIter<'a> {
+    /// Walks the `count` records of `body`.
+    #[inline]
+    pub(super) fn new(body: &'a [u8], count: i32) -> Self {
+        Self {
+            cursor: Cursor { rest: body },
+            index: 0,
+            count,
+        }
+    }
+
     #[cold]
     fn fail(&mut self, reason: &'static str) -> BatchError {
         let index = self.index;
