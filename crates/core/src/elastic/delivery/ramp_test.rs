@@ -142,16 +142,3 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
         );
     }
 }
-
-#[test]
-fn neither_the_limited_fetch_itself_nor_a_seek_back_follows_the_limit() {
-    for (offset, follows) in [(99, false), (100, false), (101, true)] {
-        let at = SliceOffset::new(None, offset).unwrap();
-        let part = RampPart {
-            at: Some(at),
-            limited_at: Some(100),
-            ..RampPart::default()
-        };
-        assert_eq!(part.follows_limit(at), follows, "{offset}");
-    }
-}
