@@ -16,7 +16,7 @@ import { field, panel } from "../lib/parts.js";
 /** The most events that are listed. */
 const EVENTS = 200;
 
-const HINT = "Name an offset or a key to find the member that had it. Without them, the group's events are listed.";
+const HINT = "Name an offset or a key to find the member that had it; in a group with an ordering key, the key is its value. Without them, the group's events are listed.";
 
 /** @param {string} group */
 export function eventsPanel(group) {

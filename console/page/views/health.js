@@ -1,6 +1,6 @@
 // The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its hot keys.
 
-import { post } from "../lib/api.js";
+import { get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog } from "../lib/dialog.js";
 import { attribute, h, text as put, visible } from "../lib/dom.js";
@@ -14,8 +14,8 @@ import { loadRecord } from "./record.js";
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
- * @typedef {Address & { key: Text | null, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], custody_text?: string }} Health
+ * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], ordering?: string[], custody_text?: string }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -30,11 +30,22 @@ function toneOf({ condition, action, stalls }) {
   return TONES[condition] ?? (action ? "warn" : "");
 }
 
+/**
+ * Shows sentences in which backticks enclose commands.
+ * @param {HTMLElement} element
+ * @param {string} sentences
+ */
+function putWithCode(element, sentences) {
+  const pieces = visible(sentences).split("`");
+  if (element.textContent !== pieces.join("")) element.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
+}
+
 /** @param {string} group */
 export function healthBanner(group) {
   const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
   const custody = h("p", { class: "quiet", hidden: true });
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows, custody);
+  const ordering = h("p", { class: "quiet", hidden: true });
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows, ordering, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -44,8 +55,9 @@ export function healthBanner(group) {
       put(summary, health.summary);
       put(custody, health.custody_text ?? "");
       custody.hidden = !health.custody_text;
-      const pieces = visible(health.action ?? "").split("`");
-      if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
+      putWithCode(action, health.action ?? "");
+      putWithCode(ordering, health.ordering?.join(" ") ?? "");
+      ordering.hidden = !health.ordering;
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
@@ -74,8 +86,9 @@ function stallRow(group, stall) {
 /** @param {HotKey} hot */
 function hotKeyRow(hot) {
   const row = h("li", {}, h("span", { class: "hot" }));
-  if (!hot.key) row.append("A user who may read the topic can print a record with this key:", copyButton(() => cli.record(hot)));
-  else if (upstream.role || hot.key.hex || !/^\P{Cc}{1,256}$/u.test(hot.key.text)) row.append(h("a", { href: recordLink(hot) }, "Open a record with this key"));
+  if (hot.is_missing) row.append("A user who may read the topic can print such a record:", copyButton(() => cli.record(hot)));
+  else if (!hot.key) row.append("A user who may read the topic can print a record with this key:", copyButton(() => cli.record(hot)));
+  else if (upstream.role || hot.order_by || hot.key.hex || !/^\P{Cc}{1,256}$/u.test(hot.key.text)) row.append(h("a", { href: recordLink(hot) }, "Open a record with this key"));
   else row.append(h("a", { href: searchLink(hot.topic, { key: hot.key.text, exact: "1", partition: String(hot.partition) }) }, "Show the key's records"));
   return row;
 }
@@ -87,10 +100,17 @@ function hotKeyRow(hot) {
 function skipDialog(group, stall) {
   const { topic, partition, offset } = stall;
   const agreed = h("input", { type: "checkbox" });
+  const orderingKey = h("p", { hidden: true });
+  // A node of an older version lacks the route, and has no ordering keys.
+  get(["groups", group, "ordering"], { topic, partition, offset }).catch(() => ({})).then(({ record }) => {
+    put(orderingKey, record?.text ?? "");
+    orderingKey.hidden = !record;
+  });
   formDialog({
     title: `Skip offset ${offset} of ${topic}-${partition}`,
     content: [
       stall.may_read ? h("div", { class: "result" }, loadRecord(topic, String(partition), String(offset))) : null,
+      orderingKey,
       h("p", { class: "quiet" }, "The record stays in the topic for other groups. A member that has fetched it is assigned the partition again; restart one that no longer polls."),
       h("label", {}, agreed, `Group ${group} will not process this record`),
     ],

@@ -11,6 +11,7 @@
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
+//! - `slot_schemes`: how the records of each partition get their slots.
 //! - `history`: what has happened to each group.
 //! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
@@ -26,6 +27,7 @@ mod planning;
 mod requests;
 mod restore;
 mod slices;
+mod slot_schemes;
 mod steering;
 mod transactions;
 mod upstream;

@@ -22,6 +22,7 @@ pub mod limits;
 pub mod log;
 pub mod meta;
 pub mod node;
+pub mod ordering;
 pub mod queues;
 mod refused;
 pub mod security;

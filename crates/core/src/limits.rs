@@ -314,6 +314,8 @@ limits! {
             "How long that search delivers its suspects in portions after a failure.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
+        ORDERING_KEYS_MAX: usize = 4, "ordering.keys.max", "keys",
+            "Different ordering keys that groups may set for one topic; its records are decompressed and parsed once for each.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",

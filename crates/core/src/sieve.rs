@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use crate::ids::Offset;
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// Stands for a slot that is not in the slice at all.
@@ -19,7 +20,7 @@ pub struct Sieve {
     /// The lowest of them: every read asks for it.
     start: Offset,
     to: Offset,
-    rule: SlotRule,
+    scheme: SlotScheme,
     /// Single records that are left out, in ascending order.
     skipped: Option<Arc<[Offset]>>,
 }
@@ -32,7 +33,7 @@ impl Sieve {
             from: Arc::new([NEVER; SLOTS]),
             start: NEVER,
             to,
-            rule: SlotRule::ByBatch,
+            scheme: SlotScheme::Rule(SlotRule::ByBatch),
             skipped: None,
         }
     }
@@ -45,12 +46,23 @@ impl Sieve {
     /// Returns the slice with `rule` for the slots of records without a key.
     #[must_use]
     pub fn with_rule(self, rule: SlotRule) -> Self {
-        Self { rule, ..self }
+        self.with_scheme(SlotScheme::Rule(rule))
     }
 
-    /// Returns the rule by which a reader must compute the slots that it asks [`Self::keeps`] about.
+    /// Returns the slice whose records get their slots by `scheme`.
+    #[must_use]
+    pub fn with_scheme(self, scheme: SlotScheme) -> Self {
+        Self { scheme, ..self }
+    }
+
+    /// Returns how a reader must compute the slots that it asks [`Self::keeps`] about.
+    pub fn scheme(&self) -> &SlotScheme {
+        &self.scheme
+    }
+
+    /// Returns the rule of [`Self::scheme`].
     pub fn rule(&self) -> SlotRule {
-        self.rule
+        self.scheme.rule()
     }
 
     /// Adds slots, each from the offset `from` on. A slot that is there already has the lower of both.
@@ -113,7 +125,7 @@ impl std::fmt::Debug for Sieve {
         out.field("slots", &slots)
             .field("start", &self.start())
             .field("to", &self.to)
-            .field("rule", &self.rule);
+            .field("scheme", &self.scheme);
         out.finish()
     }
 }

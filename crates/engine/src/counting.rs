@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::{SlotCounts, Snapshot};
-use anabranch_core::group::{CountWanted, Counts, Order, Ordered, Topics};
+use anabranch_core::group::{CountWanted, Counts, Order, Ordered, PlanningPass, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES, reached};
 use anabranch_core::log::AbortedRanges;
+use anabranch_core::ordering::{OrderingKey, PackedKey, SlotScheme};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
@@ -31,6 +32,7 @@ const FIRST_RECORDS: Offset = 4_096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountTask {
     wanted: CountWanted,
+    ordering_key: Option<PackedKey>,
     log: LogId,
     log_start: Offset,
     high_watermark: Offset,
@@ -47,19 +49,26 @@ impl CountTask {
     /// Returns the result of this task, if `counted` has it.
     pub fn result(&self, counted: &Counted) -> Option<SlotCounts> {
         let wanted = &self.wanted;
-        counted.records_by_rule((wanted.topic, wanted.partition), wanted.from, wanted.rule)
+        counted.records_by_scheme((wanted.topic, wanted.partition), wanted.from, &self.scheme())
     }
 
-    fn tally_key(&self) -> (LogId, SlotRule) {
-        (self.log, self.wanted.rule)
+    fn scheme(&self) -> SlotScheme {
+        match &self.ordering_key {
+            Some(key) => SlotScheme::Ordered(key.unpack()),
+            None => SlotScheme::Rule(self.wanted.rule),
+        }
+    }
+
+    fn tally_key(&self) -> (LogId, SlotScheme) {
+        (self.log, self.scheme())
     }
 }
 
 /// Counted records, for one [`Thought`] of the planner.
 #[derive(Debug, Default)]
 pub struct Counted {
-    counts: BTreeMap<((TopicId, i32), SlotRule), ByStart>,
-    first_records: BTreeMap<((TopicId, i32), SlotRule), Vec<Record>>,
+    counts: BTreeMap<((TopicId, i32), SlotScheme), ByStart>,
+    first_records: BTreeMap<((TopicId, i32), SlotScheme), Vec<Record>>,
 }
 
 /// Counts of one partition by the offset that they begin at, each with the offset that it ends at.
@@ -74,16 +83,27 @@ impl Counts for Counted {
 
     /// The count from that offset, or from one that lies before it by no more than a fiftieth of the records behind it: while
     /// records are counted, members go on.
-    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, rule: SlotRule) -> Option<SlotCounts> {
-        let of_partition = self.counts.get(&(tp, rule))?;
+    fn records_by_scheme(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
+        let of_partition = self.counts.get(&(tp, scheme.clone()))?;
         let (counted, (end, counts)) = of_partition.range(..=from).next_back()?;
         let missed = from - counted;
         let behind = end.saturating_sub(from).max(0);
         (missed <= behind / 50).then(|| counts.clone())
     }
 
+    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, rule: SlotRule) -> Option<SlotCounts> {
+        self.records_by_scheme(tp, from, &SlotScheme::Rule(rule))
+    }
+
     fn first_records(&self, tp: (TopicId, i32), rule: SlotRule) -> Vec<Record> {
-        self.first_records.get(&(tp, rule)).cloned().unwrap_or_default()
+        self.first_records_by_scheme(tp, &SlotScheme::Rule(rule))
+    }
+
+    fn first_records_by_scheme(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Record> {
+        self.first_records
+            .get(&(tp, scheme.clone()))
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
@@ -129,10 +149,10 @@ impl Thought {
     }
 }
 
-/// Tallies of the logs that are counted, one for each slot rule in use.
+/// Tallies of the logs that are counted, one for each slot scheme in use.
 #[derive(Debug, Default)]
 pub struct Counting {
-    tallies: BTreeMap<(LogId, SlotRule), Tally>,
+    tallies: BTreeMap<(LogId, SlotScheme), Tally>,
     aborted: BTreeMap<LogId, AbortedRanges>,
 }
 
@@ -176,7 +196,7 @@ impl Counting {
         tasks: &[CountTask],
     ) -> Result<Counted, (LogId, SourceError)> {
         let mut counted = Counted::default();
-        let mut lowest: BTreeMap<(LogId, SlotRule), Offset> = BTreeMap::new();
+        let mut lowest: BTreeMap<(LogId, SlotScheme), Offset> = BTreeMap::new();
         for task in tasks {
             let low = lowest.entry(task.tally_key()).or_insert(task.wanted.from);
             *low = task.wanted.from.min(*low);
@@ -186,10 +206,14 @@ impl Counting {
             let counts = self
                 .count_one(source, scans, task, low)
                 .map_err(|error| (task.log, error))?;
-            let key = ((task.wanted.topic, task.wanted.partition), task.wanted.rule);
+            let key = ((task.wanted.topic, task.wanted.partition), task.scheme());
             if task.lists_records {
                 let records = first_records(source, scans, task).map_err(|error| (task.log, error))?;
-                counted.first_records.entry(key).or_default().extend(records);
+                counted
+                    .first_records
+                    .entry(key.clone())
+                    .or_default()
+                    .extend(records);
             }
             let value = (task.high_watermark, counts);
             counted
@@ -216,18 +240,19 @@ impl Counting {
         let source = CommittedOnly(source, &aborted);
         let tally = self.tally(task.tally_key(), lowest.max(task.log_start));
         scans.note(tally.catch_up(&source, task.high_watermark, TALLY_STEP_BYTES)?);
-        let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
+        let mut sieve = Sieve::empty(Offset::MAX).with_scheme(task.scheme());
         sieve.add(&SlotSet::all(), from);
         let counts = tally.remaining(&source, scans, &sieve, task.high_watermark, SURVEY_BYTES_MAX)?;
         Ok(to_planner(&counts, task.high_watermark - from))
     }
 
-    fn tally(&mut self, key: (LogId, SlotRule), lowest: Offset) -> &mut Tally {
+    fn tally(&mut self, key: (LogId, SlotScheme), lowest: Offset) -> &mut Tally {
         if !self.tallies.contains_key(&key) && reached::TALLIES_MAX.when(self.tallies.len() >= TALLIES_MAX) {
             self.tallies.pop_first();
         }
-        let fresh = || Tally::by_rule(key.0, key.1, lowest, TALLY_BYTES_MAX);
-        let tally = self.tallies.entry(key).or_insert_with(fresh);
+        let fresh =
+            |key: &(LogId, SlotScheme)| Tally::by_scheme(key.0, key.1.clone(), lowest, TALLY_BYTES_MAX);
+        let tally = self.tallies.entry(key).or_insert_with_key(fresh);
         if tally.start() > lowest {
             // Another group reads further back: begin anew.
             tally.restart(lowest);
@@ -244,7 +269,7 @@ fn first_records(
     task: &CountTask,
 ) -> Result<Vec<Record>, SourceError> {
     let from = task.wanted.from.saturating_sub(1).max(task.log_start);
-    let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
+    let mut sieve = Sieve::empty(Offset::MAX).with_scheme(task.scheme());
     sieve.add(&SlotSet::all(), from);
     let query = slices::SliceQuery {
         log: task.log,
@@ -282,10 +307,14 @@ impl<J: Appender> Engine<J> {
     /// Lets the planner think about the groups whose time has come. What it wants counted first is to be counted without
     /// the lock, by [`Counting::count`], and given to the next call, which may come at once.
     pub fn plan(&mut self, now: Now, counted: &Counted) -> (Vec<CountTask>, Outcome) {
-        let (wanted, outcome) = self.group(now, |coordinator, topics, now| {
-            coordinator.plan(now, topics, counted)
+        let mut pass = PlanningPass::default();
+        let ((), outcome) = self.group(now, |coordinator, topics, now| {
+            (
+                (),
+                coordinator.plan_some(now, topics, counted, &mut pass, usize::MAX),
+            )
         });
-        (self.planning_tasks(wanted), outcome)
+        (self.tasks_of_pass(pass), outcome)
     }
 
     /// Gives the planner an order; see [`anabranch_core::group::Coordinator::order`]. What it wants counted first comes as with [`Self::plan`].
@@ -300,7 +329,7 @@ impl<J: Appender> Engine<J> {
             coordinator.order(now, topics, group, counted, order)
         });
         let ordered = ordered.map(|ordered| {
-            let tasks = self.planning_tasks(ordered.wanted.clone());
+            let tasks = self.for_planning(self.count_tasks_for(group, ordered.wanted.clone()));
             (ordered, tasks)
         });
         (ordered, outcome)
@@ -315,16 +344,38 @@ impl<J: Appender> Engine<J> {
     /// What is to be counted for an exact look at a group.
     pub fn count_tasks_of(&self, now: Now, group: &str) -> Vec<CountTask> {
         let topics = self.node.partitions();
-        self.count_tasks(self.node.groups().counts_of_divided(now, &topics, group))
+        self.count_tasks_for(group, self.node.groups().counts_of_divided(now, &topics, group))
     }
 
     /// What is to be counted, with the logs that it is in; what does not exist is left out.
     pub fn count_tasks(&self, wanted: impl IntoIterator<Item = CountWanted>) -> Vec<CountTask> {
+        self.tasks_by_scheme(
+            wanted
+                .into_iter()
+                .map(|count| (count, SlotScheme::Rule(count.rule))),
+        )
+    }
+
+    /// Does [`Self::count_tasks`] with the slots that the records have in a group.
+    pub fn count_tasks_for(
+        &self,
+        group: &str,
+        wanted: impl IntoIterator<Item = CountWanted>,
+    ) -> Vec<CountTask> {
+        self.tasks_by_scheme(
+            self.node
+                .groups()
+                .with_schemes(&self.node.partitions(), group, wanted),
+        )
+    }
+
+    fn tasks_by_scheme(&self, wanted: impl IntoIterator<Item = (CountWanted, SlotScheme)>) -> Vec<CountTask> {
         let partitions = self.node.partitions();
-        let task = |wanted: CountWanted| {
+        let task = |(wanted, scheme): (CountWanted, SlotScheme)| {
             let log = self.log_of((wanted.topic, wanted.partition))?;
             Some(CountTask {
                 wanted,
+                ordering_key: scheme.ordering_key().map(OrderingKey::pack),
                 log,
                 log_start: partitions.log_start(wanted.topic, wanted.partition),
                 high_watermark: partitions.log_end(wanted.topic, wanted.partition),
@@ -336,7 +387,15 @@ impl<J: Appender> Engine<J> {
 
     /// Like [`Self::count_tasks`], for counts that the planner may split by.
     pub fn planning_tasks(&self, wanted: impl IntoIterator<Item = CountWanted>) -> Vec<CountTask> {
-        let mut tasks = self.count_tasks(wanted);
+        self.for_planning(self.count_tasks(wanted))
+    }
+
+    /// Returns the counts that a pass of the planner has asked for.
+    pub fn tasks_of_pass(&self, pass: PlanningPass) -> Vec<CountTask> {
+        self.for_planning(self.tasks_by_scheme(pass.into_wanted_by_scheme()))
+    }
+
+    fn for_planning(&self, mut tasks: Vec<CountTask>) -> Vec<CountTask> {
         for task in &mut tasks {
             task.lists_records = self
                 .node
@@ -359,93 +418,5 @@ impl<J: Appender> Engine<J> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use anabranch_store::sim_disk::SimDisk;
-
-    use super::*;
-    use crate::tests::{at, batch, commit, create, open};
-
-    fn task(from: Offset) -> CountTask {
-        CountTask {
-            wanted: CountWanted {
-                topic: TopicId::default(),
-                partition: 0,
-                from,
-                rule: SlotRule::CURRENT,
-            },
-            lists_records: false,
-            log: LogId::default(),
-            log_start: 0,
-            high_watermark: 100,
-        }
-    }
-
-    fn count(tasks: &[CountTask]) -> Counted {
-        let by_offset = tasks
-            .iter()
-            .map(|task| (task.wanted.from, (100, SlotCounts::none())));
-        Counted {
-            counts: BTreeMap::from([(((TopicId::default(), 0), SlotRule::CURRENT), by_offset.collect())]),
-            ..Counted::default()
-        }
-    }
-
-    #[test]
-    fn deleted_logs_leave_no_tallies_and_push_none_out() {
-        let (mut counting, lasting) = (Counting::default(), (LogId(0), SlotRule::CURRENT));
-        for log in (0..).take(2 * TALLIES_MAX) {
-            counting.tally((LogId(log), SlotRule::CURRENT), 0);
-            counting.retain_logs(|log| log == lasting.0);
-        }
-        assert_eq!(Vec::from_iter(counting.tallies.into_keys()), [lasting]);
-    }
-
-    #[test]
-    fn two_groups_with_different_rules_get_their_own_counts_of_one_partition() {
-        let mut engine = open(&Arc::new(SimDisk::new(1)));
-        let log = create(&mut engine, &[]);
-        let (header, bytes) = batch(100, 10, None);
-        let _appended = engine.append(at(2), log, &header, bytes).unwrap();
-        commit(&mut engine);
-        let tp = (engine.node().topic_by_name("t").unwrap().id, 0);
-        let rules = [SlotRule::ByBatch, SlotRule::ByOffset];
-        let tasks = engine.count_tasks(rules.map(|rule| CountWanted {
-            topic: tp.0,
-            partition: tp.1,
-            from: 0,
-            rule,
-        }));
-        let counted = Counting::default().count(engine.store(), &ScanCache::new(1 << 20), &tasks);
-        let counted = counted.unwrap();
-        for rule in rules {
-            let expected = SlotCounts::exact((0..100).map(|offset| (rule.slot(None, 0, offset), 1)));
-            assert_eq!(counted.records_by_rule(tp, 0, rule), Some(expected));
-        }
-    }
-
-    #[test]
-    fn a_thought_ends_when_nothing_is_wanted_or_after_the_last_count_was_asked_about() {
-        let thought = Thought::default();
-        assert!(thought.to_count(Vec::new()).is_none());
-
-        // It always wants one offset more than it knows.
-        let (mut thought, mut asked) = (Thought::default(), Vec::new());
-        let mut ask = |counted: &Counted| {
-            let known = (0..100)
-                .step_by(10)
-                .filter(|from| counted.records_from(TopicId::default(), 0, *from).is_some());
-            asked.push(known.count());
-            vec![task(10 * asked.len() as Offset - 10)]
-        };
-        while let Some(tasks) = thought.to_count(ask(thought.counted())) {
-            thought.learn(count(&tasks));
-        }
-        assert_eq!(
-            asked,
-            [0, 1, 2, 3, COUNTS_MAX],
-            "what was counted last was of use"
-        );
-    }
-}
+#[path = "counting_test.rs"]
+mod tests;

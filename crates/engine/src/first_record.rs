@@ -13,6 +13,7 @@ use bytes::Bytes;
 use crate::Engine;
 use crate::fetch::{self, Batches, FetchError, Look, Read, Reads, Seen, read_one};
 use crate::journal::Appender;
+use crate::share::first_slot;
 use crate::slice_fetch::Part;
 use crate::slices::{
     FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SliceRead, Source, SourceError, read_slice,
@@ -124,7 +125,8 @@ impl<J: Appender> Engine<J> {
                 && seen.records_max.is_none()
                 && let Some(record) = read.of_slice.as_ref().and_then(|read| read.records.first())
             {
-                self.node.groups_mut().0.first_record_read(key, *record);
+                let (groups, topics) = self.node.groups_mut();
+                groups.first_record_read_by(&topics, key, *record, &|by| first_slot(&read.batches, by));
             }
         }
     }

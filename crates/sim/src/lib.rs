@@ -30,6 +30,7 @@ mod calm;
 pub mod client;
 pub mod declaration;
 pub mod disk;
+pub mod entity;
 pub mod faults;
 pub mod focus;
 pub mod known;

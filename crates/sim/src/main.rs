@@ -39,6 +39,9 @@ struct Args {
     /// Runs only seeds that have `elastic.order=key` or `none`, so many of them.
     #[arg(long, conflicts_with = "focus")]
     declared: bool,
+    /// Adds 10^12 to the seeds. From there on all groups have an ordering key, also with --share.
+    #[arg(long, conflicts_with_all = ["letters", "placement", "twins"])]
+    order_by: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
@@ -153,7 +156,10 @@ struct Total {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let args = Args::parse();
+    let mut args = Args::parse();
+    if args.order_by {
+        args.first = args.first.saturating_add(anabranch_sim::entity::FIRST_SEED);
+    }
     let mut out = std::io::stdout().lock();
     if args.letters {
         let is_good = letters::run(

@@ -6,6 +6,7 @@ use anabranch_core::group::{
     JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, OffsetCommit, OffsetFetch, SyncAnswer, SyncGroup,
 };
 use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, ProducerId, QueueOrder};
 use anabranch_core::txn::Protocol;
 /// How a producer names a topic: by name up to version 12 of Produce, by id later.
@@ -152,7 +153,7 @@ pub enum Request {
         order: QueueOrder,
     },
     AlterConfig {
-        topic: String,
+        resource: Resource,
         key: &'static str,
         value: Option<String>,
     },

@@ -7,10 +7,14 @@ use anabranch_core::ids::TopicId;
 use anabranch_wire::batch::{BatchBuilder, Compression, DecompressLimits, records};
 use bytes::Bytes;
 
+use crate::entity::Envelope;
 use crate::rng::Rng;
 
 /// The number of a record, unique in the run.
 pub type RecordId = u64;
+
+/// In a run with an ordering key, the numbers of records are above this.
+pub(crate) const ENTITY_IDS: RecordId = 1 << 30;
 
 /// How many keys there are.
 const KEYS: u64 = 80;
@@ -78,6 +82,21 @@ pub fn key(id: RecordId) -> Option<&'static [u8]> {
     (!id.is_multiple_of(3)).then(|| ALL[key_number(Rng::new(id).bits()) as usize].as_bytes())
 }
 
+/// Returns the entity of a record in a run with an ordering key. One record in 13 has none.
+pub(crate) fn entity(id: RecordId) -> Option<&'static [u8]> {
+    key(id)
+        .or_else(|| key(id * 2 + 1))
+        .filter(|_| !id.is_multiple_of(13))
+}
+
+fn envelope(id: RecordId) -> Envelope<'static> {
+    if id > ENTITY_IDS {
+        Envelope::of(entity(id), id)
+    } else {
+        Envelope::plain(key(id))
+    }
+}
+
 /// Half of the records have few keys, others more; some keys are seldom used.
 fn key_number(drawn: u64) -> u64 {
     let (which, rest) = (drawn % 10, drawn / 10);
@@ -103,7 +122,7 @@ pub fn batch(ids: &[RecordId], timestamp_ms: i64, producer: Option<(i64, i16, i3
     };
     builder.compression(compression, None);
     for id in ids {
-        builder.append(timestamp_ms, key(*id), Some(&value(*id)), &[]);
+        envelope(*id).append(&mut builder, timestamp_ms, &value(*id));
     }
     builder.finish().expect("a few small records make a batch")
 }
@@ -117,7 +136,8 @@ pub fn read(batch: &[u8]) -> Result<Vec<(i64, RecordId)>, String> {
         let offset = set.offset_of(&record);
         let bytes = record.value.unwrap_or_default();
         let id = bytes.first_chunk::<8>().map(|raw| u64::from_be_bytes(*raw));
-        let Some(id) = id.filter(|id| bytes == value(*id) && record.key == key(*id)) else {
+        let Some(id) = id.filter(|id| bytes == value(*id) && record.key == envelope(*id).key.as_deref())
+        else {
             return Err(format!(
                 "the record at offset {offset} has content that nobody sent"
             ));

@@ -141,6 +141,7 @@ impl Run {
         oracle.batches.may_be_cut = plan.broker.is_elastic();
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         oracle.replay.transactions.is_compacted = plan.compacts_output;
+        crate::entity::arrange(seed, &mut plan, &mut oracle);
         if keep == Keep::Whole {
             oracle.story.keep();
         }

@@ -1,6 +1,6 @@
 //! What an operator asks about a divided group, and tells it to do: split, merge, pause, resume, skip, plan, explain.
 
-use anabranch_server::admin::model::{Decisions, Form, Group, Order, Partition, Skip};
+use anabranch_server::admin::model::{Decisions, Form, Group, Order, Ordering, Partition, Skip};
 
 use super::{reset, status};
 use crate::client::{AdminApi, AdminUrl, Wanted};
@@ -112,10 +112,27 @@ pub(super) fn skip(url: &AdminUrl, args: &SkipArgs, format: Format) -> Outcome {
     match format {
         Format::Json => output::print_json(&done),
         Format::Text => output::print(&format!(
-            "skipped offset {} of {}-{}. A member that has fetched it is assigned the partition again; restart one that no longer polls\n",
-            done.offset, done.topic, done.partition
+            "skipped offset {} of {}-{}. A member that has fetched it is assigned the partition again; restart one that no longer polls\n{}",
+            done.offset,
+            done.topic,
+            done.partition,
+            ordering_line(&api, &args.group, &done).unwrap_or_default()
         )),
     }
+}
+
+/// Returns a line on the ordering key of a skipped record; `None` if the broker shows none.
+fn ordering_line(api: &AdminApi, group: &str, skipped: &Skip) -> Option<String> {
+    let query = [
+        ("topic", skipped.topic.clone()),
+        ("partition", skipped.partition.to_string()),
+        ("offset", skipped.offset.to_string()),
+    ];
+    let ordering: Ordering = api.ask_about_group(group, "ordering", &query).ok()?;
+    Some(output::line(&format!(
+        "{} The records after it are still delivered.",
+        ordering.record?.text
+    )))
 }
 
 pub(super) fn plan(api: &AdminApi, args: &GroupArgs, format: Format) -> Outcome {

@@ -54,11 +54,17 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
         if !health.summary.contains(&hot.text) {
             lines.push(format!("A hot key: {}.", hot.text));
         }
-        if hot.key.is_none() {
+        if hot.key.is_none() && hot.order_by.is_some() {
+            let command = print(&hot.topic, hot.partition, hot.offset, "json");
+            lines.push(format!(
+                "  {command} prints such a record, if you may read the topic."
+            ));
+        } else if hot.key.is_none() {
             let command = print(&hot.topic, hot.partition, hot.offset, "'%k\\n'");
             lines.push(format!("  {command} prints the key, if you may read the topic."));
         }
     }
+    lines.extend(health.ordering.iter().cloned());
     lines.extend(health.custody_text.clone());
     lines
 }

@@ -25,6 +25,11 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::MERGE_DELAY.group,
     elastic::MODE.group,
     elastic::ORDER.group,
+    ConfigKey::new(crate::ordering::SETTING, String, Some(""), Check::OrderBy,
+        "The ordering key, which a split or an ordered share group keeps in order instead of the record's key: \
+         header:NAME, a JSON field such as value:/account/id or key:/id, a Protobuf field such as value:#1.3, \
+         key:payload, or key. Commas separate alternatives. Semicolons separate entries, and TOPIC= limits one to a \
+         topic. An entry applies whatever elastic.order is."),
     share::ORDER,
     share::OUTAGE_LETTERS,
     share::OUTAGE_REJECTIONS,

@@ -1,6 +1,7 @@
 //! What a value may be: by type, and by a check of its key.
 
 use super::ConfigType;
+use crate::ordering::OrderBy;
 
 /// What a value must satisfy beyond its type.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +30,8 @@ pub enum Check {
     Positive,
     /// `earliest`, `latest`, or `by_duration:` with a duration of ISO 8601.
     OffsetReset,
+    /// Entries of ordering keys.
+    OrderBy,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -41,6 +44,7 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
     })?;
     match check {
         Check::Any => Ok(()),
+        Check::OrderBy => value.parse::<OrderBy>().map(drop).map_err(|why| why.to_string()),
         Check::AtLeast(min) => match number {
             Some(number) if number >= min => Ok(()),
             _ => Err(format!("it must be at least {min}")),

@@ -6,12 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use anabranch_wire::slot::SlotRule;
-
 use super::Coordinator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
-use crate::elastic::inference::{Inference, exclusion, slot_rule, split_mode};
+use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::{
     self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, WhyNot, Workload,
 };
@@ -20,6 +18,7 @@ use crate::group::model::GroupEdit;
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts, Effects, Order, Ordered, Topics};
 use crate::ids::{Now, Offset, TopicId};
+use crate::ordering::SlotScheme;
 
 /// Units of work of a planning round, and more for each of its members and partitions.
 const ROUND_UNITS: usize = 32;
@@ -31,7 +30,7 @@ pub struct PlanningPass {
     /// The last group that it has looked at.
     after: Option<String>,
     earliest_ms: Option<u64>,
-    wanted: BTreeSet<CountWanted>,
+    wanted: BTreeSet<(CountWanted, SlotScheme)>,
     is_over: bool,
 }
 
@@ -43,6 +42,11 @@ impl PlanningPass {
 
     /// Returns the records to count.
     pub fn into_wanted(self) -> BTreeSet<CountWanted> {
+        self.wanted.into_iter().map(|(wanted, _)| wanted).collect()
+    }
+
+    /// Returns the records to count, each with the scheme of the group that wants them.
+    pub fn into_wanted_by_scheme(self) -> BTreeSet<(CountWanted, SlotScheme)> {
         self.wanted
     }
 }
@@ -64,7 +68,7 @@ impl Coordinator {
     ) -> (BTreeSet<CountWanted>, Effects) {
         let mut pass = PlanningPass::default();
         let effects = self.plan_some(now, topics, counts, &mut pass, usize::MAX);
-        (pass.wanted, effects)
+        (pass.into_wanted(), effects)
     }
 
     /// Does the next portion of [`Coordinator::plan`]: about `work` units, of which a group takes one, and more if its
@@ -104,7 +108,7 @@ impl Coordinator {
                 true => self.elastic().control.interval_ms(group, topics),
                 false => 0,
             };
-            pass.wanted.extend(uncounted);
+            pass.wanted.extend(self.with_schemes(topics, group, uncounted));
             let control = &mut self.inner.parts_mut().1.control;
             control.schedule(group, now.mono_ms.saturating_add(wait_ms));
         }
@@ -251,11 +255,6 @@ impl Coordinator {
         let counted = self.elastic().control.traffic.hottest(group, topic);
         let current = counted.filter(move |(tp, (_, until))| positions.lowest(*tp) < Some(*until));
         current.map(|(_, (share, _))| Workload::members_max(share))
-    }
-
-    /// Returns the rule for the slots of a partition: that of its split, or the one that a split would get.
-    pub fn slot_rule(&self, topics: &dyn Topics, group: &str, key: (TopicId, i32)) -> SlotRule {
-        slot_rule(self.model().view(group), topics, key)
     }
 
     /// Measures what splitting would gain where the mode is `off`. Changes nothing durable. Returns the records to count.
@@ -409,7 +408,9 @@ impl Coordinator {
         self.change(step, group, |elastic, group| {
             elastic
                 .ownership
-                .note_first_records(group, &change, |tp, rule| counts.first_records(tp, rule));
+                .note_first_records(group, &change, |tp, scheme| {
+                    counts.first_records_by_scheme(tp, scheme)
+                });
             elastic.control.apply(group, &mut elastic.ownership, &change)
         });
         self.inner.with_hooks(step, group, |elastic, group| {

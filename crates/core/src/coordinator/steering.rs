@@ -100,7 +100,7 @@ impl Coordinator {
     /// Notes the record that was read for a Fetch with [`Screening::FirstRecord`], before the response leaves.
     pub fn first_record_read(&mut self, key: TopicPartition, record: Record) {
         let control = &mut self.inner.parts_mut().1.control;
-        control.siblings.lulls.first_read(key, record);
+        control.siblings.lulls.first_read(key, |_| record);
     }
 
     /// Returns how much a Fetch gets of records that are about to move, or may be split with those of their siblings.

@@ -12,6 +12,7 @@ use super::pieces::Pieces;
 use super::{Cursor, Plain};
 use crate::ids::Offset;
 use crate::limits::CHAIN_CLOSED_IDS_MAX;
+use crate::ordering::{OrderingKey, SlotScheme};
 use crate::slots::SlotSet;
 
 /// One durable change of a divided cursor.
@@ -92,6 +93,8 @@ pub enum Edit {
     SlotsByOffset,
     /// The same for [`SlotRule::IgnoringKeys`], from data format 4 on.
     SlotsIgnoreKeys,
+    /// The same for an ordering key, from data format 8 on.
+    SlotsByOrderingKey(OrderingKey),
 }
 
 /// What a client said with a commit, beside the position.
@@ -125,7 +128,7 @@ impl CursorChange {
                 kept: kept.clone(),
                 chains: std::collections::BTreeMap::new(),
                 loose: Pieces::of(kept.offset, &SlotSet::all()),
-                rule: SlotRule::ByBatch,
+                scheme: SlotScheme::Rule(SlotRule::ByBatch),
             }))),
             Edit::Plain { plain } => Some(Cursor::Plain(plain.clone())),
             _ => None,
@@ -160,8 +163,9 @@ impl Divided {
         let mut forgotten = Vec::new();
         match edit {
             Edit::Divide { .. } | Edit::Plain { .. } => {}
-            Edit::SlotsByOffset => self.rule = SlotRule::ByOffset,
-            Edit::SlotsIgnoreKeys => self.rule = SlotRule::IgnoringKeys,
+            Edit::SlotsByOffset => self.scheme = SlotScheme::Rule(SlotRule::ByOffset),
+            Edit::SlotsIgnoreKeys => self.scheme = SlotScheme::UNORDERED,
+            Edit::SlotsByOrderingKey(key) => self.scheme = SlotScheme::Ordered(key.clone()),
             Edit::Grant { member, epoch, slice } => self.grant(member, *epoch, slice),
             Edit::Succeed {
                 chain,

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::SlotRule;
-
 use super::change::{CursorChange, Edit, Note};
 use super::divided::{Chain, ChainState, Divided, Slice, Transit};
 use super::ids::{get_id, get_ids, put_id, put_ids};
 use super::pieces::Pieces;
 use super::{Cursor, Plain};
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::ordering::{SlotScheme, get_key, put_key};
 use crate::slots::SlotSet;
 
 type Read<T> = Result<T, CodecError>;
@@ -23,11 +22,7 @@ impl Cursor {
                 put_plain(e, plain);
             }
             Self::Divided(divided) => {
-                e.u8(match divided.rule {
-                    SlotRule::ByBatch => 1,
-                    SlotRule::ByOffset => 2,
-                    SlotRule::IgnoringKeys => 3,
-                });
+                divided.scheme.put(e);
                 put_divided(e, divided);
             }
         }
@@ -37,10 +32,10 @@ impl Cursor {
     pub fn get(d: &mut Decoder<'_>) -> Read<Self> {
         match d.u8()? {
             0 => Ok(Self::Plain(get_plain(d)?)),
-            1 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByBatch)?))),
-            2 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByOffset)?))),
-            3 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::IgnoringKeys)?))),
-            _ => Err(d.invalid("the byte before is no kind of cursor")),
+            kind => {
+                let scheme = SlotScheme::get(d, kind, "the byte before is no kind of cursor")?;
+                Ok(Self::Divided(Box::new(get_divided(d, scheme)?)))
+            }
         }
     }
 }
@@ -109,6 +104,10 @@ impl CursorChange {
             }
             Edit::SlotsByOffset => e.u8(8),
             Edit::SlotsIgnoreKeys => e.u8(9),
+            Edit::SlotsByOrderingKey(key) => {
+                e.u8(10);
+                put_key(e, key);
+            }
         }
     }
 
@@ -149,6 +148,7 @@ impl CursorChange {
             7 => Edit::Plain { plain: get_plain(d)? },
             8 => Edit::SlotsByOffset,
             9 => Edit::SlotsIgnoreKeys,
+            10 => Edit::SlotsByOrderingKey(get_key(d)?),
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -328,7 +328,7 @@ fn put_divided(e: &mut Encoder, divided: &Divided) {
     put_pieces(e, &divided.loose);
 }
 
-fn get_divided(d: &mut Decoder<'_>, rule: SlotRule) -> Read<Divided> {
+fn get_divided(d: &mut Decoder<'_>, scheme: SlotScheme) -> Read<Divided> {
     let version = d.uvar()?;
     let kept = get_plain(d)?;
     let chains = d.list(|d| Ok::<_, CodecError>((get_id(d)?, get_chain(d)?)))?;
@@ -340,7 +340,7 @@ fn get_divided(d: &mut Decoder<'_>, rule: SlotRule) -> Read<Divided> {
         kept,
         chains: chains.into_iter().collect::<BTreeMap<_, _>>(),
         loose: get_pieces(d)?,
-        rule,
+        scheme,
     };
     match divided.check() {
         Ok(()) => Ok(divided),

@@ -10,6 +10,7 @@ use super::live::Live;
 use super::offset::{Position, SliceId};
 use super::pieces::Pieces;
 use crate::ids::Offset;
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// A cursor that several members share. Every slot is in exactly one place: in the tail of a chain, in transit from
@@ -24,8 +25,8 @@ pub struct Divided {
     pub(super) chains: BTreeMap<SliceId, Chain>,
     /// Slots that nobody has, each with the offset from which it waits.
     pub(super) loose: Pieces,
-    /// Which slot a record without a key is in. Fixed in the step that splits the cursor.
-    pub(super) rule: SlotRule,
+    /// Which slot a record is in. Fixed in the step that splits the cursor.
+    pub(super) scheme: SlotScheme,
 }
 
 /// A member's share: its slices, oldest first. Only the last, the *tail*, is open-ended.
@@ -216,7 +217,12 @@ impl Chain {
 impl Divided {
     /// Returns the rule that gives records without a key their slots in this split.
     pub fn slot_rule(&self) -> SlotRule {
-        self.rule
+        self.scheme.rule()
+    }
+
+    /// Returns how records get their slots in this split.
+    pub fn slot_scheme(&self) -> &SlotScheme {
+        &self.scheme
     }
 
     /// The chains, by the first id each ever had, which names it.

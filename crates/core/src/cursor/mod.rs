@@ -153,7 +153,7 @@ impl Cursor {
     pub fn slot_rule(&self) -> SlotRule {
         match self {
             Self::Plain(_) => SlotRule::CURRENT,
-            Self::Divided(divided) => divided.rule,
+            Self::Divided(divided) => divided.slot_rule(),
         }
     }
 

@@ -10,10 +10,11 @@ use super::pieces::Pieces;
 use super::step::{Refusal, Step};
 use super::{Cursor, Divided, Plain, SliceOffset};
 use crate::ids::Offset;
+use crate::ordering::SlotScheme;
 use crate::sieve::Sieve;
 
 /// Finds out whether one plain offset means the same for all slots. Feed it the records of the plain log in
-/// `[from, to)`, in order, with their slots under [`Divided::slot_rule`];
+/// `[from, to)`, in order, with their slots under [`Divided::slot_scheme`];
 /// [`PlainProbe::finish`] gives the offset, if there is one.
 #[derive(Clone, Debug)]
 pub struct PlainProbe {
@@ -80,19 +81,20 @@ impl Divided {
 }
 
 impl Step<'_> {
-    pub(crate) fn divide_by(&mut self, rule: SlotRule) -> Result<(), Refusal> {
+    pub(crate) fn divide_by(&mut self, scheme: SlotScheme) -> Result<(), Refusal> {
         let Cursor::Plain(plain) = &*self.cursor else {
             return Err(Refusal::Divided);
         };
-        self.free_all_at(plain.clone(), rule)
+        self.free_all_at(plain.clone(), scheme)
     }
 
-    pub(super) fn free_all_at(&mut self, kept: Plain, rule: SlotRule) -> Result<(), Refusal> {
+    pub(super) fn free_all_at(&mut self, kept: Plain, scheme: SlotScheme) -> Result<(), Refusal> {
         SliceOffset::new(None, kept.offset).ok_or(Refusal::NoPosition)?;
         self.make(Edit::Divide { kept });
-        self.make(match rule {
-            SlotRule::IgnoringKeys => Edit::SlotsIgnoreKeys,
-            SlotRule::ByBatch | SlotRule::ByOffset => Edit::SlotsByOffset,
+        self.make(match scheme {
+            SlotScheme::Ordered(key) => Edit::SlotsByOrderingKey(key),
+            SlotScheme::Rule(SlotRule::IgnoringKeys) => Edit::SlotsIgnoreKeys,
+            SlotScheme::Rule(SlotRule::ByBatch | SlotRule::ByOffset) => Edit::SlotsByOffset,
         });
         Ok(())
     }

@@ -111,7 +111,7 @@ impl Divided {
             slice: slice.id,
             from,
             scan_from,
-            sieve: live.sieve(name, slice).with_rule(self.rule),
+            sieve: live.sieve(name, slice).with_scheme(self.scheme.clone()),
             next,
         })
     }
@@ -146,7 +146,7 @@ impl Divided {
                 slice: slice.id,
                 from,
                 to: slice.to.unwrap_or(found.served).max(from),
-                sieve: live.sieve(chain, slice).with_rule(self.rule),
+                sieve: live.sieve(chain, slice).with_scheme(self.scheme.clone()),
             })
         });
         wanted.collect()

@@ -1,7 +1,5 @@
 //! One step of a divided cursor: checked, made, and noted for the journal.
 
-use anabranch_wire::slot::SlotRule;
-
 use super::change::{CursorChange, Edit};
 use super::divided::{Chain, ChainState, Divided, Slice};
 use super::fault::Fault;
@@ -11,6 +9,7 @@ use super::offset::SliceId;
 use super::pieces::Pieces;
 use super::{Cursor, Evidence};
 use crate::ids::{Now, Offset};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// What a step has to know of the world outside.
@@ -129,7 +128,7 @@ impl<'a> Step<'a> {
     /// Divides the plain cursor: all slots are loose at its offset. Only inside a grant, when whoever read the
     /// partition has given it up (B7 of the protocol), or nobody did.
     pub fn divide(&mut self) -> Result<(), Refusal> {
-        self.divide_by(SlotRule::CURRENT)
+        self.divide_by(SlotScheme::BY_KEY)
     }
 
     /// What was changed.
@@ -250,7 +249,8 @@ impl<'a> Step<'a> {
             | Edit::Ceiling { .. }
             | Edit::Plain { .. }
             | Edit::SlotsByOffset
-            | Edit::SlotsIgnoreKeys => {}
+            | Edit::SlotsIgnoreKeys
+            | Edit::SlotsByOrderingKey(_) => {}
         }
     }
 

@@ -1,5 +1,8 @@
 //! What an application may rely on with Kafka, a split breaks, and no request shows to the broker.
 
+use super::Change;
+use crate::group::model::GroupEdit;
+
 /// Habits that make an application wrong in a split group. Each completes "an application that ...". The safety
 /// checklist, which `group enable --dry-run` prints, has these and more.
 pub const UNDETECTABLE_HABITS: [&str; 6] = [
@@ -18,6 +21,31 @@ pub fn split_warning(group: &str) -> String {
         "a split gives wrong results, which the broker cannot detect, in an application that fails the safety \
          checklist; `anabranch group enable {group} --dry-run` shows it. For such an application run \
          `anabranch group config {group} elastic.mode=off`"
+    )
+}
+
+/// Returns the warning for the first split of a group that is not declared.
+pub(super) fn first_split_warning(group: &GroupEdit<'_, '_>, change: &Change) -> String {
+    let mut warning = format!(
+        "members of this group now share a partition by key; {}",
+        split_warning(group.id)
+    );
+    if change
+        .moves
+        .iter()
+        .any(|one| group.topics().ordering_key(group.id, one.of.topic).is_none())
+    {
+        warning = format!("{warning}. {}", keyless_warning(group.id));
+    }
+    warning
+}
+
+/// Returns the sentences, without the last full stop, on what a split does to records without a key.
+pub fn keyless_warning(group: &str) -> String {
+    format!(
+        "Records without a key are spread over the members, in no order. If they need one, name a header or field \
+         with `anabranch group enable {} --order-by SOURCE`",
+        argument(group)
     )
 }
 

@@ -42,12 +42,13 @@ mod planner;
 pub mod programs;
 mod sibling_view;
 pub(crate) mod skip;
+pub(crate) mod slot_schemes;
 pub(crate) mod starts;
 pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
 
-pub use caveats::{UNDETECTABLE_HABITS, split_warning};
+pub use caveats::{UNDETECTABLE_HABITS, keyless_warning, split_warning};
 pub use gain::{DrainTimes, Gain};
 pub use planner::*;
 

@@ -2,6 +2,7 @@
 
 use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder};
 use crate::ids::{Offset, TopicId};
+use crate::ordering::OrderingKey;
 use crate::security::Operation;
 
 /// One topic, as the coordinator needs to know it.
@@ -94,6 +95,11 @@ pub trait Topics {
     fn handover(&self, group: &str, topic: TopicId) -> Handover {
         self.elastic(group, topic).handover
     }
+    /// Returns the entry that `elastic.order.by` of a group has for a topic.
+    fn ordering_key(&self, _group: &str, _topic: TopicId) -> Option<OrderingKey> {
+        None
+    }
+
     /// Returns `elastic.order` of a topic in a group.
     fn record_order(&self, _group: &str, _topic: TopicId) -> RecordOrder {
         RecordOrder::Auto

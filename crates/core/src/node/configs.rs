@@ -234,6 +234,7 @@ impl Node {
         if let Resource::Group(id) = resource {
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
+            self.check_ordering_keys(id, &configs)?;
         }
         if let Resource::Topic(name) = resource {
             self.check_topic_configs(&configs)?;

@@ -37,6 +37,7 @@ mod drill;
 mod logs;
 mod observed;
 mod offsets_topic;
+mod ordering_keys;
 mod parcel;
 mod partitions;
 mod queues;

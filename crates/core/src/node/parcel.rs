@@ -7,7 +7,7 @@ use crate::codec::{CodecError, Decoder, Encoder};
 use crate::config::Values;
 use crate::group::model::Model;
 use crate::ids::TopicId;
-use crate::share::{Order, ShareGroups};
+use crate::share::ShareGroups;
 
 /// A topic that the state in a [`Parcel`] refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -214,7 +214,7 @@ impl Node {
         self.groups.replace(&parcel.pools, &ids, model);
         self.shares.replace(&ids, shares);
         for (id, configs) in &parcel.groups {
-            if Order::of(self.state.group_configs(id)) != Order::of(Some(configs)) {
+            if self.changed_order(id, configs).is_some() {
                 self.shares.order_changed(id);
             }
         }

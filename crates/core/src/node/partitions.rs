@@ -10,6 +10,7 @@ use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
 use crate::log::Log;
 use crate::meta::{State, Topic};
+use crate::ordering::{self, OrderBy, OrderingKey};
 use crate::security::{Operation, ResourceType, Subject};
 
 /// What is set of a topic or a group of which nothing is set.
@@ -162,6 +163,11 @@ impl Topics for Partitions<'_> {
     fn handover(&self, group: &str, topic: TopicId) -> Handover {
         let own = self.own_keys(group, topic);
         own.map_or(self.settings.elastic.handover, |keys| keys.handover())
+    }
+
+    fn ordering_key(&self, group: &str, topic: TopicId) -> Option<OrderingKey> {
+        let setting = self.elastic_configs(group).get(ordering::SETTING)?;
+        OrderBy::find(setting, &self.state.topic_by_id(topic)?.name)
     }
 
     fn record_order(&self, group: &str, topic: TopicId) -> RecordOrder {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
+use super::ordering_keys::order_by;
 use super::{Node, check_name, layers};
 use crate::Refused;
 use crate::config::{Reader, Scope, Source, Values};
@@ -144,26 +145,33 @@ impl Node {
             Command::SetConfigs {
                 resource: Resource::Group(id),
                 configs,
-            } if self.changes_order(id, configs) => self.shares.order_changed(id),
+            } if self.changed_order(id, configs).is_some() => self.shares.order_changed(id),
             _ => {}
         }
     }
 
-    fn changes_order(&self, id: &str, configs: &Values) -> bool {
-        Order::of(self.state.group_configs(id)) != Order::of(Some(configs))
+    /// Returns the name of the setting by which `configs` change the order of a share group.
+    pub(super) fn changed_order(&self, id: &str, configs: &Values) -> Option<&'static str> {
+        let before = self.state.group_configs(id);
+        let order = Order::of(Some(configs));
+        if Order::of(before) != order {
+            return Some("elastic.share.order");
+        }
+        (order == Order::Key && order_by(before) != order_by(Some(configs)))
+            .then_some(crate::ordering::SETTING)
     }
 
     /// Checks the new settings of a group against its state. INVALID_CONFIG.
     pub(super) fn check_share_configs(&self, id: &str, configs: &Values) -> Result<(), Refused> {
         let reject = |message: String| Err(Refused::new(ErrorCode::InvalidConfig, message));
-        if self.changes_order(id, configs)
+        if let Some(name) = self.changed_order(id, configs)
             && self
                 .shares
                 .find(id)
                 .is_ok_and(|group| !group.members().is_empty())
         {
             return reject(format!(
-                "`elastic.share.order` cannot change while group {id:?} has members; stop them first"
+                "`{name}` cannot change while group {id:?} has members; stop them first"
             ));
         }
         let before = self.state.group_configs(id);

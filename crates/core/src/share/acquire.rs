@@ -14,6 +14,7 @@ use super::{Order, PartitionKey, Progress, SessionRef, ShareFault, ShareSettings
 use crate::ids::{LogId, Offset};
 use crate::limits::{SHARE_LOOK_AHEAD_PARTITION_MAX, SHARE_LOOK_AHEAD_TOTAL_MAX};
 use crate::log::{AbortedRanges, Log};
+use crate::ordering::OrderingKey;
 
 /// In key order so many records are queued before a member needs them: the depths of the slots show which keys are hot.
 const KEY_ORDER_AHEAD: usize = 16_384;
@@ -49,6 +50,8 @@ pub struct LogView {
     pub end: Offset,
     /// The transactions to leave out; `None` under `read_uncommitted`.
     pub aborted: Option<AbortedRanges>,
+    /// The ordering key that takes the place of the record's key, in the tasks of a [`Plan`].
+    pub ordering_key: Option<OrderingKey>,
 }
 
 impl LogView {
@@ -65,6 +68,7 @@ impl LogView {
                 log.high_watermark()
             },
             aborted: is_read_committed.then(|| log.aborted()),
+            ordering_key: None,
         }
     }
 }
@@ -232,7 +236,11 @@ impl Shares<'_> {
             let Some(log) = self.context.log(key) else {
                 continue;
             };
-            let view = LogView::new(log, settings.is_read_committed);
+            let topic = self.context.state.topic_by_id(key.0);
+            let view = LogView {
+                ordering_key: topic.and_then(|topic| settings.ordering_key(&topic.name)),
+                ..LogView::new(log, settings.is_read_committed)
+            };
             let has_room = plan.scans.len() + plan.lookups.len() < TASKS_MAX;
             match settings.reset {
                 _ if self.partition(id, key).is_some() => {}

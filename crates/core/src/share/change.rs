@@ -197,7 +197,7 @@ impl ShareGroups {
         }
     }
 
-    /// Applies a change of `elastic.share.order`. Slots then mean other records, so only the start offsets stay.
+    /// Applies a change of the order or the ordering key. Slots then mean other records, so only the start offsets stay.
     pub(crate) fn order_changed(&mut self, id: &str) {
         self.generation += 1;
         for partition in self

@@ -3,6 +3,7 @@
 use super::Context;
 use crate::config::{Layers, Reader, Scope, Source, Values};
 use crate::limits::SHARE_BACKOFF_MS_MAX;
+use crate::ordering::{self, OrderBy, OrderingKey};
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
@@ -94,6 +95,8 @@ pub struct ShareSettings {
     /// `None` if rejections never slow the group.
     pub(super) outage_rejections_max: Option<u64>,
     backoff_ms: u64,
+    /// `elastic.order.by`.
+    order_by: Option<String>,
 }
 
 impl ShareSettings {
@@ -106,6 +109,7 @@ impl ShareSettings {
         };
         Self {
             order: Order::of(own),
+            order_by: own.and_then(|own| own.get(ordering::SETTING)).cloned(),
             lock_ms: read.count("share.record.lock.duration.ms"),
             dead_letter_topic: Some(read.text(DEAD_LETTER_TOPIC).into_owned())
                 .filter(|name| !name.is_empty()),
@@ -122,6 +126,14 @@ impl ShareSettings {
                 .filter(|max| *max < i32::MAX as u64),
             backoff_ms: read.count("elastic.share.retry.backoff.ms"),
         }
+    }
+
+    /// Returns the ordering key of a topic; `None` if the group keeps the order of record keys, or none.
+    pub fn ordering_key(&self, topic: &str) -> Option<OrderingKey> {
+        OrderBy::find(
+            self.order_by.as_deref().filter(|_| self.order == Order::Key)?,
+            topic,
+        )
     }
 
     /// Returns the most records of a response that has one in this delivery.

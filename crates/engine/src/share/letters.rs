@@ -4,8 +4,10 @@ use std::fmt::Display;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
+use anabranch_core::ordering::OrderingKey;
 use anabranch_core::share::{Letter, Letters, LogView, REDRIVE_GROUP_HEADER};
 use anabranch_wire::batch::{BatchBuilder, DecompressLimits, HeaderField, Record, records};
+use anabranch_wire::slot::Slot;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -46,7 +48,12 @@ pub(crate) fn redriven_for(batches: &[Bytes]) -> Option<String> {
     })
 }
 
-/// Returns the key of the record at an offset; `None` if it has none or no longer exists.
+/// Returns the slot of the first record of some batches under an ordering key.
+pub(crate) fn first_slot(batches: &[Bytes], key: &OrderingKey) -> Option<Slot> {
+    with_first(batches, |first| Some(key.slot(&first?.record)))
+}
+
+/// Returns the key, or the view's ordering key, of the record at an offset; `None` if it has none or no longer exists.
 pub fn key_at(
     source: &dyn Source,
     cache: &ScanCache,
@@ -54,7 +61,10 @@ pub fn key_at(
     offset: Offset,
 ) -> Result<Option<Vec<u8>>, SourceError> {
     let batches = read_one(&ShareReader::new(source, cache, view), offset)?;
-    Ok(with_first(&batches, |first| Some(first?.record.key?.to_vec())))
+    Ok(with_first(&batches, |first| match &view.ordering_key {
+        Some(key) => Some(key.extract(&first?.record)?.into_owned()),
+        None => Some(first?.record.key?.to_vec()),
+    }))
 }
 
 /// Builds a batch with the first letters, at least one, and returns it with their count.

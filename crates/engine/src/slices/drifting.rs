@@ -77,7 +77,7 @@ impl ScanCache {
         let Some(spill) = &self.spill else {
             return self.stretch_at(source, way.log, at, way.upto, cost);
         };
-        let cached = self.lock().find(way.log, at);
+        let cached = self.lock().find(way.log.id, at);
         if cached.as_ref().is_some_and(|stretch| stretch.is_open()) {
             return Ok(cached);
         }
@@ -92,7 +92,7 @@ impl ScanCache {
         let (share, next_chunk) = {
             let state = spill.lock();
             let share = (2 * state.readers.count()).clamp(LOAD_SHARE, LOAD_SHARE_MAX);
-            (share, way.reader.and_then(|_| state.next_chunk(way.log, at)))
+            (share, way.reader.and_then(|_| state.next_chunk(way.log.id, at)))
         };
         let load = Load {
             bytes_max: self.bytes_max / share,
@@ -142,6 +142,7 @@ impl ScanCache {
         let stretch = Arc::new(Stretch::new(
             chunk.first..chunk.next,
             records.batches.into_boxed_slice().into(),
+            reader.sieve.scheme().ordering_key(),
         ));
         let excerpt = Excerpt {
             rule,

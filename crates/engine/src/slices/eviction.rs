@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anabranch_core::ids::LogId;
 use anabranch_wire::slot::SlotRule;
 
+use super::ordered_log::ScanId;
 use super::readers::Rest;
 use super::scan_cache::{Held, Inner, Key};
 use super::spill::State;
@@ -24,7 +24,7 @@ const CHUNK_SHARE_MIN: usize = 32;
 
 /// Consecutive stretches of a log that are to become a chunk.
 pub(super) struct Run {
-    pub(super) log: LogId,
+    pub(super) log: ScanId,
     pub(super) rule: SlotRule,
     pub(super) stretches: Vec<Arc<Stretch>>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Run {
 /// One round of eviction.
 pub(super) struct Eviction<'a> {
     spill: &'a State,
-    rests: BTreeMap<LogId, Vec<Rest>>,
+    rests: BTreeMap<ScanId, Vec<Rest>>,
     /// Most bytes of records in a chunk; 0 if the spill is full.
     chunk_bytes: usize,
 }
@@ -64,14 +64,14 @@ impl<'a> Eviction<'a> {
         None
     }
 
-    fn readers_of(&self, log: LogId, stretch: &Stretch) -> impl Iterator<Item = &Rest> {
+    fn readers_of(&self, log: ScanId, stretch: &Stretch) -> impl Iterator<Item = &Rest> {
         let (first, next) = (stretch.first, stretch.next_offset());
         let rests = self.rests.get(&log).into_iter().flatten();
         rests.filter(move |rest| rest.offsets.start < next && first < rest.offsets.end)
     }
 
     /// Returns about how many bytes lie between the nearest reader and a stretch.
-    fn distance(&self, cache: &Inner, log: LogId, held: &Held) -> u64 {
+    fn distance(&self, cache: &Inner, log: ScanId, held: &Held) -> u64 {
         let stretch = &held.stretch;
         match self.readers_of(log, stretch).map(|rest| rest.offsets.start).max() {
             Some(nearest) => {
@@ -85,7 +85,7 @@ impl<'a> Eviction<'a> {
     }
 
     /// Returns the slot rule that most readers of a stretch have.
-    fn commonest_rule(&self, log: LogId, stretch: &Stretch) -> Option<SlotRule> {
+    fn commonest_rule(&self, log: ScanId, stretch: &Stretch) -> Option<SlotRule> {
         let readers = |rule: &SlotRule| {
             self.readers_of(log, stretch)
                 .filter(|rest| rest.rule == *rule)
@@ -97,7 +97,7 @@ impl<'a> Eviction<'a> {
     }
 
     /// Returns the bytes of a stretch's records if it may be spilled.
-    fn spillable(&self, log: LogId, rule: SlotRule, stretch: &Stretch) -> Option<usize> {
+    fn spillable(&self, log: ScanId, rule: SlotRule, stretch: &Stretch) -> Option<usize> {
         let readers = self.readers_of(log, stretch).filter(|rest| rest.rule == rule);
         let next_chunk = self.spill.next_chunk(log, stretch.first);
         let is_new = self.spill.chunk_at(log, stretch.first).is_none()

@@ -22,7 +22,8 @@
 //! Nothing here decides anything or waits for anything but the disk, and nothing is async.
 //!
 //! The slot of a record without a key depends on the rule of the reader's cursor, which its sieve carries. The cache has
-//! the slots under both rules; a tally counts under one.
+//! the slots under both rules; a tally counts under one. Readers with an ordering key share stretches, chunks and tallies
+//! only with those of the same ordering key (`ordered_log.rs`).
 //!
 //! # Batches that have no slot
 //! Control batches belong to no slice, and neither do the batches that a [`CommittedOnly`] source knows to be aborted: no
@@ -34,6 +35,7 @@
 mod by_slot;
 mod drifting;
 mod eviction;
+mod ordered_log;
 mod output;
 mod picking;
 mod read;

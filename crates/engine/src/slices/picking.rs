@@ -8,6 +8,7 @@ use anabranch_wire::batch::{BatchHeader, Gather, Room, share_batch};
 use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
 
+use super::ordered_log::OrderedLog;
 use super::read::unit;
 use super::stretch::{Content, Opened};
 use super::walk::{Halt, Way, walk};
@@ -64,7 +65,7 @@ impl<'a> ShareReader<'a> {
             (&self.unstable, self.view.end)
         };
         let way = Way {
-            log: self.view.log,
+            log: OrderedLog::new(self.view.log, self.view.ordering_key.as_ref()),
             from: offsets.start,
             end: offsets.end.min(upto),
             upto,
@@ -94,7 +95,10 @@ impl<'a> ShareReader<'a> {
                     let mut unseen = index.slots(RULE).filter(|(offset, _)| *offset >= task.from);
                     scanned.records.extend(unseen.by_ref().take(room));
                     left_out = unseen.next().map(|(offset, _)| offset);
-                    if task.order == Order::Key {
+                    if let Some(key) = &self.view.ordering_key {
+                        let records = index.records_from(task.from).take(room);
+                        scanned.tags.extend(records.map(|record| key.tag(&record)));
+                    } else if task.order == Order::Key {
                         scanned.tags.extend(index.key_tags(task.from).take(room));
                     }
                 }

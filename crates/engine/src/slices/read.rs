@@ -9,6 +9,7 @@ use anabranch_wire::batch::{Compression, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
 use bytes::Bytes;
 
+use super::ordered_log::OrderedLog;
 use super::output::Output;
 use super::readers::Reader;
 use super::scan_cache::{Cost, ScanCache};
@@ -90,15 +91,16 @@ pub fn read_slice(
     limits: &ReadLimits,
 ) -> Result<SliceRead, SourceError> {
     let end = query.upto.min(query.sieve.to());
+    let log = OrderedLog::of_slice(query.log, query.sieve);
     let way = Way {
-        log: query.log,
+        log,
         // What lies in front of the slice is not looked at.
         from: query.from.max(query.sieve.start()).min(end.max(query.from)),
         end,
         upto: query.upto,
         scan_bytes_max: limits.scan_bytes_max,
         reader: (query.id_bits != 0).then_some(Reader {
-            log: query.log,
+            log: log.id,
             id_bits: query.id_bits,
             sieve: query.sieve,
         }),

@@ -11,6 +11,7 @@ use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
+use super::ordered_log::ScanId;
 use super::stretch::Stretch;
 
 /// Ticks without a read after which a reader is forgotten.
@@ -21,7 +22,7 @@ const READERS_MAX: usize = 8_192;
 /// Who reads: a slice of a log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a> {
-    pub(super) log: LogId,
+    pub(super) log: ScanId,
     pub(super) id_bits: i64,
     pub(super) sieve: &'a Sieve,
 }
@@ -65,7 +66,7 @@ struct Known {
 /// The known readers of all logs.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    known: BTreeMap<(LogId, i64), Known>,
+    known: BTreeMap<(ScanId, i64), Known>,
     reads: u64,
     excerpt_bytes: usize,
 }
@@ -106,7 +107,7 @@ impl Readers {
     }
 
     /// Returns what the readers of each log have yet to read.
-    pub(super) fn rests(&self) -> BTreeMap<LogId, Vec<Rest>> {
+    pub(super) fn rests(&self) -> BTreeMap<ScanId, Vec<Rest>> {
         let mut rests: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for ((log, _), known) in &self.known {
             if !known.slots.is_empty() && !known.rest.offsets.is_empty() {
@@ -159,7 +160,7 @@ impl Readers {
     }
 
     pub(super) fn forget(&mut self, log: LogId) {
-        self.known.retain(|(of, _), _| *of != log);
+        self.known.retain(|(of, _), _| of.log != log);
         self.recount();
     }
 

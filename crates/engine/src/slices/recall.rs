@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use anabranch_core::ids::Offset;
 use anabranch_wire::slot::Slot;
 
+use super::ordered_log::OrderedLog;
 use super::read::{SliceQuery, Stop, unit};
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
@@ -41,7 +42,7 @@ pub fn recall(
 ) -> Result<Recalled, SourceError> {
     let end = query.upto.min(query.sieve.to());
     let way = Way {
-        log: query.log,
+        log: OrderedLog::of_slice(query.log, query.sieve),
         from: query.from.max(query.sieve.start()).min(end.max(query.from)),
         end,
         upto: high_watermark,

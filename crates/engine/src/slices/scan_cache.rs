@@ -7,10 +7,12 @@
 //! everybody has read. A cache with a spill makes room before it comes to that: see `drifting.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use anabranch_core::ids::{LogId, Offset};
 
+use super::ordered_log::{OrderedLog, ScanId};
 use super::source::{Source, SourceError};
 use super::spill::Spill;
 use super::stretch::{Opened, Stretch, cut};
@@ -76,13 +78,13 @@ pub(super) struct Inner {
     pub(super) uses: u64,
     pub(super) bytes: usize,
     /// Logs that somebody is loading.
-    loading: BTreeSet<LogId>,
+    loading: BTreeSet<ScanId>,
     /// Those of them that were forgotten meanwhile. Their load may have read what is gone, and is not kept.
-    outdated: BTreeSet<LogId>,
+    outdated: BTreeSet<ScanId>,
 }
 
 /// A log, and the first offset of a stretch.
-pub(super) type Key = (LogId, Offset);
+pub(super) type Key = (ScanId, Offset);
 
 #[derive(Debug)]
 pub(super) struct Held {
@@ -92,7 +94,26 @@ pub(super) struct Held {
 }
 
 impl Inner {
-    pub(super) fn find(&mut self, log: LogId, offset: Offset) -> Option<Arc<Stretch>> {
+    /// Iterates over the ordered logs that have stretches, from `log` on.
+    fn scans_from(&self, log: LogId) -> impl Iterator<Item = ScanId> {
+        let first = |from: Bound<Key>| Some(self.stretches.range((from, Bound::Unbounded)).next()?.0.0);
+        let start = first(Bound::Included((OrderedLog::new(log, None).id, Offset::MIN)));
+        std::iter::successors(start, move |scan| first(Bound::Excluded((*scan, Offset::MAX))))
+    }
+
+    /// Drops the stretches of a log that have only records below `start`, under every ordering key.
+    fn remove_below(&mut self, log: LogId, start: Offset) {
+        let scans = Vec::from_iter(self.scans_from(log).take_while(|scan| scan.log == log));
+        for scan in scans {
+            while let Some((&key, held)) = self.stretches.range((scan, Offset::MIN)..=(scan, start)).next()
+                && held.stretch.next_offset() <= start
+            {
+                self.remove(key);
+            }
+        }
+    }
+
+    pub(super) fn find(&mut self, log: ScanId, offset: Offset) -> Option<Arc<Stretch>> {
         let reach = (log, Offset::MIN)..=(log, offset);
         let (key, held) = self.stretches.range_mut(reach).next_back()?;
         if held.stretch.next_offset() <= offset {
@@ -105,7 +126,7 @@ impl Inner {
         Some(Arc::clone(&held.stretch))
     }
 
-    fn insert(&mut self, log: LogId, stretch: Arc<Stretch>, extra: usize, bytes_max: usize) {
+    fn insert(&mut self, log: ScanId, stretch: Arc<Stretch>, extra: usize, bytes_max: usize) {
         let key = (log, stretch.first);
         let bytes = stretch.bytes.len() + extra + STRETCH_OVERHEAD;
         self.remove(key);
@@ -150,7 +171,7 @@ impl Inner {
 /// The right to load a log; given back when dropped, also by a panic.
 struct Loading<'a> {
     cache: &'a ScanCache,
-    log: LogId,
+    log: ScanId,
 }
 
 impl Drop for Loading<'_> {
@@ -211,43 +232,24 @@ impl ScanCache {
 
     /// Returns the logs of which it holds batches.
     pub fn logs(&self) -> Vec<LogId> {
-        let inner = self.lock();
-        let next = |key: &&Key| {
-            inner
-                .stretches
-                .range((key.0, Offset::MAX)..)
-                .map(|(key, _)| key)
-                .find(|next| next.0 > key.0)
-        };
-        std::iter::successors(inner.stretches.keys().next(), next)
-            .map(|key| key.0)
-            .collect()
+        let mut logs = Vec::from_iter(self.lock().scans_from(LogId(0)).map(|scan| scan.log));
+        logs.dedup();
+        logs
     }
 
     /// Drops the stretches of a log that have only records below `start`.
     pub fn forget_below(&self, log: LogId, start: Offset) {
-        let mut inner = self.lock();
-        while let Some((&key, held)) = inner.stretches.range((log, Offset::MIN)..(log, start)).next()
-            && held.stretch.next_offset() <= start
-        {
-            inner.remove(key);
-        }
+        self.lock().remove_below(log, start);
     }
 
     /// Forgets a log that is deleted, or was compacted or truncated.
     pub fn forget(&self, log: LogId) {
         let mut inner = self.lock();
-        if inner.loading.contains(&log) {
-            inner.outdated.insert(log);
-        }
-        let keys: Vec<_> = inner
-            .stretches
-            .range((log, Offset::MIN)..=(log, Offset::MAX))
-            .map(|(key, _)| *key)
-            .collect();
-        for key in keys {
-            inner.remove(key);
-        }
+        let Inner {
+            loading, outdated, ..
+        } = &mut *inner;
+        outdated.extend(loading.iter().filter(|scan| scan.log == log));
+        inner.remove_below(log, Offset::MAX);
         drop(inner);
         if let Some(spill) = &self.spill {
             spill.forget(log);
@@ -263,7 +265,7 @@ impl ScanCache {
     pub(super) fn stretch_at(
         &self,
         source: &dyn Source,
-        log: LogId,
+        log: OrderedLog<'_>,
         offset: Offset,
         upto: Offset,
         cost: &mut Cost,
@@ -280,24 +282,30 @@ impl ScanCache {
     pub(super) fn find_or_load(
         &self,
         source: &dyn Source,
-        (log, offset, upto): (LogId, Offset, Offset),
+        (log, offset, upto): (OrderedLog<'_>, Offset, Offset),
         load: Load,
         cost: &mut Cost,
     ) -> Result<Option<Arc<Stretch>>, SourceError> {
         let mut inner = self.lock();
         let loading = loop {
-            if let Some(found) = inner.find(log, offset) {
+            if let Some(found) = inner.find(log.id, offset) {
                 return Ok(Some(found));
             }
-            if inner.loading.insert(log) {
-                break Loading { cache: self, log };
+            if inner.loading.insert(log.id) {
+                break Loading {
+                    cache: self,
+                    log: log.id,
+                };
             }
             if !source.may_wait() {
                 return Err(SourceError::NeedsDisk);
             }
             inner = self.loaded.wait(inner).unwrap_or_else(PoisonError::into_inner);
         };
-        let cached = inner.stretches.range((log, offset)..=(log, Offset::MAX)).next();
+        let cached = inner
+            .stretches
+            .range((log.id, offset)..=(log.id, Offset::MAX))
+            .next();
         let ends = [cached.map(|((_, first), _)| *first), load.needless_from];
         let end = ends.into_iter().flatten().fold(upto, Offset::min);
         drop(inner);
@@ -313,11 +321,11 @@ impl ScanCache {
     fn load(
         &self,
         source: &dyn Source,
-        (log, offset, upto): (LogId, Offset, Offset),
+        (log, offset, upto): (OrderedLog<'_>, Offset, Offset),
         load: Load,
         cost: &mut Cost,
     ) -> Result<Option<Arc<Stretch>>, SourceError> {
-        let slices = source.read(log, offset, upto, load.bytes_max.clamp(1, LOAD_BYTES_MAX))?;
+        let slices = source.read(log.id.log, offset, upto, load.bytes_max.clamp(1, LOAD_BYTES_MAX))?;
         cost.read += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
         let held_max = self.stretch_bytes_max();
         let mut first = None;
@@ -326,14 +334,14 @@ impl ScanCache {
                 let opens = load.opens && stretch.opens_cheaply();
                 let extra = if opens { stretch.open(cost).1 } else { 0 };
                 let mut inner = self.lock();
-                if inner.outdated.contains(&log) {
+                if inner.outdated.contains(&log.id) {
                     return Ok(first.or(Some(stretch)));
                 }
                 // From here on another reader has loaded it.
-                if first.is_some() && inner.find(log, stretch.first).is_some() {
+                if first.is_some() && inner.find(log.id, stretch.first).is_some() {
                     return Ok(first);
                 }
-                inner.insert(log, Arc::clone(&stretch), extra, held_max);
+                inner.insert(log.id, Arc::clone(&stretch), extra, held_max);
                 first.get_or_insert(stretch);
             }
         }
@@ -341,7 +349,12 @@ impl ScanCache {
     }
 
     /// The batches of a stretch, opened. Who is first pays for it.
-    pub(super) fn batches<'a>(&self, log: LogId, stretch: &'a Arc<Stretch>, cost: &mut Cost) -> &'a [Opened] {
+    pub(super) fn batches<'a>(
+        &self,
+        log: ScanId,
+        stretch: &'a Arc<Stretch>,
+        cost: &mut Cost,
+    ) -> &'a [Opened] {
         let (batches, extra) = stretch.open(cost);
         if extra > 0 {
             let bytes_max = self.stretch_bytes_max();

@@ -19,10 +19,10 @@ fn small_batches(count: usize) -> Fake {
 fn pass(cache: &ScanCache, source: &Fake) -> (usize, Cost) {
     let (mut at, mut cost, mut records) = (0, Cost::default(), 0);
     while let Some(stretch) = cache
-        .stretch_at(source, LOG, at, source.end(), &mut cost)
+        .stretch_at(source, by_key(), at, source.end(), &mut cost)
         .unwrap()
     {
-        for batch in cache.batches(LOG, &stretch, &mut cost) {
+        for batch in cache.batches(by_key().id, &stretch, &mut cost) {
             if let Content::Records(index) = &batch.content {
                 records += index.len();
             }
@@ -30,6 +30,10 @@ fn pass(cache: &ScanCache, source: &Fake) -> (usize, Cost) {
         at = stretch.next_offset();
     }
     (records, cost)
+}
+
+fn by_key() -> OrderedLog<'static> {
+    OrderedLog::new(LOG, None)
 }
 
 #[test]
@@ -66,15 +70,20 @@ fn what_is_used_outlives_what_is_not() {
     let cache = ScanCache::new(bytes / 3);
     let mut cost = Cost::default();
     let first = cache
-        .stretch_at(&fake, LOG, 0, fake.end(), &mut cost)
+        .stretch_at(&fake, by_key(), 0, fake.end(), &mut cost)
         .unwrap()
         .unwrap();
     let mut at = first.next_offset();
-    while let Some(stretch) = cache.stretch_at(&fake, LOG, at, fake.end(), &mut cost).unwrap() {
+    while let Some(stretch) = cache
+        .stretch_at(&fake, by_key(), at, fake.end(), &mut cost)
+        .unwrap()
+    {
         at = stretch.next_offset();
         // Somebody reads the first one all the time.
         let before = cost;
-        cache.stretch_at(&fake, LOG, 0, fake.end(), &mut cost).unwrap();
+        cache
+            .stretch_at(&fake, by_key(), 0, fake.end(), &mut cost)
+            .unwrap();
         assert_eq!(cost, before);
     }
     assert!(
@@ -123,17 +132,17 @@ fn who_may_not_wait_is_sent_away_while_another_loads() {
     let mut fake = small_batches(10);
     fake.may_wait = false;
     let cache = ScanCache::new(1 << 20);
-    cache.lock().loading.insert(LOG);
+    cache.lock().loading.insert(by_key().id);
     let mut cost = Cost::default();
-    let refused = cache.stretch_at(&fake, LOG, 0, fake.end(), &mut cost);
+    let refused = cache.stretch_at(&fake, by_key(), 0, fake.end(), &mut cost);
     assert!(matches!(refused, Err(SourceError::NeedsDisk)));
     drop(Loading {
         cache: &cache,
-        log: LOG,
+        log: by_key().id,
     });
     assert!(
         cache
-            .stretch_at(&fake, LOG, 0, fake.end(), &mut cost)
+            .stretch_at(&fake, by_key(), 0, fake.end(), &mut cost)
             .unwrap()
             .is_some()
     );
@@ -157,7 +166,7 @@ fn bytes_that_are_no_batch_are_named() {
         }
     }
     let cache = ScanCache::new(1 << 20);
-    let found = cache.stretch_at(&Broken(damaged.into()), LOG, 0, 100, &mut Cost::default());
+    let found = cache.stretch_at(&Broken(damaged.into()), by_key(), 0, 100, &mut Cost::default());
     assert!(matches!(
         found,
         Err(SourceError::NoBatch {
@@ -169,7 +178,7 @@ fn bytes_that_are_no_batch_are_named() {
     // The right to load was given back.
     assert!(
         cache
-            .stretch_at(&fake, LOG, 0, fake.end(), &mut Cost::default())
+            .stretch_at(&fake, by_key(), 0, fake.end(), &mut Cost::default())
             .unwrap()
             .is_some()
     );
@@ -198,7 +207,7 @@ fn a_load_from_before_a_truncation_is_not_kept() {
     let cache = ScanCache::new(8 << 20);
     let source = Truncated(small_batches(2), &cache);
     cache
-        .stretch_at(&source, LOG, 0, 10, &mut Cost::default())
+        .stretch_at(&source, by_key(), 0, 10, &mut Cost::default())
         .unwrap();
     assert_eq!(cache.bytes(), 0);
     pass(&cache, &source.0);
@@ -212,7 +221,7 @@ fn deleted_records_leave_the_cache_and_the_others_stay() {
     let (before, last) = (cache.bytes(), fake.end() - 1);
     cache.forget_below(LOG, last);
     assert!(cache.bytes() < before);
-    assert!(cache.lock().find(LOG, last).is_some());
+    assert!(cache.lock().find(by_key().id, last).is_some());
     assert_eq!(cache.logs(), [LOG]);
     cache.forget_below(LOG, fake.end());
     assert_eq!((cache.bytes(), cache.logs()), (0, Vec::new()));

@@ -16,6 +16,7 @@ use anabranch_wire::batch::IndexedBatch;
 use anabranch_wire::slot::SlotRule;
 
 use super::by_slot::{self, Sections, SlotRecords};
+use super::ordered_log::ScanId;
 use super::readers::Readers;
 
 /// Most chunks. Each takes 16 KiB of memory.
@@ -66,7 +67,7 @@ pub(super) struct Chunk {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) readers: Readers,
-    chunks: BTreeMap<(LogId, Offset), Arc<Chunk>>,
+    chunks: BTreeMap<(ScanId, Offset), Arc<Chunk>>,
     allowed_bytes: u64,
     resting_ticks: u32,
     /// How often a log was forgotten.
@@ -74,7 +75,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn chunk_at(&self, log: LogId, offset: Offset) -> Option<&Arc<Chunk>> {
+    pub(super) fn chunk_at(&self, log: ScanId, offset: Offset) -> Option<&Arc<Chunk>> {
         let (_, chunk) = self
             .chunks
             .range((log, Offset::MIN)..=(log, offset))
@@ -83,13 +84,13 @@ impl State {
     }
 
     /// Returns where the first chunk begins that does so at or after `offset`.
-    pub(super) fn next_chunk(&self, log: LogId, offset: Offset) -> Option<Offset> {
+    pub(super) fn next_chunk(&self, log: ScanId, offset: Offset) -> Option<Offset> {
         let (_, chunk) = self.chunks.range((log, offset)..=(log, Offset::MAX)).next()?;
         Some(chunk.first)
     }
 
     /// Takes the chunks that `goes` says, for the caller to drop after the lock.
-    fn take(&mut self, goes: impl Fn(LogId, &Chunk) -> bool) -> Vec<Arc<Chunk>> {
+    fn take(&mut self, goes: impl Fn(ScanId, &Chunk) -> bool) -> Vec<Arc<Chunk>> {
         let gone = self.chunks.extract_if(.., |(log, _), chunk| goes(*log, chunk));
         gone.map(|(_, chunk)| chunk).collect()
     }
@@ -158,7 +159,7 @@ impl Spill {
     pub(super) fn write(
         &self,
         turn: &mut Turn,
-        (log, offsets): (LogId, std::ops::Range<Offset>),
+        (log, offsets): (ScanId, std::ops::Range<Offset>),
         batches: &[&IndexedBatch],
         rule: SlotRule,
         forgotten: u64,
@@ -248,7 +249,7 @@ impl Spill {
         let mut state = self.lock();
         state.forgotten += 1;
         state.readers.forget(log);
-        let _gone = state.take(|of, _| of == log);
+        let _gone = state.take(|of, _| of.log == log);
         drop(state);
     }
 }

@@ -7,14 +7,16 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
+use anabranch_core::ordering::OrderingKey;
 use anabranch_wire::batch::{
     BatchError, BatchHeader, BatchIter, Compression, DecompressLimits, HEADER_LEN, IndexedBatch,
-    index_records,
+    index_records, index_records_by,
 };
 use bytes::Bytes;
 
+use super::ordered_log::OrderedLog;
 use super::scan_cache::Cost;
 use super::source::{Source, SourceError};
 
@@ -47,12 +49,16 @@ pub(super) struct Opened {
 
 impl Opened {
     /// Opens one stored batch. What is wrong with its records is a content like any other.
-    pub(super) fn new(header: BatchHeader, stored: Bytes) -> Self {
+    pub(super) fn new(header: BatchHeader, stored: Bytes, key: Option<&OrderingKey>) -> Self {
         let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
         let content = if header.is_control() {
             Content::Control
         } else {
-            match index_records(&stored, &limits) {
+            let index = match key {
+                Some(key) => index_records_by(&stored, &limits, |record| Some(key.slot(record))),
+                None => index_records(&stored, &limits),
+            };
+            match index {
                 Ok(index) => Content::Records(index),
                 Err(error) => Content::Unreadable(error),
             }
@@ -66,7 +72,12 @@ impl Opened {
     }
 
     /// Opens a batch that no other reader shares. An aborted one stays closed, and has no records, like a control batch.
-    pub(super) fn for_counting(source: &dyn Source, header: BatchHeader, stored: Bytes) -> Self {
+    pub(super) fn for_counting(
+        source: &dyn Source,
+        header: BatchHeader,
+        stored: Bytes,
+        key: Option<&OrderingKey>,
+    ) -> Self {
         match source.is_aborted(&header) {
             true => Self {
                 header,
@@ -74,7 +85,7 @@ impl Opened {
                 content: Content::Control,
                 codec: Compression::None,
             },
-            false => Self::new(header, stored),
+            false => Self::new(header, stored, key),
         }
     }
 
@@ -101,16 +112,18 @@ pub(super) struct Stretch {
     pub(super) first: Offset,
     last: Offset,
     pub(super) bytes: Bytes,
+    ordering_key: Option<OrderingKey>,
     batches: OnceLock<Box<[Opened]>>,
 }
 
 impl Stretch {
     /// Returns the stretch that stands for `offsets`, whether or not its batches have all of them.
-    pub(super) fn new(offsets: Range<Offset>, bytes: Bytes) -> Self {
+    pub(super) fn new(offsets: Range<Offset>, bytes: Bytes, key: Option<&OrderingKey>) -> Self {
         Self {
             first: offsets.start,
             last: offsets.end.saturating_sub(1),
             bytes,
+            ordering_key: key.cloned(),
             batches: OnceLock::new(),
         }
     }
@@ -126,7 +139,8 @@ impl Stretch {
         let mut memory_bytes = 0;
         let batches = self.batches.get_or_init(|| {
             let open = |(at, header): (usize, BatchHeader)| {
-                let mut batch = Opened::new(header, self.bytes.slice(at..at + header.size()));
+                let stored = self.bytes.slice(at..at + header.size());
+                let mut batch = Opened::new(header, stored, self.ordering_key.as_ref());
                 batch.codec = codecs.next().unwrap_or(batch.codec);
                 cost.opened += batch.body_bytes() as u64;
                 memory_bytes += batch.memory_bytes();
@@ -172,13 +186,17 @@ impl Stretch {
 
 /// Cuts batches into stretches. Each is copied to memory of its own when the iterator gets to it.
 pub(super) fn cut(
-    log: LogId,
+    log: OrderedLog<'_>,
     offset: Offset,
     slice: &Bytes,
 ) -> Result<impl Iterator<Item = Stretch>, SourceError> {
     let mut parts: Vec<(Range<usize>, Range<Offset>)> = Vec::new();
     for found in BatchIter::new(slice) {
-        let (at, header) = found.map_err(|error| SourceError::NoBatch { log, offset, error })?;
+        let (at, header) = found.map_err(|error| SourceError::NoBatch {
+            log: log.id.log,
+            offset,
+            error,
+        })?;
         let end = at + header.size();
         match parts.last_mut() {
             Some((bytes, offsets)) if end - bytes.start <= STRETCH_BYTES => {
@@ -190,5 +208,5 @@ pub(super) fn cut(
     let copy = |bytes| Bytes::copy_from_slice(slice.get(bytes).unwrap_or_default());
     Ok(parts
         .into_iter()
-        .map(move |(bytes, offsets)| Stretch::new(offsets, copy(bytes))))
+        .map(move |(bytes, offsets)| Stretch::new(offsets, copy(bytes), log.key)))
 }

@@ -13,12 +13,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::ordering::OrderingKey;
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::batch::BatchIter;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 use bytes::Bytes;
 
+use super::ordered_log::OrderedLog;
 use super::read::unit;
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
@@ -202,7 +204,7 @@ fn count(
     counts: &mut SlotCounts,
 ) -> Result<(Offset, Halt), SourceError> {
     let way = Way {
-        log: part.log,
+        log: OrderedLog::of_slice(part.log, part.sieve),
         from: part.from,
         end: part.upto,
         upto: part.high_watermark,
@@ -303,7 +305,7 @@ impl Sample {
             }
             let slices = source.read(part.log, at, part.high_watermark, bytes_each)?;
             spent.read += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
-            let opened = open(source, &slices, bytes_each);
+            let opened = open(source, &slices, part.sieve.scheme().ordering_key(), bytes_each);
             spent.opened += opened.iter().map(|batch| batch.body_bytes() as u64).sum::<u64>();
             fresh.extend(
                 chunk(&opened, part.sieve.rule())
@@ -385,7 +387,7 @@ fn offsets(part: &Part<'_>, slot: usize, from: Offset, to: Offset) -> f64 {
 }
 
 /// Opens batches until they have so many bytes, decompressed; at least one.
-fn open(source: &dyn Source, slices: &[Bytes], bytes_max: usize) -> Vec<Opened> {
+fn open(source: &dyn Source, slices: &[Bytes], key: Option<&OrderingKey>, bytes_max: usize) -> Vec<Opened> {
     let batches = slices.iter().flat_map(|slice| {
         BatchIter::new(slice)
             .flatten()
@@ -394,7 +396,7 @@ fn open(source: &dyn Source, slices: &[Bytes], bytes_max: usize) -> Vec<Opened> 
     let mut opened = Vec::new();
     let mut bytes = 0;
     for (header, stored) in batches {
-        let batch = Opened::for_counting(source, header, stored);
+        let batch = Opened::for_counting(source, header, stored, key);
         bytes += batch.body_bytes();
         opened.push(batch);
         if bytes >= bytes_max {

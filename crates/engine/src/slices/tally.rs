@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
 use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::ordering::SlotScheme;
 use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::BatchIter;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
@@ -31,7 +32,7 @@ const CATCH_UP_STEPS: u64 = 8;
 #[derive(Debug)]
 pub struct Tally {
     log: LogId,
-    rule: SlotRule,
+    scheme: SlotScheme,
     /// In order, each beginning where the one before ends.
     blocks: VecDeque<Block>,
     end: Offset,
@@ -77,9 +78,13 @@ impl Tally {
 
     /// Returns a tally as [`Self::new`] does that counts under `rule`.
     pub fn by_rule(log: LogId, rule: SlotRule, start: Offset, bytes_max: usize) -> Self {
+        Self::by_scheme(log, SlotScheme::Rule(rule), start, bytes_max)
+    }
+
+    pub(crate) fn by_scheme(log: LogId, scheme: SlotScheme, start: Offset, bytes_max: usize) -> Self {
         Self {
             log,
-            rule,
+            scheme,
             blocks: VecDeque::new(),
             end: start,
             block_records: BLOCK_RECORDS,
@@ -121,7 +126,8 @@ impl Tally {
         for slice in source.read(self.log, self.end, high_watermark, bytes_max)? {
             cost.read += slice.len() as u64;
             for (at, header) in BatchIter::new(&slice).flatten() {
-                let batch = Opened::for_counting(source, header, slice.slice(at..at + header.size()));
+                let stored = slice.slice(at..at + header.size());
+                let batch = Opened::for_counting(source, header, stored, self.scheme.ordering_key());
                 cost.opened += batch.body_bytes() as u64;
                 self.count(&batch);
             }
@@ -178,7 +184,7 @@ impl Tally {
         let Some(block) = self.blocks.back_mut() else {
             return;
         };
-        for (_, slot) in records_of(batch, self.rule).filter(|(offset, _)| *offset >= from) {
+        for (_, slot) in records_of(batch, self.scheme.rule()).filter(|(offset, _)| *offset >= from) {
             block.counts[slot.index()] = block.counts[slot.index()].saturating_add(1);
             block.records += 1;
         }
@@ -205,7 +211,7 @@ impl Tally {
     ///
     /// Whole blocks are exact. Blocks that a start of the sieve or its end cuts, and what lies outside of what is covered, are
     /// surveyed with `bytes_max` bytes altogether; a cut block for which the source would have to wait is interpolated instead,
-    /// and the result says how far it may be off. A sieve with another rule than the tally's is surveyed whole.
+    /// and the result says how far it may be off. A sieve with another scheme than the tally's is surveyed whole.
     ///
     /// # Errors
     /// Those of the source, for what the tally does not cover.
@@ -217,7 +223,7 @@ impl Tally {
         high_watermark: Offset,
         bytes_max: usize,
     ) -> Result<SlotCounts, SourceError> {
-        if sieve.rule() != self.rule {
+        if *sieve.scheme() != self.scheme {
             return survey(source, cache, self.log, sieve, 0, high_watermark, bytes_max);
         }
         let upto = high_watermark.min(sieve.to());

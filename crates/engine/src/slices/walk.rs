@@ -2,8 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::ids::Offset;
 
+use super::ordered_log::OrderedLog;
 use super::readers::Reader;
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
@@ -12,7 +13,7 @@ use super::stretch::Opened;
 /// What to pass over.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Way<'a> {
-    pub(super) log: LogId,
+    pub(super) log: OrderedLog<'a>,
     /// The first offset of interest.
     pub(super) from: Offset,
     /// The offset behind the last one of interest.
@@ -74,7 +75,7 @@ fn go(
             Err(_) if at > way.from => return Ok((at, Halt::Budget)),
             Err(error) => return Err(error),
         };
-        let batches = cache.batches(way.log, &stretch, cost);
+        let batches = cache.batches(way.log.id, &stretch, cost);
         let first = batches.partition_point(|batch| batch.header.last_offset() < at);
         for batch in batches.get(first..).unwrap_or_default() {
             if batch.header.base_offset >= way.end {

@@ -137,7 +137,8 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         | [
             "groups",
             _,
-            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners",
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
+            | "ordering",
         ] => {
             vec![group(Describe)]
         }

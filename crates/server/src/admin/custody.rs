@@ -36,11 +36,15 @@ pub(super) async fn custody(
     Ok(Json(of(&broker, &group)?))
 }
 
-/// Stores settings of a group, and waits until they are durable and every node can read them.
+/// Stores settings of a group, and waits until they are durable and every node can read them. An empty value deletes.
 async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)]) -> Result<(), Rejection> {
     let changes = Vec::from_iter(settings.iter().map(|(name, value)| AlterConfig {
         name: (*name).to_owned(),
-        op: AlterOp::Set,
+        op: if value.is_empty() {
+            AlterOp::Delete
+        } else {
+            AlterOp::Set
+        },
         value: Some((*value).to_owned()),
     }));
     let refreshed = broker.backend.refresh_settings().await;
@@ -74,12 +78,10 @@ pub(super) async fn enable(
         );
         return Err(refused(StatusCode::NOT_FOUND, "not-found", &text).into());
     }
-    configure(
-        &broker,
-        &group,
-        &[("elastic.mode", "slices"), ("elastic.order", order)],
-    )
-    .await?;
+    let mut settings = vec![("elastic.mode", "slices"), ("elastic.order", order)];
+    // An ordering key would outrank `none`.
+    settings.extend((order == "none").then_some((anabranch_core::ordering::SETTING, "")));
+    configure(&broker, &group, &settings).await?;
     Ok(Json(request))
 }
 

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use anabranch_core::cursor::{Cursor, SliceOffset};
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
 };
+use anabranch_core::ordering::SlotScheme;
 use anabranch_engine::slices::SourceError;
 use anabranch_registry::Part;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
-use anabranch_wire::slot::{SlotRule, murmur2};
+use anabranch_wire::slot::murmur2;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -55,7 +56,7 @@ pub(super) struct Wanted {
     limit: Option<usize>,
     /// The most bytes to return of each key and value: up to 65,536, 4,096 if absent.
     bytes: Option<usize>,
-    /// Compute slots as this group's split does. That matters only for records without a key, in a split that release 0.1.0 made.
+    /// Compute slots as a split of this group does: by its ordering key, if it has one.
     group: Option<String>,
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Wanted {
 struct Range {
     partition: i32,
     log: LogId,
-    rule: SlotRule,
+    scheme: SlotScheme,
     start: Offset,
     end: Offset,
 }
@@ -154,11 +155,14 @@ fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Bo
             .unwrap_or_else(|| wanted.key.as_ref().map_or(0, by_key));
         let log = found.log(partition).and_then(|log| core.node().log(log));
         let log = log.ok_or_else(|| Box::new(no_partition(topic, partition)))?;
-        let cursor_of = |group| core.node().groups().cursor_of(group, (found.id, partition));
-        let cursor = wanted.group.as_deref().and_then(cursor_of);
+        let node = core.node();
+        let scheme_of = |group| {
+            node.groups()
+                .slot_scheme(&node.partitions(), group, (found.id, partition))
+        };
         Ok(Range {
             partition,
-            rule: cursor.map_or(SlotRule::CURRENT, Cursor::slot_rule),
+            scheme: wanted.group.as_deref().map_or(SlotScheme::BY_KEY, scheme_of),
             log: log.id(),
             start: log.start(),
             end: log.high_watermark(),
@@ -170,7 +174,7 @@ fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Bo
 struct Search {
     found: Messages,
     decoder: Decoder,
-    rule: SlotRule,
+    scheme: SlotScheme,
     limit: usize,
     bytes_max: usize,
     text_bytes: usize,
@@ -187,7 +191,7 @@ impl Search {
                 ..Messages::default()
             },
             decoder,
-            rule: range.rule,
+            scheme: range.scheme.clone(),
             limit: wanted.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX),
             bytes_max: wanted.bytes.unwrap_or(BYTES).min(BYTES_MAX),
             text_bytes: 0,
@@ -258,7 +262,7 @@ impl Search {
             self.found.searched += 1;
             let key = wanted.key.as_ref().map(String::as_bytes);
             if key.is_none() || key == record.key {
-                let message = message(&self.decoder, self.rule, set, &record, self.bytes_max);
+                let message = message(&self.decoder, &self.scheme, set, &record, self.bytes_max);
                 self.text_bytes += text_bytes(&message);
                 self.found.messages.push(message);
             }
@@ -270,7 +274,7 @@ impl Search {
 /// Converts a record for a response, with at most `bytes_max` of its key, value and each header.
 pub(super) fn message(
     decoder: &Decoder,
-    rule: SlotRule,
+    scheme: &SlotScheme,
     set: &RecordSet<'_>,
     record: &Record<'_>,
     bytes_max: usize,
@@ -284,7 +288,7 @@ pub(super) fn message(
     Message {
         offset,
         time_ms: set.timestamp_of(record),
-        slot: rule.slot(record.key, set.header().base_offset, offset).get(),
+        slot: scheme.slot(record, set.header().base_offset, offset).get(),
         key: decoder.text(record, Part::Key, bytes_max),
         value: decoder.text(record, Part::Value, bytes_max),
         headers: headers.collect(),

@@ -57,6 +57,7 @@ pub(crate) mod nodes;
 mod offsets;
 #[cfg(test)]
 mod openapi;
+mod ordering;
 mod overview;
 mod queues;
 mod rates;

@@ -14,6 +14,7 @@ mod health;
 mod history;
 mod messages;
 mod offsets;
+mod ordering;
 mod overview;
 mod search;
 mod share_groups;
@@ -31,6 +32,7 @@ pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
 pub use history::{GroupHistory, HistoryEntry, OwnerResult, OwnerTerm, Owners, PartitionOwners};
 pub use messages::{DecodedText, Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
+pub use ordering::{FormerSplit, Ordering, RecordOrdering, TopicOrdering};
 pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 pub use search::{
     FoundRecord, NewHeader, NewRecord, ProducedRecord, SearchRange, SearchRequest, SearchResponse,

@@ -91,6 +91,8 @@ fn operations() -> Vec<Operation> {
         get::<model::LagHistory>("/api/v1/groups/{group}/lag", "List a group's lag in the last hour, with joins and splits"),
         get::<model::GroupHistory>("/api/v1/groups/{group}/history", "List a group's history: joins, moves, stalls, resets, decisions")
             .query::<super::history::Window>(),
+        get::<model::Ordering>("/api/v1/groups/{group}/ordering", "Show a group's ordering keys, and whether a change of its order holds yet")
+            .query::<super::ordering::RecordQuery>(),
         get::<model::Owners>("/api/v1/groups/{group}/owners", "Name the members that had a record or a key")
             .query::<super::history::owners::Question>(),
         get::<model::FoundRecord>("/api/v1/topics/{topic}/record", "Read one record").query::<records::Address>(),

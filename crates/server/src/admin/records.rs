@@ -8,9 +8,9 @@ use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::AbortedRanges;
 use anabranch_core::node::Node;
+use anabranch_core::ordering::SlotScheme;
 use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{DecompressLimits, Record, RecordSet, records};
-use anabranch_wire::slot::SlotRule;
 use axum::Json;
 use axum::extract::{ConnectInfo, FromRequestParts, Path, Query, State};
 use axum::http::StatusCode;
@@ -66,8 +66,8 @@ pub(super) struct Visited<'a> {
 }
 
 impl Visited<'_> {
-    pub(super) fn slot(&self, rule: SlotRule) -> anabranch_wire::slot::Slot {
-        rule.slot(self.record.key, self.set.header().base_offset, self.offset)
+    pub(super) fn slot(&self, scheme: &SlotScheme) -> anabranch_wire::slot::Slot {
+        scheme.slot(&self.record, self.set.header().base_offset, self.offset)
     }
 }
 
@@ -180,7 +180,7 @@ pub(super) async fn record(
                 .or(is_unstable.then_some("unstable"));
             ControlFlow::Break(FoundRecord {
                 partition,
-                message: message(&decoder, SlotRule::CURRENT, one.set, &one.record, BYTES_MAX),
+                message: message(&decoder, &SlotScheme::BY_KEY, one.set, &one.record, BYTES_MAX),
                 transaction: transaction.map(str::to_owned),
             })
         })

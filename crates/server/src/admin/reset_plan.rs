@@ -80,11 +80,11 @@ pub(super) async fn plan(
 
 async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step: &mut ResetStep) {
     let (topic, partition) = key;
-    let ((resume, rule), _) = broker.group_read(|groups, topics| {
+    let ((resume, scheme), _) = broker.group_read(|groups, topics| {
         let resume = groups
             .resume_points(group, key)
             .raised(topics.log_start(topic, partition));
-        (resume, groups.slot_rule(topics, group, key))
+        (resume, groups.slot_scheme(topics, group, key))
     });
     // Slots that all resume at one offset need no count by slot.
     let offsets = resume
@@ -92,14 +92,17 @@ async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step
         .map(|(from, _)| from)
         .chain([step.new_offset])
         .filter(|_| resume.len() > 1);
-    let tasks = broker.count_tasks(offsets.map(|from| CountWanted {
-        topic,
-        partition,
-        from,
-        rule,
-    }));
+    let tasks = broker.count_tasks(
+        group,
+        offsets.map(|from| CountWanted {
+            topic,
+            partition,
+            from,
+            rule: scheme.rule(),
+        }),
+    );
     let counted = count(broker, tasks).await.unwrap_or_default();
-    let counts_from = |from: Offset| counted.records_by_rule(key, from, rule);
+    let counts_from = |from: Offset| counted.records_by_scheme(key, from, &scheme);
     for (from, slots) in resume.iter() {
         let low = from.min(step.new_offset);
         let high = from.max(step.new_offset).min(step.log_end);

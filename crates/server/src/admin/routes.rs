@@ -67,6 +67,7 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}/lag", get(health::lag)),
         ("/api/v1/groups/{group}/history", get(history::history)),
         ("/api/v1/groups/{group}/owners", get(history::owners::owners)),
+        ("/api/v1/groups/{group}/ordering", get(super::ordering::ordering)),
         ("/api/v1/topics/{topic}/record", get(records::record)),
         ("/api/v1/topics/{topic}", get(topics::topic)),
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),

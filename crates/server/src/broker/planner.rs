@@ -37,7 +37,7 @@ impl EngineHost {
                 });
                 self.pass_on_decisions(&mut core, before, outcome);
                 if pass.is_over() {
-                    return core.engine.planning_tasks(pass.into_wanted());
+                    return core.engine.tasks_of_pass(pass);
                 }
             }
             self.let_others_pass();
@@ -81,9 +81,13 @@ impl EngineHost {
         core.engine.count_tasks_of(now, group)
     }
 
-    /// The tasks of counting that.
-    pub(crate) fn count_tasks(&self, wanted: impl Iterator<Item = CountWanted>) -> Vec<CountTask> {
-        self.lock().engine.count_tasks(wanted)
+    /// Returns the tasks of these counts, with the slots that the records have in a group.
+    pub(crate) fn count_tasks(
+        &self,
+        group: &str,
+        wanted: impl Iterator<Item = CountWanted>,
+    ) -> Vec<CountTask> {
+        self.lock().engine.count_tasks_for(group, wanted)
     }
 
     /// Stops the planner for a group, or lets it go on, and the entry to wait for. `None`: there is no such group.

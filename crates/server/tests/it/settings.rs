@@ -81,6 +81,7 @@ fn typed(scope: Scope, values: &Values) -> String {
 fn changes_something(scope: Scope, key: &ConfigKey) -> bool {
     let candidates: &[&str] = match key.check {
         Check::OneOf(words) | Check::SomeOf(words) | Check::AnyOf(words) => words,
+        Check::OrderBy => &["header:id"],
         Check::OffsetReset => &["earliest"],
         _ => &["true", "false", "0.25", "3", "5", "1234", "123456"],
     };

@@ -2,7 +2,7 @@
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn};
-use anabranch_core::meta::{Command, Resource};
+use anabranch_core::meta::Command;
 use anabranch_core::node::{AlterConfig, AlterOp, Node, TopicRef};
 use anabranch_core::txn::Protocol;
 use anabranch_engine::produce::{self, Appended};
@@ -263,7 +263,7 @@ impl Process {
             Request::CreatePartitions { name, count } => {
                 self.node().create_partitions(&name, count, None).map(plain)
             }
-            Request::AlterConfig { topic, key, value } => {
+            Request::AlterConfig { resource, key, value } => {
                 let op = if value.is_some() {
                     AlterOp::Set
                 } else {
@@ -275,7 +275,7 @@ impl Process {
                     value,
                 };
                 self.node()
-                    .incremental_alter_configs(&Resource::Topic(topic), &[change])
+                    .incremental_alter_configs(&resource, &[change])
                     .map(plain)
             }
             Request::DeleteRecords { tp, offset } => {

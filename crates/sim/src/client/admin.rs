@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::group::{CommitPartition, OffsetCommit, TopicRef};
+use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, QueueOrder};
 use anabranch_wire::ErrorCode;
 
 use super::{Client, Seat};
 use crate::declaration::ORDER;
+use crate::entity;
 use crate::focus::Focus;
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
@@ -44,6 +46,7 @@ enum Deed {
     Records,
     Offset { key: Key, value: i64, step: u64 },
     Queues,
+    OrderingKey,
 }
 
 /// The administrator.
@@ -52,6 +55,8 @@ pub struct Admin {
     seat: Seat,
     deed: Option<(CallId, Deed)>,
     groups: Vec<String>,
+    /// The groups that have yet to get the ordering key.
+    unordered: Vec<String>,
     /// Topics that were deleted once.
     deleted: BTreeMap<String, u32>,
     settled: bool,
@@ -83,6 +88,7 @@ impl Admin {
         Self {
             seat: Seat::new(index),
             deed: None,
+            unordered: Vec::new(),
             groups,
             deleted: BTreeMap::new(),
             settled: false,
@@ -97,6 +103,15 @@ impl Admin {
 
     fn act(&mut self, ctx: &mut Ctx<'_>) {
         ctx.observe_topics();
+        if let Some(group) = self.unordered.last() {
+            let request = Request::AlterConfig {
+                resource: Resource::Group(group.clone()),
+                key: entity::SETTING,
+                value: Some(entity::ORDER_BY.to_owned()),
+            };
+            self.deed = Some((self.seat.send(ctx, Line::Group, request), Deed::OrderingKey));
+            return;
+        }
         let missing = TOPICS
             .iter()
             .find(|name| ctx.oracle.replay.node().topic_by_name(name).is_none());
@@ -179,7 +194,7 @@ impl Admin {
                     _ => "retention.bytes",
                 };
                 Request::AlterConfig {
-                    topic: owned,
+                    resource: Resource::Topic(owned),
                     key,
                     value: value.clone(),
                 }
@@ -423,7 +438,8 @@ impl Admin {
                 }
                 None => {}
             },
-            Deed::Records | Deed::Queues => {}
+            Deed::OrderingKey if error == Some(ErrorCode::None) => drop(self.unordered.pop()),
+            Deed::Records | Deed::Queues | Deed::OrderingKey => {}
         }
     }
 }
@@ -445,6 +461,10 @@ impl Client for Admin {
         };
         self.done(ctx, deed, answer.as_ref());
         self.rest(ctx, 700);
+    }
+
+    fn set_ordering_keys(&mut self, groups: Vec<String>) {
+        self.unordered = groups;
     }
 
     fn settle(&mut self, _ctx: &mut Ctx<'_>) {

@@ -31,6 +31,8 @@ pub trait Client {
     fn settle(&mut self, ctx: &mut Ctx<'_>);
     /// Dies at once: all that it had in memory is gone.
     fn die(&mut self, ctx: &mut Ctx<'_>);
+    /// Has the administrator give these groups the ordering key, before it creates a topic.
+    fn set_ordering_keys(&mut self, _groups: Vec<String>) {}
     /// Ends in good order, if it knows such a thing, to begin again later.
     fn leave(&mut self, _ctx: &mut Ctx<'_>) {}
     /// Where it sits.

@@ -15,6 +15,8 @@ pub const SENTENCE: &str = "what is read was sent by a producer, to this partiti
 pub struct Ledger {
     sent: Vec<Sent>,
     sessions: u64,
+    /// The number before that of the first record.
+    pub(crate) base: RecordId,
 }
 
 impl Ledger {
@@ -27,12 +29,13 @@ impl Ledger {
     /// Notes a record and gives it its number.
     pub fn add(&mut self, sent: Sent) -> RecordId {
         self.sent.push(sent);
-        self.sent.len() as RecordId
+        self.base + self.sent.len() as RecordId
     }
 
     /// A record.
     pub fn get(&self, id: RecordId) -> Option<&Sent> {
-        self.sent.get(usize::try_from(id.checked_sub(1)?).ok()?)
+        self.sent
+            .get(usize::try_from(id.checked_sub(self.base + 1)?).ok()?)
     }
 
     /// How many records were sent.
@@ -47,7 +50,7 @@ impl Ledger {
 
     /// Notes what became of a record.
     pub fn set_fate(&mut self, id: RecordId, fate: Fate) {
-        let index = usize::try_from(id.saturating_sub(1)).unwrap_or(usize::MAX);
+        let index = usize::try_from(id.saturating_sub(self.base + 1)).unwrap_or(usize::MAX);
         if let Some(sent) = self.sent.get_mut(index) {
             sent.fate = fate;
         }

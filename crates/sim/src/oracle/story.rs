@@ -64,6 +64,7 @@ pub fn edit(edit: &Edit) -> String {
     match edit {
         Edit::Divide { .. } => DIVIDED.to_owned(),
         Edit::SlotsByOffset => "records without a key get their slots by offset".to_owned(),
+        Edit::SlotsByOrderingKey(key) => format!("records get their slots by {key}"),
         Edit::SlotsIgnoreKeys => "all records get their slots by offset".to_owned(),
         Edit::Grant { member, slice, epoch } => {
             format!("{member} is granted {} in epoch {epoch}", words(slice))

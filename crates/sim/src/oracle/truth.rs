@@ -47,7 +47,11 @@ impl Truth {
         for (offset, id) in (base_offset..).zip(ids) {
             let key = record::key(*id).filter(|_| !self.ignores_keys);
             // A run starts with an empty disk, so all its splits are new.
-            let slot = SlotRule::CURRENT.slot(key, base_offset, offset);
+            let slot = if *id > record::ENTITY_IDS {
+                crate::entity::slot(record::entity(*id))
+            } else {
+                SlotRule::CURRENT.slot(key, base_offset, offset)
+            };
             *log.by_offset.place(offset) = Some((*id, slot));
             let offsets = log.by_slot.entry(slot).or_default();
             if offsets.last().is_none_or(|last| *last < offset) {

@@ -9,6 +9,7 @@ mod format_2;
 mod format_3;
 mod format_6;
 mod format_7;
+mod format_8;
 mod interface;
 mod no_order;
 mod share_groups;

@@ -34,9 +34,10 @@ pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
 pub use snapshot::Counts;
 
-use super::inference::{Inference, Ration, SiblingGate, Surroundings, slot_rule, split_mode};
+use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode};
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
+use super::slot_schemes::slot_scheme;
 use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
 use crate::cursor::{Cursor, Pieces, SliceOffset};
 use crate::group::hooks::Rebalance;
@@ -295,10 +296,7 @@ impl Control {
         let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
         let is_guess = Inference::of(group.view(), group.topics()).is_some();
         if is_split && is_guess && !std::mem::replace(&mut state.has_warned, true) {
-            let caveats = super::split_warning(group.id);
-            group.warn(format!(
-                "members of this group now share a partition by key; {caveats}"
-            ));
+            group.warn(super::caveats::first_split_warning(group, change));
         }
         for one in &change.moves {
             if is_split {
@@ -422,7 +420,7 @@ pub(crate) fn counts_wanted(
     let mut wanted = BTreeSet::new();
     let partitions = partitions.into_iter();
     for tp @ (topic, partition) in partitions.flat_map(|tp| ownership.siblings().of(group.id, tp)) {
-        let rule = slot_rule(group, topics, tp);
+        let rule = slot_scheme(group, topics, tp).rule();
         let mut want = |from| {
             wanted.insert(CountWanted {
                 topic,

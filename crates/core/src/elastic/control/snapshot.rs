@@ -8,14 +8,13 @@ use anabranch_wire::slot::{Slot, SlotRule};
 use super::slice_view::{estimate, mean_log_records, slice_view};
 use super::traffic::Traffic;
 use super::{Control, Revocations};
-use crate::cursor::{ChainState, Cursor, Divided, Pieces, Record, SliceId};
+use crate::cursor::{ChainState, Divided, Pieces, Record, SliceId};
 use crate::elastic::clients::{Admission, Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::estimator::Work;
-use crate::elastic::inference::{
-    Inference, exclusion, has_outdated_slots, lasting_exclusion, slot_rule, split_mode,
-};
+use crate::elastic::inference::{Inference, exclusion, lasting_exclusion, split_mode};
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
+use crate::elastic::slot_schemes::{self, slot_scheme};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
     PlainView, Progress, Reading, SetAside, SlotCounts, Snapshot, TopicView, Transit,
@@ -24,6 +23,7 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::group::{LEAVE_FOR_A_WHILE, Subscriptions, Topics};
 use crate::ids::{Now, Offset, TopicId};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// A source of record counts by slot.
@@ -40,6 +40,16 @@ pub trait Counts {
     /// Returns the first of the records that were counted of a partition, with the one before them.
     fn first_records(&self, _tp: (TopicId, i32), _rule: SlotRule) -> Vec<Record> {
         Vec::new()
+    }
+
+    /// Does [`Self::records_by_rule`] under a scheme. The default suits a source without ordering keys.
+    fn records_by_scheme(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
+        self.records_by_rule(tp, from, scheme.rule())
+    }
+
+    /// Does [`Self::first_records`] under a scheme. The default suits a source without ordering keys.
+    fn first_records_by_scheme(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Record> {
+        self.first_records(tp, scheme.rule())
     }
 }
 
@@ -137,7 +147,7 @@ impl Control {
             }
         }
         snapshot.downstream_limit = self.downstream_limit(view.id);
-        describe_outdated_splits(group, &mut snapshot);
+        slot_schemes::describe(view, group.topics(), ownership, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }
@@ -153,21 +163,6 @@ impl Control {
                     snapshot.uncommitted.insert(tp);
                 }
             }
-        }
-    }
-}
-
-/// Adds to a snapshot which splits have to end because their slots do not fit `elastic.order` any more.
-///
-/// A split by key is right under `none` too, so it ends only when one member can cope.
-fn describe_outdated_splits(group: &GroupEdit<'_, '_>, snapshot: &mut Snapshot) {
-    for (tp, split) in group.view().split_cursors() {
-        let topic = snapshot.topics.get_mut(&tp.0);
-        if let Some(view) = topic.and_then(|topic| topic.partitions.get_mut(&tp.1))
-            && has_outdated_slots(group.view(), group.topics(), tp)
-            && (split.slot_rule() == SlotRule::IgnoringKeys || view.remaining() == 0)
-        {
-            snapshot.ending.insert(tp);
         }
     }
 }
@@ -287,7 +282,7 @@ impl Sources<'_> {
             remaining: self.topics.records_from(tp.0, tp.1, from),
             counts: self
                 .counts
-                .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp))
+                .records_by_scheme(tp, from, &slot_scheme(self.group, self.topics, tp))
                 .map(SlotCounts::smoothed),
             ..PlainView::default()
         }
@@ -349,11 +344,11 @@ impl Sources<'_> {
 
     /// Returns the records of the pieces by slot, or `None` if they were not counted.
     fn count_pieces(&self, tp: TopicPartition, pieces: &Pieces) -> Option<SlotCounts> {
-        let rule = self.group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
+        let scheme = slot_scheme(self.group, self.topics, tp);
         let mut each = pieces.iter().map(|(from, slots)| {
             Some(
                 self.counts
-                    .records_by_rule(tp, from, rule)?
+                    .records_by_scheme(tp, from, &scheme)?
                     .smoothed()
                     .only(slots),
             )

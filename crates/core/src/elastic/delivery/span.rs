@@ -6,6 +6,7 @@ use std::ops::Range;
 use crate::cursor::{Record, Sieve};
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
+use crate::ordering::SlotScheme;
 
 /// Uncommitted records of one partition.
 #[derive(Clone, Debug)]
@@ -82,7 +83,10 @@ impl Span {
 
     /// Returns the offset at which a read from `from` on comes to these records. `sieve` is that of its slice.
     pub(in crate::elastic) fn next(&self, from: Offset, sieve: Option<&Sieve>) -> Option<Offset> {
-        if let Some(sieve) = sieve.filter(|_| !self.records.is_empty()) {
+        // A read of an unsplit partition names no group, so it lists the slots of the records' keys.
+        let has_slots =
+            |sieve: &Sieve| self.is_of_slice() || sieve.scheme().keeps_order_of(&SlotScheme::BY_KEY);
+        if let Some(sieve) = sieve.filter(|sieve| !self.records.is_empty() && has_slots(sieve)) {
             let mut ahead = self.records[self.records.partition_point(|one| one.offset < from)..].iter();
             return ahead
                 .find(|one| sieve.keeps(one.slot, one.offset))
@@ -90,5 +94,28 @@ impl Span {
         }
         let end = self.offsets.end.min(sieve.map_or(Offset::MAX, Sieve::to));
         Some(from.max(self.offsets.start)).filter(|next| *next < end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ordering::slot_of;
+
+    #[test]
+    fn suspects_of_an_unsplit_partition_may_be_in_any_slice_of_an_ordering_key() {
+        let suspect = Record {
+            offset: 5,
+            slot: slot_of(Some(b"key")),
+        };
+        let span = Span {
+            next_in_slice: None,
+            ..Span::of_slice(vec![suspect]).unwrap()
+        };
+        let mut sieve = Sieve::empty(Offset::MAX);
+        sieve.add(&[slot_of(Some(b"id"))].into_iter().collect(), 0);
+        assert_eq!(span.next(0, Some(&sieve)), None);
+        let sieve = sieve.with_scheme(SlotScheme::Ordered("header:id".parse().unwrap()));
+        assert_eq!(span.next(0, Some(&sieve)), Some(5));
     }
 }

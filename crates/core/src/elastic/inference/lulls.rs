@@ -123,11 +123,11 @@ impl Lulls {
         screened
     }
 
-    /// Notes the record that a Fetch with [`Ration::FirstRecord`] gets.
-    pub(crate) fn first_read(&mut self, tp: TopicPartition, record: Record) {
+    /// Notes the record that a Fetch with [`Ration::FirstRecord`] gets, with its slot in each group.
+    pub(crate) fn first_read(&mut self, tp: TopicPartition, in_group: impl Fn(&str) -> Record) {
         for (id, first) in self.groups.get(&tp).into_iter().flatten() {
             if let Some(lull) = self.lulls.get_mut(id, *first) {
-                lull.first_read(tp, record);
+                lull.first_read(tp, in_group(id));
             }
         }
     }

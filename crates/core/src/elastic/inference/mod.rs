@@ -34,13 +34,12 @@ pub(super) use sibling_gate::SiblingGate;
 
 use std::collections::BTreeSet;
 
-use anabranch_wire::slot::SlotRule;
-
 use super::caveats::enable_hint;
 use super::{Mode, RecordOrder};
 use crate::group::Topics;
-use crate::group::model::{GroupView, TopicPartition};
+use crate::group::model::GroupView;
 use crate::ids::TopicId;
+use crate::ordering::unfit_for_compaction;
 
 /// A group about which the broker has to guess.
 #[derive(Clone, Copy)]
@@ -116,7 +115,7 @@ pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicI
 }
 
 /// Returns why a topic is not split for a group at any node. A declaration lifts that for a compacted topic, unless it is
-/// internal.
+/// internal or its ordering key is unfit.
 pub(super) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
     let reason = topics.excluded_from_division(topic)?;
     let is_internal = topics
@@ -125,29 +124,9 @@ pub(super) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic
     if is_internal || !topics.is_compacted(topic) {
         return Some(reason);
     }
-    Some(Inference::of(group, topics)?.refusal(&reason))
-}
-
-/// Returns the rule for the slots of a new split.
-pub(super) fn declared_slot_rule(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotRule {
-    match topics.record_order(group.id, topic) {
-        RecordOrder::None if Inference::of(group, topics).is_none() => SlotRule::IgnoringKeys,
-        _ => SlotRule::CURRENT,
-    }
-}
-
-/// Returns the rule for the slots of a partition: that of its split, or the one that a split would get.
-pub(crate) fn slot_rule(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> SlotRule {
-    match group.split_cursor(tp) {
-        Some(split) => split.slot_rule(),
-        None => declared_slot_rule(group, topics, tp.0),
-    }
-}
-
-/// Returns whether `elastic.order` has changed to or from `none` since a partition was split.
-pub(super) fn has_outdated_slots(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> bool {
-    let ignores_keys = |rule| rule == SlotRule::IgnoringKeys;
-    group.split_cursor(tp).is_some_and(|split| {
-        ignores_keys(split.slot_rule()) != ignores_keys(declared_slot_rule(group, topics, tp.0))
-    })
+    let unfit = topics
+        .ordering_key(group.id, topic)
+        .as_ref()
+        .and_then(unfit_for_compaction);
+    unfit.or_else(|| Some(Inference::of(group, topics)?.refusal(&reason)))
 }

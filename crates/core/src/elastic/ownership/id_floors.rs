@@ -10,7 +10,8 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
-use crate::elastic::inference::{has_outdated_slots, lasting_exclusion};
+use crate::elastic::inference::lasting_exclusion;
+use crate::elastic::slot_schemes::{has_outdated_slots, siblings_without_key};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 
@@ -88,6 +89,7 @@ impl Ownership {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
                     || lasting_exclusion(group, topics, topic).is_some()
                     || has_outdated_slots(group, topics, (topic, tp.1))
+                    || siblings_without_key(group, topics, self).any(|other| other == topic)
             })
             || check_stateless(group, topics).is_err()
     }

@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::Slot;
 
 use super::Ownership;
 use crate::cursor::Record;
 use crate::elastic::clients::Family;
-use crate::elastic::inference::slot_rule;
+use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::{Change, CommitEvidence, How};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// What is known of the last committed records of one partition.
@@ -36,7 +37,7 @@ impl Ownership {
         &mut self,
         group: &GroupEdit<'_, '_>,
         change: &Change,
-        first_records: impl Fn(TopicPartition, SlotRule) -> Vec<Record>,
+        first_records: impl Fn(TopicPartition, &SlotScheme) -> Vec<Record>,
     ) {
         let Some(first) = change.moves.first().filter(|one| one.how == How::Divide) else {
             return;
@@ -48,7 +49,7 @@ impl Ownership {
         {
             for tp in self.siblings.of(group.id, (first.of.topic, first.of.partition)) {
                 *self.last_records.get_or_default(group.id, tp) = LastRecords {
-                    unsplit: first_records(tp, slot_rule(group.view(), group.topics(), tp)),
+                    unsplit: first_records(tp, &slot_scheme(group.view(), group.topics(), tp)),
                     ..LastRecords::default()
                 };
             }

@@ -53,8 +53,8 @@ pub(super) use placements::{places_by_load, whole_owner};
 pub(crate) use positions::Positions;
 pub(super) use sharers::finish_yields;
 
-use super::inference::declared_slot_rule;
 use super::partition_map::PartitionMap;
+use super::slot_schemes::declared_scheme;
 use super::{Change, CommitEvidence};
 use crate::cursor::{self, Divided, Evidence, Fault, Live, Planted, SliceId};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -242,10 +242,10 @@ impl Ownership {
         Some(result)
     }
 
-    /// Splits an unsplit cursor, with the slots that `elastic.order` asks for. Returns whether it did.
+    /// Splits an unsplit cursor, with the slots that the settings ask for. Returns whether it did.
     fn divide(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> bool {
-        let rule = declared_slot_rule(group.view(), group.topics(), tp.0);
-        self.edit_cursor(group, tp, |edit| edit.divide_by(rule).is_ok()) == Some(true)
+        let scheme = declared_scheme(group.view(), group.topics(), tp.0);
+        self.edit_cursor(group, tp, |edit| edit.divide_by(scheme).is_ok()) == Some(true)
     }
 
     /// Starts to track the handover of a decision that was applied.

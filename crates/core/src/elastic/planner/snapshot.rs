@@ -37,7 +37,7 @@ pub struct Snapshot {
     pub traffic: BTreeMap<(TopicId, i32), PartitionTraffic>,
     /// The number of members beyond which the group has not become faster, if more were tried.
     pub downstream_limit: Option<u64>,
-    /// Partitions whose split has to end because `elastic.order` has changed.
+    /// Partitions whose split has to end because `elastic.order` or `elastic.order.by` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
     /// Partitions whose split is no faster than one member, each with the member at which its slices are to merge.
     pub merge_at: BTreeMap<(TopicId, i32), MemberId>,

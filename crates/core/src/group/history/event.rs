@@ -5,6 +5,7 @@ use anabranch_wire::slot::SlotRule;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::cursor::{Pieces, get_pieces, put_pieces};
 use crate::ids::{Offset, TopicId};
+use crate::ordering::{OrderingKey, SlotScheme};
 
 /// The most partitions that a sentence names.
 const NAMED_PARTITIONS_MAX: usize = 8;
@@ -68,6 +69,8 @@ pub enum Extent {
     Whole(Option<Offset>),
     /// Slots of a split partition.
     Slots(SlotRule, Pieces),
+    /// Slots of a partition that is split by an ordering key, from data format 8 on.
+    OrderedSlots(OrderingKey, Pieces),
 }
 
 impl EventKind {
@@ -173,7 +176,7 @@ impl Event {
         listed(&self.partitions, |(partition, extent)| match extent {
             Extent::Whole(None) => format!("{topic}-{partition}"),
             Extent::Whole(Some(offset)) => format!("{topic}-{partition} {preposition} offset {offset}"),
-            Extent::Slots(_, pieces) => {
+            Extent::Slots(_, pieces) | Extent::OrderedSlots(_, pieces) => {
                 let slots = match pieces.slots().len() {
                     1 => "1 slot".to_owned(),
                     count => format!("{count} slots"),
@@ -224,6 +227,13 @@ impl Event {
 }
 
 impl Extent {
+    pub(crate) fn of_split(scheme: SlotScheme, pieces: Pieces) -> Self {
+        match scheme {
+            SlotScheme::Rule(rule) => Self::Slots(rule, pieces),
+            SlotScheme::Ordered(key) => Self::OrderedSlots(key, pieces),
+        }
+    }
+
     fn put(&self, e: &mut Encoder) {
         match self {
             Self::Whole(offset) => {
@@ -231,25 +241,22 @@ impl Extent {
                 e.opt(*offset, Encoder::ivar);
             }
             Self::Slots(rule, pieces) => {
-                e.u8(match rule {
-                    SlotRule::ByBatch => 1,
-                    SlotRule::ByOffset => 2,
-                    SlotRule::IgnoringKeys => 3,
-                });
+                SlotScheme::Rule(*rule).put(e);
+                put_pieces(e, pieces);
+            }
+            Self::OrderedSlots(key, pieces) => {
+                SlotScheme::Ordered(key.clone()).put(e);
                 put_pieces(e, pieces);
             }
         }
     }
 
     fn get(d: &mut Decoder<'_>) -> Result<Self, CodecError> {
-        let rule = match d.u8()? {
+        let scheme = match d.u8()? {
             0 => return d.opt(Decoder::ivar).map(Self::Whole),
-            1 => SlotRule::ByBatch,
-            2 => SlotRule::ByOffset,
-            3 => SlotRule::IgnoringKeys,
-            _ => return Err(d.invalid("the byte before is no extent of a partition")),
+            kind => SlotScheme::get(d, kind, "the byte before is no extent of a partition")?,
         };
-        Ok(Self::Slots(rule, get_pieces(d)?))
+        Ok(Self::of_split(scheme, get_pieces(d)?))
     }
 }
 

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::{Event, EventKind, Extent, History};
+use crate::cursor::Pieces;
 use crate::ids::{Offset, TopicId};
+use crate::ordering::SlotScheme;
 
 /// A time in which one member has owned the slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +97,19 @@ impl History {
         present: &[Event],
         slot_of: &dyn Fn(SlotRule) -> Option<Slot>,
     ) -> OwnerTrace {
+        self.trace_by_scheme(tp, present, &|scheme| match scheme {
+            SlotScheme::Rule(rule) => slot_of(*rule),
+            SlotScheme::Ordered(_) => None,
+        })
+    }
+
+    /// Does [`Self::trace`], also through splits by an ordering key.
+    pub fn trace_by_scheme(
+        &self,
+        tp: (TopicId, i32),
+        present: &[Event],
+        slot_of: &dyn Fn(&SlotScheme) -> Option<Slot>,
+    ) -> OwnerTrace {
         let mut trace = OwnerTrace::default();
         let mut clients = BTreeMap::new();
         for event in self.events() {
@@ -126,20 +141,22 @@ impl OwnerTrace {
         &mut self,
         event: &Event,
         tp: (TopicId, i32),
-        slot_of: &dyn Fn(SlotRule) -> Option<Slot>,
+        slot_of: &dyn Fn(&SlotScheme) -> Option<Slot>,
     ) -> Option<Term> {
         let (_, extent) = event
             .partitions
             .iter()
             .find(|(partition, _)| (event.topic_id, *partition) == tp)?;
         let mut slot = None;
+        let mut from_of = |scheme, pieces: &Pieces| {
+            slot = slot_of(&scheme);
+            self.lacks_slot |= slot.is_none();
+            pieces.from_of(slot?)
+        };
         let from = match extent {
             Extent::Whole(offset) => *offset,
-            Extent::Slots(rule, pieces) => {
-                slot = slot_of(*rule);
-                self.lacks_slot |= slot.is_none();
-                Some(pieces.from_of(slot?)?)
-            }
+            Extent::Slots(rule, pieces) => Some(from_of(SlotScheme::Rule(*rule), pieces)?),
+            Extent::OrderedSlots(key, pieces) => Some(from_of(SlotScheme::Ordered(key.clone()), pieces)?),
         };
         Some(Term {
             member: event.member.clone(),

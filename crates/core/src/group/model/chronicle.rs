@@ -57,7 +57,7 @@ impl Moves {
                 self.add(
                     member,
                     tp,
-                    Extent::Slots(split.slot_rule(), offsets.restricted(&slots)),
+                    Extent::of_split(split.slot_scheme().clone(), offsets.restricted(&slots)),
                 );
             }
         }

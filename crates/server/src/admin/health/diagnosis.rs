@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
 
 /// Stalls in a response.
@@ -111,10 +112,7 @@ impl Facts {
     pub(super) fn into_health(mut self) -> Health {
         self.hot_keys.sort_by_key(|hot| std::cmp::Reverse(hot.unread));
         for hot in &mut self.hot_keys {
-            let key = hot
-                .key
-                .as_ref()
-                .map_or_else(|| format!("one key in slot {}", hot.slot), key_words);
+            let key = hot_key_name(hot).unwrap_or_else(|| format!("one key in slot {}", hot.slot));
             let percent = hot.unread.saturating_mul(100) / hot.partition_unread.max(1);
             let all = plural(hot.partition_unread, "unread record");
             hot.text = format!(
@@ -295,7 +293,7 @@ impl Facts {
             return found(
                 "hot-key",
                 format!("is limited by a hot key: {}", hot.text),
-                "One member processes a key's records in order, so more members do not speed them up. Produce them with a finer key, or set elastic.order=none if their order does not matter.",
+                hot_key_action(hot),
             );
         }
         match self.growth() {
@@ -359,7 +357,7 @@ impl Facts {
     }
 }
 
-pub(super) fn key_words(key: &Text) -> String {
+pub(in crate::admin) fn key_words(key: &Text) -> String {
     let text = key.decoded.as_ref().map_or(&key.text, |decoded| &decoded.json);
     let start: String = text.chars().take(KEY_CHARS_MAX).collect();
     let more = if start.len() < text.len() { "…" } else { "" };

@@ -1,5 +1,6 @@
 //! Finds the key behind a hot slot. Counts know only slots, so the backlog is sampled for the slot's keys.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
@@ -8,12 +9,13 @@ use std::time::{Duration, Instant};
 use anabranch_core::elastic::Snapshot;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::ADMIN_VIEWS_MAX;
+use anabranch_core::ordering::{OrderingKey, slot_of};
 use anabranch_registry::Part;
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::{Slot, slot_of_key};
 
 use crate::admin::bands;
 use crate::admin::decoder::Decoder;
-use crate::admin::messages::BYTES;
+use crate::admin::messages::{BYTES, text};
 use crate::admin::model::{HotKey, Text};
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
@@ -37,7 +39,7 @@ struct Sample {
     fraction: f64,
 }
 
-type SampleKey = (String, LogId, Slot);
+type SampleKey = (String, LogId, Option<OrderingKey>, Slot);
 
 /// Recent samples, by group.
 #[derive(Default)]
@@ -60,11 +62,25 @@ impl KeySamples {
         let (reader, committed) = broker
             .with(|core| LogReader::of(core.node(), key).zip(core.node().groups().committed(group, key)))?;
         let samples = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = (group.to_owned(), reader.log, slot);
+        let scheme = broker.with(|core| {
+            core.node()
+                .groups()
+                .slot_scheme(&core.node().partitions(), group, key)
+        });
+        let order_by = scheme.ordering_key();
+        let is_missing = order_by.is_some() && slot == slot_of(None);
+        let id = (group.to_owned(), reader.log, order_by.cloned(), slot);
         samples().retain(|_, (at, _)| at.elapsed() < VALID_FOR);
         let kept = samples().get(&id).map(|(_, sample)| sample.clone());
         let sample = kept.unwrap_or_else(|| {
-            let sample = sample(broker, decoder, &reader, committed.max(reader.start), slot);
+            let sample = sample(
+                broker,
+                decoder,
+                &reader,
+                committed.max(reader.start),
+                order_by,
+                slot,
+            );
             if samples().len() < ADMIN_VIEWS_MAX {
                 samples().insert(id, (Instant::now(), sample.clone()));
             }
@@ -75,7 +91,9 @@ impl KeySamples {
             topic: topic.name.clone(),
             partition: key.1,
             slot: slot.get(),
-            key: Some(sample.key),
+            key: (!is_missing).then_some(sample.key),
+            order_by: order_by.map(OrderingKey::to_string),
+            is_missing,
             offset: sample.offset,
             unread,
             partition_unread: view.remaining(),
@@ -89,6 +107,7 @@ fn sample(
     decoder: &Decoder,
     reader: &LogReader,
     from: Offset,
+    order_by: Option<&OrderingKey>,
     slot: Slot,
 ) -> Option<Sample> {
     // By key: its records, and the offset of the last.
@@ -100,11 +119,18 @@ fn sample(
             break;
         }
         let read = reader.visit(broker, next, READ_BYTES, |one| {
-            if let Some(key) = one
-                .record
-                .key
-                .filter(|_| !one.is_aborted && one.slot(SlotRule::CURRENT) == slot)
-            {
+            let key = match order_by {
+                Some(by) => {
+                    let value = by.extract(&one.record);
+                    (slot_of(value.as_deref()) == slot).then(|| value.unwrap_or_default())
+                }
+                None => one
+                    .record
+                    .key
+                    .filter(|key| slot_of_key(key) == slot)
+                    .map(Cow::Borrowed),
+            };
+            if let Some(key) = key.as_deref().filter(|_| !one.is_aborted) {
                 total += 1;
                 if let Some(seen) = keys.get_mut(key) {
                     *seen = (seen.0 + 1, one.offset);
@@ -117,16 +143,18 @@ fn sample(
         });
         next = read.ok()?.continue_value()?;
     }
-    let (records, offset) = keys.into_values().max()?;
-    let key = reader.visit(broker, offset, 1, |one| {
-        ControlFlow::Break(
-            decoder
-                .text(&one.record, Part::Key, BYTES)
-                .filter(|_| one.offset == offset),
-        )
-    });
+    let (value, (records, offset)) = keys.into_iter().max_by_key(|(_, seen)| *seen)?;
+    let key = if order_by.is_some() {
+        text(&value, BYTES)
+    } else {
+        let decoded = reader.visit(broker, offset, 1, |one| {
+            let key = decoder.text(&one.record, Part::Key, BYTES);
+            ControlFlow::Break(key.filter(|_| one.offset == offset))
+        });
+        decoded.ok()?.break_value()??
+    };
     Some(Sample {
-        key: key.ok()?.break_value()??,
+        key,
         offset,
         fraction: records as f64 / total as f64,
     })

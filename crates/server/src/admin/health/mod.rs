@@ -6,6 +6,7 @@ mod bottleneck;
 mod diagnosis;
 mod failing_records;
 mod hot_keys;
+mod ordering;
 mod share_groups;
 
 use std::collections::BTreeMap;
@@ -29,8 +30,8 @@ use super::visibility::Visibility;
 use super::{custody, groups, offsets, view};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::{Broker, Core, progress};
-pub(super) use diagnosis::plural;
 use diagnosis::{Facts, Pace, Splitting};
+pub(super) use diagnosis::{key_words, plural};
 pub(super) use hot_keys::KeySamples;
 
 /// Partitions that are searched for a hot key.
@@ -82,7 +83,9 @@ pub(super) async fn take(
     group: String,
 ) -> Result<Health, Rejection> {
     if let Some(view) = broker.share_view(&group) {
-        return Ok(share_groups::examine(&broker, &visible, sees_records, view).await);
+        let mut health = share_groups::examine(&broker, &visible, sees_records, view).await;
+        ordering::describe(&mut health, &broker, &visible).await;
+        return Ok(health);
     }
     let in_kafka = broker.backend.stored_offsets(&group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
@@ -142,6 +145,7 @@ pub(super) async fn take(
     let mut health = facts.into_health();
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
+    ordering::describe(&mut health, &broker, &visible).await;
     bottleneck::describe(&mut health, &broker, &visible);
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);

@@ -4,12 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_core::ordering::{OrderingKey, slot_of};
 use anabranch_core::security::host_of_origin;
 use anabranch_core::share::{Blocker, Order, PartitionView};
 use anabranch_engine::share::key_at;
 
 use super::HOT_PARTITIONS_MAX;
-use super::diagnosis::{key_words, plural};
+use super::diagnosis::plural;
+use super::ordering::hot_key_name;
 use crate::admin::messages::{BYTES, read_off_worker, text};
 use crate::admin::model::{Health, HotKey, ShareGroup, ShareGroupMember, ShareGroupPartition};
 use crate::admin::visibility::Visibility;
@@ -51,6 +53,7 @@ pub(super) async fn examine(
                     topic,
                     one,
                     &blocker,
+                    group.settings.ordering_key(topic),
                     sees_records && visible.records(topic),
                 )
                 .await,
@@ -139,9 +142,13 @@ async fn hot_key(
     topic: &str,
     partition: &PartitionView,
     blocker: &Blocker,
+    order_by: Option<OrderingKey>,
     may_read: bool,
 ) -> HotKey {
-    let (view, offset, index) = (partition.view.clone(), blocker.offset, partition.view.key.1);
+    let offset = blocker.offset;
+    let index = partition.view.key.1;
+    let mut view = partition.view.clone();
+    view.ordering_key.clone_from(&order_by);
     let read = move |broker: &Broker| key_at(&*broker.backend.records(), &broker.scans, &view, offset);
     // Retention may have deleted the record meanwhile.
     let key = if may_read {
@@ -156,14 +163,10 @@ async fn hot_key(
         ("parking", _) => "waits for its dead letter".to_owned(),
         _ => "waits for a member".to_owned(),
     };
-    let name = key
-        .as_ref()
-        .map_or_else(|| format!("slot {}", blocker.slot), key_words);
-    HotKey {
-        text: format!(
-            "{name} has {} of {topic}-{index} after offset {offset}, which {state}",
-            plural(blocker.waiting as u64, "record")
-        ),
+    let mut hot = HotKey {
+        text: String::new(),
+        is_missing: order_by.is_some() && blocker.slot == slot_of(None).get(),
+        order_by: order_by.map(|key| key.to_string()),
         topic: topic.to_owned(),
         partition: index,
         slot: blocker.slot,
@@ -171,7 +174,13 @@ async fn hot_key(
         offset,
         unread: blocker.waiting as u64 + 1,
         partition_unread: partition.lag,
-    }
+    };
+    let name = hot_key_name(&hot).unwrap_or_else(|| format!("slot {}", blocker.slot));
+    hot.text = format!(
+        "{name} has {} of {topic}-{index} after offset {offset}, which {state}",
+        plural(blocker.waiting as u64, "record")
+    );
+    hot
 }
 
 /// Returns the condition, the predicate of the sentence, and what helps.

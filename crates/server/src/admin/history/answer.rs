@@ -220,7 +220,7 @@ impl Lookup {
                 "The partition was split by key, and the log has no record at {subject} any more. Name its key as well."
             ),
             None => format!(
-                "The partition was split with elastic.order=none, where {subject} has no single owner. Name an offset."
+                "The partition was split with elastic.order=none or another ordering key, where {subject} has no single owner. Name an offset."
             ),
         };
         Finding::missing(OwnerResult::UnknownSlot, text)

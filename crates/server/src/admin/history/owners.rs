@@ -5,9 +5,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_core::group::Topics;
 use anabranch_core::group::history::History;
-use anabranch_core::ids::{Offset, TopicId};
-use anabranch_wire::slot::{Slot, SlotRule, slot_of_key, slot_of_offset};
+use anabranch_core::ids::TopicId;
+use anabranch_core::ordering::{OrderingKey, SlotScheme, slot_of};
+use anabranch_wire::slot::{slot_of_key, slot_of_offset};
 use axum::extract::{Path, Query};
 use axum::{Extension, Json};
 use serde::Deserialize;
@@ -33,11 +35,11 @@ const CLOCK_SKEW_MS: i64 = 60_000;
 pub(in crate::admin) struct Question {
     /// Name of the topic; needed if the group has read several.
     topic: Option<String>,
-    /// Number of the partition; needed with `offset` if the topic has several.
+    /// Number of the partition; needed with `offset` or an ordering key if the topic has several.
     partition: Option<i32>,
     /// The record's log offset, or a slice offset.
     offset: Option<i64>,
-    /// The key, as UTF-8. Beside `offset` it is used only if the record is deleted.
+    /// The key, or the value of the group's ordering key, as UTF-8. Beside `offset` it is used only if the record is deleted.
     key: Option<String>,
     /// The time, in milliseconds since 1970. If absent: when `offset` was committed, or else now.
     at_ms: Option<i64>,
@@ -66,9 +68,32 @@ pub(in crate::admin) async fn owners(
     refreshed.map_err(|why| unavailable("unavailable", &why))?;
     let count = broker.with(|core| Some(core.node().topic_by_name(&topic)?.logs.len()));
     let count = count.ok_or_else(|| no_topic(&topic))?;
+    let order_by = broker.with(|core| {
+        let node = core.node();
+        node.partitions()
+            .ordering_key(&group, node.topic_by_name(&topic)?.id)
+    });
+    if let Some(key) = order_by
+        .as_ref()
+        .filter(|_| count > 1 && question.partition.is_none() && question.offset.is_none())
+    {
+        let text = format!(
+            "the ordering key {key} does not show which of the {count} partitions of {topic} has a record; name \
+             it, as in {topic}:0"
+        );
+        return Err(bad_request(&text).into());
+    }
     let mut partitions = Vec::new();
     for (partition, premise) in question.partitions(&topic, count)? {
-        let mut found = look_up(&broker, &group, &topic, partition, question.clone()).await?;
+        let mut found = look_up(
+            &broker,
+            &group,
+            &topic,
+            partition,
+            question.clone(),
+            order_by.clone(),
+        )
+        .await?;
         found.text.insert_str(0, premise);
         partitions.push(found);
     }
@@ -140,6 +165,7 @@ async fn look_up(
     topic: &str,
     partition: i32,
     question: Question,
+    order_by: Option<OrderingKey>,
 ) -> Result<PartitionOwners, Rejection> {
     let tp: (TopicId, i32) = key_of(broker, topic, partition)?;
     let reader = broker.with(|core| LogReader::of(core.node(), tp));
@@ -157,7 +183,8 @@ async fn look_up(
     let subject = match offset {
         Some(offset) => format!("offset {offset} of {topic}-{partition}"),
         None => format!(
-            "key {:?} of {topic}-{partition}",
+            "{} {:?} of {topic}-{partition}",
+            if order_by.is_some() { "ordering key" } else { "key" },
             question.key.as_deref().unwrap_or_default()
         ),
     };
@@ -166,18 +193,26 @@ async fn look_up(
         history_of(node, group).map(|history| (history, node.groups().present_owners(group, tp)))
     })?;
     read_off_worker(Arc::clone(broker), move |broker| {
-        let stored = match offset.filter(|offset| *offset >= reader.start) {
-            Some(offset) => stored_slots(broker, &reader, offset)?,
+        let of_record = match offset.filter(|offset| *offset >= reader.start) {
+            Some(offset) => reader
+                .visit(broker, offset, 1, |record| {
+                    let trace = || history.trace_by_scheme(tp, &present, &|scheme| Some(record.slot(scheme)));
+                    ControlFlow::Break((record.offset == offset).then(trace))
+                })?
+                .break_value()
+                .flatten(),
             None => None,
         };
-        let of_key = question.key.map(|key| slot_of_key(key.as_bytes()));
-        let slot_of = |rule| match rule {
-            SlotRule::ByBatch => stored.map(|slots| slots.by_batch).or(of_key),
-            SlotRule::ByOffset => stored.map(|slots| slots.by_offset).or(of_key),
-            SlotRule::IgnoringKeys => offset.map(slot_of_offset),
+        let key = question.key.as_deref().map(str::as_bytes);
+        let slot_by_question = |scheme: &SlotScheme| match scheme.ordering_key() {
+            _ if *scheme == SlotScheme::UNORDERED => offset.map(slot_of_offset),
+            // The question's key says nothing about a split by another one.
+            of_split if of_split != order_by.as_ref() => None,
+            Some(_) => key.map(|value| slot_of(Some(value))),
+            None => key.map(slot_of_key),
         };
         let lookup = Lookup {
-            trace: history.trace(tp, &present, &slot_of),
+            trace: of_record.unwrap_or_else(|| history.trace_by_scheme(tp, &present, &slot_by_question)),
             history,
             subject,
             offset,
@@ -186,26 +221,4 @@ async fn look_up(
         Ok(lookup.answer(partition))
     })
     .await
-}
-
-/// The slots of a record under the rules that depend on its key.
-#[derive(Clone, Copy)]
-struct RecordSlots {
-    by_batch: Slot,
-    by_offset: Slot,
-}
-
-/// Reads the slots of a record, or `None` if the log has no record there. May block.
-fn stored_slots(
-    broker: &Broker,
-    reader: &LogReader,
-    offset: Offset,
-) -> Result<Option<RecordSlots>, anabranch_engine::slices::SourceError> {
-    let first = reader.visit(broker, offset, 1, |record| {
-        ControlFlow::Break((record.offset == offset).then(|| RecordSlots {
-            by_batch: record.slot(SlotRule::ByBatch),
-            by_offset: record.slot(SlotRule::ByOffset),
-        }))
-    })?;
-    Ok(first.break_value().flatten())
 }

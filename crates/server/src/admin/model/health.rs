@@ -30,6 +30,13 @@ pub struct Health {
     pub stalls: Vec<Stall>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.
     pub hot_keys: Vec<HotKey>,
+    /// Sentences on the order that the group keeps: its ordering keys, records that lack them, and a pending change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ordering: Vec<String>,
+    /// An estimate of the records after the committed offsets that lack their ordering key, in the 16 partitions with
+    /// the most lag; absent if none was counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records_without_ordering_key: Option<u64>,
     /// The members and partitions of a share group; absent for other groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share_group: Option<ShareGroup>,
@@ -78,6 +85,12 @@ pub struct HotKey {
     pub slot: u16,
     /// The key; `None` unless this user may read the topic over HTTP.
     pub key: Option<Text>,
+    /// The ordering key of which `key` is a value; absent if that is the record's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order_by: Option<String>,
+    /// Whether these are the records that lack the ordering key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_missing: bool,
     /// Log offset of a record with the key.
     pub offset: i64,
     /// An estimate of the key's unread records.

@@ -131,14 +131,15 @@ fn positions_at(node: &Node, group: &str, (key, offset): Place) -> Vec<Position>
 
 /// Continues the search for the record of a position at `from`. Returns `None` if the log cannot be read. May block.
 pub(super) fn search(broker: &Broker, group: &str, place: Place, from: Offset) -> Option<FirstRecord> {
-    let (reader, positions, rule, skipped) = broker.with(|core| {
+    let (reader, positions, scheme, skipped) = broker.with(|core| {
         let (node, key) = (core.node(), place.0);
         let state = node.groups().groups().get(group)?;
+        state.cursors.get(&key)?;
         let skipped = state.skipped.get(&key).cloned().unwrap_or_default();
         Some((
             LogReader::of(node, key)?,
             positions_at(node, group, place),
-            state.cursors.get(&key)?.slot_rule(),
+            node.groups().slot_scheme(&node.partitions(), group, key),
             skipped,
         ))
     })?;
@@ -147,7 +148,7 @@ pub(super) fn search(broker: &Broker, group: &str, place: Place, from: Offset) -
             let slice = position.slice.as_ref();
             slice.is_none_or(|(_, pieces)| {
                 pieces
-                    .from_of(one.slot(rule))
+                    .from_of(one.slot(&scheme))
                     .is_some_and(|from| from <= one.offset)
             })
         };

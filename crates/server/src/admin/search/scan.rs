@@ -11,9 +11,9 @@ use anabranch_core::limits::{
     ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
 };
 use anabranch_core::log::{AbortedRanges, Log};
+use anabranch_core::ordering::SlotScheme;
 use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
-use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
 
 use super::filter::Filter;
@@ -271,7 +271,7 @@ impl PartitionScan {
         };
         self.matches.extend(found.iter().map(|record| FoundRecord {
             partition: self.partition,
-            message: message(&query.decoder, SlotRule::CURRENT, &set, record, query.bytes_max),
+            message: message(&query.decoder, &SlotScheme::BY_KEY, &set, record, query.bytes_max),
             transaction: transaction.map(str::to_owned),
         }));
     }

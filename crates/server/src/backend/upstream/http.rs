@@ -24,7 +24,8 @@ fn is_served(method: &Method, route: &str) -> bool {
         | [
             "groups",
             _,
-            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners",
+            "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
+            | "ordering",
         ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }

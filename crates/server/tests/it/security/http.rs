@@ -41,6 +41,7 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/groups/{group}/lag", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/history", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/owners", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/ordering", &[(Group, Describe)]),
     ("GET", "/api/v1/topics/{topic}/record", &[(Topic, Read)]),
     ("GET", "/api/v1/topics/{topic}", &[(Topic, Describe)]),
     ("GET", "/api/v1/topics/{topic}/queues", &[(Topic, Describe)]),

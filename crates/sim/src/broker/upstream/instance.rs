@@ -184,7 +184,10 @@ fn unknown_topics(ctx: &Ctx<'_>, shard: &Shard<Handle>, request: &Request) -> Ve
         Request::OffsetFetch(fetch) => fetch.topics.iter().flatten().map(|one| one.0.clone()).collect(),
         Request::OffsetCommit(commit) => commit.topics.iter().map(|one| one.0.clone()).collect(),
         Request::ListOffsets { tp, .. } => vec![TopicRef::Id(tp.0)],
-        Request::AlterConfig { topic, .. } => vec![TopicRef::Name(topic.clone())],
+        Request::AlterConfig {
+            resource: Resource::Topic(topic),
+            ..
+        } => vec![TopicRef::Name(topic.clone())],
         _ => Vec::new(),
     };
     let (in_kafka, process) = (ctx.oracle.replay.node(), lock(&shard.host.process));
@@ -295,13 +298,12 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
                 .map(|_| Prepared::Pass(None))
                 .ok_or(ErrorCode::NotLeaderOrFollower)
         }
-        Request::AlterConfig { topic, key, value } => {
+        Request::AlterConfig { resource, key, value } => {
             let change = AlterConfig {
                 name: key.to_owned(),
                 op: value.as_ref().map_or(AlterOp::Delete, |_| AlterOp::Set),
                 value,
             };
-            let resource = Resource::Topic(topic);
             let refreshed = anabranch_upstream::shard::spread::refresh_settings(shard).await;
             refreshed.or(Err(ErrorCode::RequestTimedOut))?;
             match spread::configure(shard, |node| node.incremental_alter_configs(&resource, &[change])).await

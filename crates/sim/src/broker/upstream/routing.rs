@@ -6,6 +6,7 @@
 
 use anabranch_core::group::{ConsumerHeartbeat, Heartbeat};
 use anabranch_core::ids::TopicId;
+use anabranch_core::meta::Resource;
 use anabranch_upstream::directory::Item;
 use anabranch_wire::ErrorCode;
 
@@ -138,7 +139,14 @@ impl Cluster {
                 let target = Target::topic(ctx, tp.0);
                 self.look_up(ctx, client, target)
             }
-            Request::AlterConfig { topic, .. } => self.look_up(ctx, client, Target::Topic(topic.clone())),
+            Request::AlterConfig {
+                resource: Resource::Group(group),
+                ..
+            } => self.look_up(ctx, client, Target::Group(group.clone())),
+            Request::AlterConfig {
+                resource: Resource::Topic(topic),
+                ..
+            } => self.look_up(ctx, client, Target::Topic(topic.clone())),
             other => {
                 let group = other.group().expect("all other requests go to Kafka");
                 self.look_up(ctx, client, Target::Group(group.to_owned()))

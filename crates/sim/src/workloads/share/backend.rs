@@ -16,6 +16,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Plan;
+use crate::entity;
 use crate::rng::Rng;
 
 pub(crate) const GROUP: &str = "g";
@@ -153,10 +154,12 @@ pub(crate) fn set_up(now: Now, plan: &Plan) -> Result<Vec<Command>> {
         ),
         ("errors.deadletterqueue.copy.record.enable", &true),
     ];
+    let order_by: (&str, &dyn ToString) = (entity::SETTING, &entity::ORDER_BY);
     commands.push(Command::SetConfigs {
         resource: Resource::Group(GROUP.to_owned()),
         configs: configs
             .into_iter()
+            .chain(plan.has_ordering_key.then_some(order_by))
             .map(|(name, value)| (name.to_owned(), value.to_string()))
             .collect(),
     });

@@ -18,6 +18,7 @@ use anabranch_wire::batch::{BatchBuilder, Compression};
 use anabranch_wire::slot::{SLOTS, slot_of_key};
 use anyhow::{Result, bail, ensure};
 
+use crate::entity::{self, Envelope};
 use crate::plan::Backend as Mode;
 use crate::rng::Rng;
 use backend::{Backend, GROUP, Later, Life, Status, TOPIC};
@@ -43,6 +44,7 @@ const DRAIN_MS: u64 = 600_000;
 pub(crate) struct Plan {
     pub(crate) mode: Mode,
     is_ordered: bool,
+    has_ordering_key: bool,
     has_letters: bool,
     /// At the start.
     pub(crate) partitions: i32,
@@ -107,9 +109,11 @@ impl<B: Backend> Run<B> {
         let mut rng = Rng::new(seed);
         // Such a run has more records than there are slots.
         let is_large = rng.percent(5);
+        let has_ordering_key = seed >= entity::FIRST_SEED;
         let plan = Plan {
             mode,
-            is_ordered: rng.percent(65),
+            is_ordered: rng.percent(65) || has_ordering_key,
+            has_ordering_key,
             has_letters: rng.percent(50),
             partitions: if is_large { 1 } else { rng.between(1, 3) as i32 },
             grows: B::CAN_GROW && rng.percent(30),
@@ -325,7 +329,12 @@ impl<B: Backend> Run<B> {
             let keys = self.rng.between(1, self.plan.keys);
             let key = self.keys[self.rng.below(keys) as usize];
             let key = self.rng.percent(90).then_some(&key[..]);
-            batch.append(self.now.wall_ms, key, Some(&offset.to_be_bytes()), &[]);
+            let envelope = if self.plan.has_ordering_key {
+                Envelope::of(key, offset as u64)
+            } else {
+                Envelope::plain(key)
+            };
+            envelope.append(&mut batch, self.now.wall_ms, &offset.to_be_bytes());
             self.oracle.produced(index, offset, key);
         }
         self.broker.produce(index, batch.finish()?)

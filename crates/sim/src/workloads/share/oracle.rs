@@ -116,7 +116,12 @@ impl Oracle {
                 .zip(0..)
                 .collect();
         }
-        let (slot, tag) = if self.plan.is_ordered {
+        let (slot, tag) = if self.plan.has_ordering_key {
+            (
+                crate::entity::slot(key).get(),
+                key.map_or(0, |_| u32::from(key_tag(key, offset))),
+            )
+        } else if self.plan.is_ordered {
             (
                 SlotRule::ByOffset.slot(key, 0, offset).get(),
                 u32::from(key_tag(key, offset)),

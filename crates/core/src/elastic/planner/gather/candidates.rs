@@ -209,9 +209,7 @@ impl<'a> Gather<'a> {
                 .excluded
                 .clone()
                 .or_else(|| partition?.excluded.clone())
-                .or_else(|| {
-                    is_ending.then(|| "elastic.order has changed, so this split ends first".to_owned())
-                }),
+                .or_else(|| is_ending.then(|| "the order has changed, so this split ends first".to_owned())),
             ineligible: self.ineligible(holding.topic),
             owner_absent: matches!(owner, None | Some(MemberState::Leaving | MemberState::Away)),
             in_transit,

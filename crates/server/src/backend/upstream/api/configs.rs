@@ -6,7 +6,9 @@ use std::sync::Arc;
 use anabranch_core::Refused;
 use anabranch_core::config::{Scope, find};
 use anabranch_core::ids::Lsn;
+use anabranch_core::limits::CONFIG_VALUE_BYTES_MAX;
 use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_core::ordering::{self, OrderBy};
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_upstream::shard::{spread, topics};
 use anabranch_upstream::{Failure, error_code};
@@ -286,12 +288,22 @@ async fn alter_one(
     }
     if resource.0 == GROUP {
         super::share::check_configs(shard, call, resource.1, &changes).await?;
-        // The shard checks the policy of a dead-letter topic that it knows.
+        // The shard checks the policy of a dead-letter topic, or of one with an ordering key, if it knows it.
         let named = changes
             .iter()
             .filter(|one| one.name == "errors.deadletterqueue.topic.name");
         let names = named.filter_map(|one| Some(one.value.as_ref()?.trim()).filter(|name| !name.is_empty()));
-        let missing = topics::missing(shard, names);
+        let order_by = changes.iter().find(|change| change.name == ordering::SETTING);
+        let order_by: Option<OrderBy> = order_by.and_then(|change| {
+            let value = change
+                .value
+                .as_ref()
+                .filter(|value| value.len() <= CONFIG_VALUE_BYTES_MAX)?;
+            value.parse().ok()
+        });
+        let order_by = order_by.unwrap_or_default();
+        let ordered = Vec::from_iter(order_by.entries().filter_map(|(topic, _)| topic));
+        let missing = topics::missing(shard, names.chain(ordered));
         topics::adopt(shard, &missing)
             .await
             .map_err(|failure| unconfirmed(&failure))?;

@@ -1,0 +1,84 @@
+//! Which [`SlotScheme`] a group's settings ask for, and what becomes of splits that have another.
+
+use super::inference::Inference;
+use super::ownership::Ownership;
+use super::{RecordOrder, Snapshot};
+use crate::group::Topics;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::ids::TopicId;
+use crate::ordering::{SETTING, SlotScheme};
+
+/// Returns the scheme of a new split.
+pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotScheme {
+    if let Some(key) = topics.ordering_key(group.id, topic) {
+        return SlotScheme::Ordered(key);
+    }
+    match topics.record_order(group.id, topic) {
+        RecordOrder::None if Inference::of(group, topics).is_none() => SlotScheme::UNORDERED,
+        _ => SlotScheme::BY_KEY,
+    }
+}
+
+/// Returns the scheme of a partition's split, or the one that a split would get.
+pub(crate) fn slot_scheme(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> SlotScheme {
+    match group.split_cursor(tp) {
+        Some(split) => split.slot_scheme().clone(),
+        None => declared_scheme(group, topics, tp.0),
+    }
+}
+
+/// Returns whether the settings ask for another order than they did when a partition was split.
+pub(super) fn has_outdated_slots(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> bool {
+    group.split_cursor(tp).is_some_and(|split| {
+        let declared = declared_scheme(group, topics, tp.0);
+        !split.slot_scheme().keeps_order_of(&declared) || !declared.keeps_order_of(split.slot_scheme())
+    })
+}
+
+/// Adds to a snapshot which splits have to end, and which topics are not split, because of their schemes.
+pub(super) fn describe(
+    group: GroupView<'_>,
+    topics: &dyn Topics,
+    ownership: &Ownership,
+    snapshot: &mut Snapshot,
+) {
+    for (tp, split) in group.split_cursors() {
+        // Any split is right under `none`, so it ends only when one member can cope.
+        let is_right = || {
+            split
+                .slot_scheme()
+                .keeps_order_of(&declared_scheme(group, topics, tp.0))
+        };
+        if let Some(view) = snapshot
+            .topics
+            .get(&tp.0)
+            .and_then(|topic| topic.partitions.get(&tp.1))
+            && has_outdated_slots(group, topics, tp)
+            && (!is_right() || view.remaining() == 0)
+        {
+            snapshot.ending.insert(tp);
+        }
+    }
+    for topic in siblings_without_key(group, topics, ownership) {
+        if let Some(view) = snapshot.topics.get_mut(&topic) {
+            let name = &view.name;
+            view.excluded.get_or_insert(format!(
+                "it has no ordering key, unlike a co-partitioned topic, so a split would separate records that \
+                 the members may join; add an entry such as {name}=key to {SETTING}"));
+        }
+    }
+}
+
+/// Iterates over the topics that have no ordering key although a co-partitioned one has.
+pub(super) fn siblings_without_key<'a>(
+    group: GroupView<'a>,
+    topics: &'a dyn Topics,
+    ownership: &'a Ownership,
+) -> impl Iterator<Item = TopicId> {
+    let lacks_key = move |topic: &TopicId| topics.ordering_key(group.id, *topic).is_none();
+    let sets = ownership.siblings().sets(group.id).iter();
+    sets.filter(move |set| !set.iter().all(lacks_key))
+        .flatten()
+        .copied()
+        .filter(lacks_key)
+}
