@@ -21,6 +21,9 @@ HERE = Path(__file__).resolve().parent
 FORM_SECONDS, LONGEST_SECONDS = 180, 1_500
 # The default of auto.commit.interval.ms.
 COMMIT_SECONDS = 5
+# The broker's bounds on the slices of one partition, and of a standing split.
+SLICES_MAX = 64
+STANDING_SLICES_MAX = 512
 # The value of a record that comes before the incident, and is not measured.
 EARLIER = "earlier"
 
@@ -100,12 +103,14 @@ class Group:
         console.run(self._context, "group", "enable", self._topic, *options, *flags)
 
     def await_standing_split(self) -> None:
-        """Waits until every member has a partition or a slice.
+        """Waits until all partitions are spread over the members.
 
         The split needs a commit of the owner, and librdkafka sends none before it has had a record.
         """
+        readers = min(self._members, SLICES_MAX, STANDING_SLICES_MAX // self._partitions)
+        slices = max(self._members, readers * self._partitions)
 
-        def has_no_idle_member() -> bool:
+        def is_spread() -> bool:
             if self._library == LIBRDKAFKA:
                 for partition in range(self._partitions):
                     self._produce(partition, batch.build([(b"0", EARLIER.encode())]))
@@ -114,10 +119,10 @@ class Group:
             owners = sum(
                 len({share["member"] for share in one["shares"]} - {None}) or 1 for one in partitions
             )
-            return owners >= self._members and self._is_formed()
+            return owners >= slices and self._is_formed()
 
-        if self._members > self._partitions:
-            self._context.until(FORM_SECONDS, f"{self._topic} has a standing split", has_no_idle_member)
+        if self._members > 1:
+            self._context.until(FORM_SECONDS, f"{self._topic} has a standing split", is_spread)
 
     def form(self) -> None:
         """Starts the first members, and waits until they have joined."""

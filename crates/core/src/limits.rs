@@ -260,6 +260,8 @@ limits! {
     }
 
     "Decisions about elastic groups" {
+        STANDING_SLICES_MAX: usize = 512, "standing.slices.max", "slices",
+            "A standing split spreads each partition over fewer members if the group would have more slices than this. Every member gets at least one.";
         DECISIONS_PER_GROUP_MAX: usize = 512, "decisions.per.group.max", "entries",
             "Decisions and refusals that are kept of each group, the newest of them.";
         DECISIONS_PER_GROUP_BYTES_MAX: usize = MIB, "decisions.per.group.bytes.max", "bytes",
@@ -339,6 +341,12 @@ limits! {
             "Unless `elastic.split.cooldown.ms` is set, the planner leaves a member alone for so long after its first move. Each further move doubles that.";
         MOVE_COOLDOWN_MS_MAX: u64 = 120_000, "move.cooldown.ms.max", "milliseconds",
             "The longest cooldown of a member. Each five minutes without a move take one doubling back, and a join or leave all of them.";
+        STANDING_WAIT_MS: u64 = 30_000, "standing.wait.ms", "milliseconds",
+            "A standing split is evened out when its members and partitions have not changed for so long.";
+        STANDING_WAIT_MS_MAX: u64 = 300_000, "standing.wait.ms.max", "milliseconds",
+            "It waits no longer than this for changes to end.";
+        STANDING_START_MS: u64 = 10_000, "standing.start.ms", "milliseconds",
+            "The first members of a standing split do not wait, as long as each joins within this time of the one before.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
             "A member is stalled when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",

@@ -341,6 +341,17 @@ impl<J: Appender> Engine<J> {
         groups.look_at(now, &topics, group, counted)
     }
 
+    /// Returns what a standing split waits for; see [`anabranch_core::group::Coordinator::standing_wait`].
+    pub fn standing_wait(
+        &mut self,
+        now: Now,
+        group: &str,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> Option<String> {
+        let (groups, topics) = self.node.groups_mut();
+        groups.standing_wait(now, &topics, group, is_visible)
+    }
+
     /// What is to be counted for an exact look at a group.
     pub fn count_tasks_of(&self, now: Now, group: &str) -> Vec<CountTask> {
         let topics = self.node.partitions();

@@ -21,7 +21,7 @@ pub(super) struct Args {
     /// What the application needs of a partition. key: the order of each key, and nothing else. none: nothing, so even one key is spread over the members.
     #[arg(long, default_value = "key", value_parser = ["key", "none"])]
     order: String,
-    /// Give members without a partition a slice before there is a backlog, and keep the split. Help then comes at once, but members always see slice offsets.
+    /// Spread every partition evenly over the members before there is a backlog, and keep the split. Help then comes at once, but members always see slice offsets.
     #[arg(long)]
     standing: bool,
     /// For a Kafka Connect sink: its connector.class. One that is never safe is rejected.
@@ -173,7 +173,7 @@ impl Declaration<'_> {
     fn standing_line(&self) -> Option<String> {
         self.standing.then(|| {
             format!(
-                "With {STANDING_KEY}=true, members without a partition get a slice once the group has committed, and keep it. \
+                "With {STANDING_KEY}=true, each partition is spread evenly over the members once the group has committed in it. \
                  `anabranch group config {} {STANDING_KEY}=false` ends that.",
                 output::argument(self.group)
             )

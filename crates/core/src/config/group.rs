@@ -38,7 +38,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::SPLIT_COOLDOWN.group,
     elastic::SPLIT_MIN_REMAINING.group,
     ConfigKey::new("elastic.split.standing", Boolean, Some("false"), Check::Any,
-        "Whether members without a partition get a slice even while there is no backlog, and slices do not merge for \
+        "Whether every partition is spread evenly over the members while there is no backlog, and slices do not merge for \
          lack of one. It applies only while elastic.order is key or none."),
     ConfigKey::new("elastic.split.transactional", Boolean, Some("true"), Check::Any,
         "Whether the group may be split if it commits offsets in transactions. While this is not set, a group whose \

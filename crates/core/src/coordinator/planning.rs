@@ -149,6 +149,40 @@ impl Coordinator {
         Some(snapshot)
     }
 
+    /// Returns a sentence about what a group's standing split waits for, if it does and all its topics are visible.
+    pub fn standing_wait(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> Option<String> {
+        if !topics.elastic_group(group).is_standing {
+            return None;
+        }
+        let mut step = Step::new(now, topics);
+        let mut snapshot = self.snapshot(&mut step, group, &super::custody::Uncounted)?;
+        if !snapshot.settings.is_standing {
+            return Some("The standing split waits for `anabranch group enable`.".to_owned());
+        }
+        if !snapshot.topics.values().all(|topic| is_visible(&topic.name)) {
+            return None;
+        }
+        self.inner.with_hooks(&mut step, group, |elastic, group| {
+            elastic
+                .control
+                .siblings
+                .combine(group, &elastic.ownership, &mut snapshot, false);
+        });
+        let passed = self.model().view(group).passed();
+        let awaits_commit =
+            passed.is_some_and(|passed| !passed.has_committed) && !snapshot.is_standing_idle();
+        let for_commit = || "The standing split waits for a member to commit through this node.".to_owned();
+        snapshot
+            .standing_wait()
+            .or_else(|| awaits_commit.then(for_commit))
+    }
+
     /// Returns whether the settings of a group and a topic allow splits, whichever clients the members use.
     pub fn allows_splits(&self, topics: &dyn Topics, group: &str, topic: TopicId) -> bool {
         let group = self.model().view(group);
@@ -354,6 +388,10 @@ impl Coordinator {
                 return BTreeSet::new();
             }
             let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
+            let for_hot_key = snapshot.uncounted_for_hot_key();
+            let traffic = &mut elastic.control.traffic;
+            let uncounted = uncounted
+                .chain(for_hot_key.filter(|tp| traffic.take_count(group.id, *tp, snapshot.now.mono_ms)));
             control::counts_wanted(group.view(), &elastic.ownership, group.topics(), uncounted)
         })
     }

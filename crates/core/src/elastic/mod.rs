@@ -15,7 +15,7 @@
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
-//! `inference` has all guesses about what an application needs. The parts ask it, except for a declared group.
+//! `inference` has the guesses that `group enable` turns off. ARCHITECTURE.md lists those that every group gets.
 //!
 //! All that state is volatile. Durable state is in the group model, which the parts read and change through
 //! `GroupView` and `GroupEdit`. No part calls the group coordinator: one that needs a new group epoch returns

@@ -29,6 +29,14 @@ pub(super) fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option
         .extract_if(.., |(topic, _)| others.contains(topic));
     let ending: Vec<_> = ending.map(|(_, partition)| (*first, partition)).collect();
     snapshot.ending.extend(ending);
+    // An empty topic has no commit, and is split along with its siblings.
+    let uncommitted = snapshot.uncommitted.clone();
+    snapshot.uncommitted.retain(|(topic, partition)| {
+        topic != first
+            || others
+                .iter()
+                .all(|other| uncommitted.contains(&(*other, *partition)))
+    });
     let others: Vec<TopicView> = others
         .iter()
         .filter_map(|id| snapshot.topics.remove(id))

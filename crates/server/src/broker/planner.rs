@@ -75,6 +75,12 @@ impl EngineHost {
         Some((core.engine.look_at(now, group, counted)?, now))
     }
 
+    /// Returns a sentence about what a group's standing split waits for, if anything.
+    pub(crate) fn standing_wait(&self, group: &str, is_visible: &dyn Fn(&str) -> bool) -> Option<String> {
+        let (mut core, now) = self.lock_for_groups();
+        core.engine.standing_wait(now, group, is_visible)
+    }
+
     /// What is to be counted for an exact look at a group.
     pub(crate) fn count_tasks_of(&self, group: &str) -> Vec<CountTask> {
         let (core, now) = self.lock_for_groups();

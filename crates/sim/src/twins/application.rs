@@ -205,6 +205,8 @@ pub(super) struct Application {
     pub(super) cost: Cost,
     /// Whether callbacks take no time before the load, so that a group with slow ones has formed by then.
     pub(super) has_free_start: bool,
+    /// Whether it was drawn as a busy group with one burst.
+    pub(super) is_busy: bool,
     /// The lasting factors of the members' costs, repeated over all members.
     pub(super) slowness: Vec<f64>,
     pub(super) slowdowns: Vec<Slowdown>,

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::elastic::{Entry, Workload};
+use anabranch_core::elastic::{Entry, Snapshot, Workload};
 use anabranch_core::group::{Answer, Caller, Coordinator, Effects, OffsetLookup, Token, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, Options};
-use anabranch_engine::counting::{Counting, Thought};
+use anabranch_engine::counting::{Counted, Counting, Thought};
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
 use anabranch_engine::fetch::{Fetch, Place, Source, Want, WantTopic};
 use anabranch_engine::slice_fetch::renumbered;
@@ -474,5 +474,11 @@ impl Broker {
         let room = if may_split { u64::MAX } else { partitions as u64 };
         let room = room.min(node.groups().downstream_limit(GROUP).unwrap_or(u64::MAX));
         Some(workload.members_needed().clamp(1, room))
+    }
+
+    /// Returns the group as an operator sees it.
+    pub(super) fn describe(&mut self) -> Option<Snapshot> {
+        self.engine
+            .look_at(clocks_at(self.now), GROUP, &Counted::default())
     }
 }

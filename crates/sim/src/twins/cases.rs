@@ -34,7 +34,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(super) const ALL: [Case; 21] = [
+pub(super) const ALL: [Case; 22] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -85,6 +85,12 @@ pub(super) const ALL: [Case; 21] = [
     },
     case("hot_key_on_slow_machine", hot_key_on_slow_machine),
     Case {
+        seeds: 2,
+        ..case("costly_hot_key", |seed| {
+            costly_hot_key(seed, 3, 2 + (seed % 2) as i32)
+        })
+    },
+    Case {
         help_rule: HelpRule::AnyLength,
         ..case("standing_librdkafka", standing)
     },
@@ -120,6 +126,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         partitions,
         cost: Cost::default(),
         has_free_start: false,
+        is_busy: false,
         slowness: vec![1.0],
         slowdowns: Vec::new(),
         send_interval_s: 0.25,
@@ -453,6 +460,19 @@ fn hot_key_on_slow_machine(seed: u64) -> Application {
             factor: 5.0,
         }],
         ..group(seed, 4, 4, vec![hot, steady(4, 130.0, 16.0, 0.05)])
+    }
+}
+
+/// One key floods a partition with records that cost twice as much as the others.
+pub(super) fn costly_hot_key(seed: u64, members: usize, partitions: i32) -> Application {
+    let hot = Stream {
+        keys: Keys::Uniform(1),
+        ..burst(8.0, 1_000, 0.3)
+    };
+    let others = steady(partitions, 250.0, 3.0 * f64::from(partitions), 0.15);
+    Application {
+        is_declared: true,
+        ..group(seed, members, partitions, vec![hot, others])
     }
 }
 

@@ -54,6 +54,8 @@ pub(super) struct History {
     pub(super) heartbeat_interval: Micros,
     /// The numbers of members that the autoscaler was asked for.
     pub(super) desired_members: Vec<u64>,
+    /// The slots of each member of a standing split at the end, as the broker describes them.
+    pub(super) final_slots: Vec<usize>,
     pub(super) ended: Micros,
     pub(super) group_log: GroupLog,
 }
@@ -76,6 +78,7 @@ impl History {
             last_unshared: vec![None; partitions as usize],
             heartbeat_interval: 0,
             desired_members: Vec::new(),
+            final_slots: Vec::new(),
             ended: ORIGIN,
             group_log: GroupLog::default(),
         }

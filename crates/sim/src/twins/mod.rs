@@ -155,8 +155,9 @@ impl Pair<'_> {
         let off = run_twin(Twin::Off)?;
         let elastic = run_twin(Twin::Elastic)?;
         let mut comparison = Comparison::of(application, records, &off, &elastic);
-        if let Some(case) = self.case {
-            comparison.help_rule = case.help_rule;
+        match self.case {
+            Some(case) => comparison.help_rule = case.help_rule,
+            None => comparison.apart = oracles::kinds_apart(application, &comparison.off),
         }
         let mut text = String::new();
         for (twin, figures, history) in [

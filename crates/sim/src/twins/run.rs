@@ -14,7 +14,7 @@ use super::broker::{Broker, clocks_at};
 use super::history::History;
 use super::input::{Record, arrived_by, fraction};
 use super::member::{Event, Member, commit_request};
-use super::oracles::{MERGE_WATCH_S, merge_deadline_s};
+use super::oracles::{MERGE_WATCH_S, merge_deadline_s, slots_by_member};
 use super::settings::Overrides;
 use super::time::{EventQueue, Micros, ORIGIN, micros, seconds};
 use crate::rng::Rng;
@@ -181,6 +181,11 @@ pub(super) fn run_longer(
     }
     while run.world.now() < end {
         run.step()?;
+    }
+    if application.is_standing()
+        && let Some(snapshot) = run.world.broker.describe()
+    {
+        run.world.history.final_slots = slots_by_member(&snapshot);
     }
     run.world.history.ended = run.world.now();
     Ok((run.world.history, run.world.broker.trace.unwrap_or_default()))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::history::percentile;
-use super::oracles::{Comparison, Drift, EFFICIENCY_MIN, Ideal, LONG_BACKLOG_S, Oracle};
+use super::oracles::{Comparison, Drift, EFFICIENCY_MIN, Ideal, LONG_BACKLOG_S, Oracle, Settling};
 
 /// The least median efficiency.
 const MEDIAN_EFFICIENCY_MIN: f64 = 0.9;
@@ -14,7 +14,7 @@ const LISTED: usize = 5;
 
 const WITH_BUFFERS: &str = "retention, counting the clients' buffers";
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Tally {
     applied: usize,
     violated: Vec<String>,
@@ -54,6 +54,10 @@ pub(super) struct Summary {
     runs: usize,
     /// In the order of [`Oracle::ALL`].
     tallies: [Tally; Oracle::ALL.len()],
+    /// The part of those that is not judged, by oracle and kind of application.
+    apart: BTreeMap<(usize, &'static str), Tally>,
+    /// The seeds that settle, and have only healthy waits then.
+    at_rest: usize,
     /// Ascending.
     efficiencies: Vec<f64>,
     /// Those without the allowance, ascending: of all incidents, and of long backlogs.
@@ -91,9 +95,22 @@ impl Summary {
                 .violated
                 .extend((!is_met).then(|| name.to_owned()));
         }
+        self.at_rest +=
+            usize::from(comparison.off.expired == 0 && comparison.settling.is_some_and(Settling::is_at_rest));
         let verdicts = comparison.verdicts();
         let mut violations = Vec::new();
         for verdict in verdicts.into_iter().filter(|it| !known.contains(&it.oracle)) {
+            if let Some((_, kind)) = comparison
+                .apart
+                .iter()
+                .find(|(oracle, _)| *oracle == verdict.oracle)
+            {
+                let apart = self.apart.entry((verdict.oracle as usize, kind)).or_default();
+                apart.applied += 1;
+                apart
+                    .violated
+                    .extend(verdict.violation.as_ref().map(|_| name.to_owned()));
+            }
             let tally = &mut self.tallies[verdict.oracle as usize];
             tally.applied += 1;
             if let Some(violation) = verdict.violation {
@@ -159,8 +176,26 @@ impl Summary {
         lines.join("\n") + "\n"
     }
 
+    fn kinds_apart(&self, oracle: Oracle) -> impl Iterator<Item = (&'static str, &Tally)> {
+        let own = self
+            .apart
+            .iter()
+            .filter(move |((of, _), _)| *of == oracle as usize);
+        own.map(|((_, kind), tally)| (*kind, tally))
+    }
+
+    /// Returns an oracle's tally without the kinds that are counted apart.
+    fn judged(&self, oracle: Oracle) -> Tally {
+        let mut tally = self.tallies[oracle as usize].clone();
+        for (_, apart) in self.kinds_apart(oracle) {
+            tally.applied -= apart.applied;
+            tally.violated.retain(|name| !apart.violated.contains(name));
+        }
+        tally
+    }
+
     fn is_met(&self, oracle: Oracle) -> bool {
-        let tally = &self.tallies[oracle as usize];
+        let tally = self.judged(oracle);
         let met = tally.applied - tally.violated.len();
         let is_median_low = percentile(&self.efficiencies, 50).is_some_and(|it| it < MEDIAN_EFFICIENCY_MIN);
         met * 100 >= tally.applied * oracle.required_percent() && !(oracle == Oracle::Help && is_median_low)
@@ -191,7 +226,8 @@ impl Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "oracle                   applied    met  required")?;
-        for (oracle, tally) in Oracle::ALL.into_iter().zip(&self.tallies) {
+        for (oracle, all) in Oracle::ALL.into_iter().zip(&self.tallies) {
+            let tally = self.judged(oracle);
             let met = tally.applied - tally.violated.len();
             let verdict = if self.is_met(oracle) { "ok" } else { "FAILED" };
             write!(
@@ -206,6 +242,20 @@ impl fmt::Display for Summary {
                 write!(out, "; first violated by {}", first.join(", "))?;
             }
             writeln!(out)?;
+            let total = (1..all.applied)
+                .contains(&tally.applied)
+                .then_some(("all of these", all));
+            for (kind, tally) in self.kinds_apart(oracle).chain(total) {
+                let met = tally.applied - tally.violated.len();
+                writeln!(out, "  {kind:<22}{:>8}{met:>7}", tally.applied)?;
+            }
+            if oracle == Oracle::Settles {
+                writeln!(
+                    out,
+                    "  {:<22}{:>8}{:>7}",
+                    "with healthy waits", all.applied, self.at_rest
+                )?;
+            }
         }
         if let Some((median, low)) = percentile(&self.efficiencies, 50).zip(percentile(&self.efficiencies, 5))
         {

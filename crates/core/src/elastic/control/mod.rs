@@ -4,9 +4,11 @@
 //! - `snapshot` and `slice_view`: the planner's view of a group.
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
+//! - `hot_keys`: hot keys that must not move again.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a split is faster than its former owner alone.
+//! - `standing`: when a standing split is evened out.
 //! - `throughput`: whether more members made a group faster.
 //! - `traffic`: when and how fast records arrive in each partition, and how they spread over its slots.
 //! - `admin`: an operator's requests.
@@ -17,12 +19,14 @@
 mod admin;
 mod gains;
 mod gate;
+mod hot_keys;
 mod planted;
 mod price;
 mod revocations;
 mod slice_view;
 mod snapshot;
 mod split_check;
+mod standing;
 mod throughput;
 mod traffic;
 
@@ -86,6 +90,8 @@ struct GroupPlanning {
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
     gate: gate::Gate,
+    moved_keys: hot_keys::MovedKeys,
+    standing: standing::Standing,
     prices: price::Prices,
     revocations: Revocations,
     split_check: Option<SplitCheck>,
@@ -248,6 +254,8 @@ impl Control {
         let state = self.group_mut(group);
         let admitted = state.gate.admit(snapshot, decisions);
         state.prices.decided(snapshot, &admitted);
+        state.moved_keys.decided(snapshot, &admitted);
+        state.standing.decided(snapshot, &admitted);
         if state.split_check.is_none() {
             state.split_check = admitted
                 .iter()

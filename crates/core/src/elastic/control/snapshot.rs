@@ -142,6 +142,8 @@ impl Control {
         if let Some(state) = self.groups.get_mut(view.id) {
             state.gate.describe(&mut snapshot, ownership.has_splits(view.id));
             state.prices.describe(&mut snapshot);
+            state.moved_keys.describe(&mut snapshot);
+            state.standing.describe(&mut snapshot);
             if let Some(check) = &state.split_check {
                 check.describe(&mut snapshot);
             }

@@ -11,14 +11,15 @@
 use anabranch_wire::slot::{SLOTS, Slot};
 
 use super::counts::SlotCounts;
+use super::thresholds::RECORDS_MIN;
 use crate::slots::SlotSet;
 
 /// An atom that is not a single slot has at most one of so many parts of an even side: 1.6 %.
 const PARTS_OF_A_SIDE: u64 = 64;
 /// The most slots of an atom, however few records they have: records to come shall be dealt evenly, too.
 const WIDTH_MAX: usize = 64;
-/// The slots of an atom where no records are weighed: an eighth of a side if 64 members share a partition.
-pub(super) const EMPTY_WIDTH: u16 = 8;
+/// Where no records are weighed, the smallest part has at least so many atoms.
+const EMPTY_ATOMS_OF_A_PART: usize = 16;
 /// A side is heavy if it exceeds an even one by one of so many parts. Nearly every cut leaves some side a little above even.
 const HEAVY_BY_PARTS: u64 = 4;
 
@@ -85,19 +86,15 @@ pub fn weigh(slots: &SlotSet, counts: &SlotCounts, sides: usize) -> Weights {
     }
 }
 
-/// Weighs slots that are to be dealt by their number alone.
-pub(super) fn weigh_empty(slots: &SlotSet) -> Weights {
-    let firsts = (0..SLOTS as u16).step_by(EMPTY_WIDTH.into());
-    let atoms = firsts.map(|first| Atom {
-        first,
-        width: EMPTY_WIDTH,
-        records: 0,
-    });
-    Weights {
-        slots: slots.clone(),
-        atoms: atoms.collect(),
-        error: 0,
+/// Weighs slots that are to be dealt by their number alone, in parts of at least `least` slots.
+pub(super) fn weigh_empty(slots: &SlotSet, least: usize) -> Weights {
+    let ones = SlotCounts::exact(slots.iter().map(|slot| (slot, 1)));
+    let sides = (slots.len() * EMPTY_ATOMS_OF_A_PART).div_ceil(least.max(1) * PARTS_OF_A_SIDE as usize);
+    let mut weights = weigh(slots, &ones, sides);
+    for atom in &mut weights.atoms {
+        atom.records = 0;
     }
+    weights
 }
 
 /// Cuts `[from, to)` in two until a part is small enough: at most `most` records in at most [`WIDTH_MAX`] slots, or one
@@ -139,6 +136,12 @@ impl Weights {
             records: heaviest.records,
             others: self.total().saturating_sub(heaviest.records),
         })
+    }
+
+    /// Returns the hottest slot if it has most of the records.
+    pub(in crate::elastic) fn hot_key(&self) -> Option<Hottest> {
+        self.hottest()
+            .filter(|hot| hot.records > hot.others.max(RECORDS_MIN))
     }
 
     fn slots_of(&self, atom: Atom) -> impl Iterator<Item = Slot> {

@@ -51,6 +51,8 @@ pub(super) struct Gather<'a> {
     has_speed: bool,
     /// Members whose pending slots are with an unresponsive member.
     kept_waiting: BTreeSet<&'a str>,
+    /// How many slots of leavers this plan has given to each member of a standing split.
+    inherited: BTreeMap<&'a str, usize>,
 }
 
 impl<'a> Gather<'a> {
@@ -111,6 +113,7 @@ impl<'a> Gather<'a> {
             moved,
             has_speed: snapshot.usual_record_s().is_some(),
             kept_waiting,
+            inherited: BTreeMap::new(),
         }
     }
 

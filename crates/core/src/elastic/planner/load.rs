@@ -194,6 +194,26 @@ impl Snapshot {
         self.holdings().values().map(|held| held.remaining).max()
     }
 
+    /// Returns the partition with most remaining records, and what was measured of it.
+    fn longest_backlog(&self) -> Option<(TopicPartition, PartitionTraffic)> {
+        let remaining = |(topic, partition): TopicPartition| {
+            Some(self.topics.get(&topic)?.partitions.get(&partition)?.remaining())
+        };
+        let all = self.traffic.iter().map(|(tp, traffic)| (*tp, *traffic));
+        all.max_by_key(|(tp, _)| remaining(*tp))
+    }
+
+    /// Returns a long backlog to count, if the members that keep up may only seem busy because it is a costly key's.
+    pub(crate) fn uncounted_for_hot_key(&self) -> Option<TopicPartition> {
+        let members = || self.members.values();
+        let is_unhelped = !self.paused
+            && members().any(|one| one.progress.is_behind && one.progress.backlog_ms >= LOAD_HORIZON_MS)
+            && members().any(|one| !one.progress.is_behind)
+            && !members().any(MemberView::could_take_work);
+        let (tp, traffic) = is_unhelped.then(|| self.longest_backlog())??;
+        traffic.hottest_permille.is_none().then_some(tp)
+    }
+
     /// Works out from [`Snapshot::traffic`] what arrives for each member, and which members have time for more.
     pub(in crate::elastic) fn estimate_loads(&mut self) {
         let (holdings, usual_s) = (self.holdings(), self.usual_record_s());
@@ -236,7 +256,12 @@ impl Snapshot {
             .unwrap_or(0);
         let are_others_faster =
             usual_s.is_some_and(|usual_s| exceeds_one(mean_per_s * usual_s, measured as f64));
-        let is_usual_typical = !are_others_faster && !self.members.values().any(is_overloaded);
+        // A speed that was measured on one key's records says nothing about the others.
+        let has_hot_key = self
+            .longest_backlog()
+            .is_some_and(|(_, traffic)| traffic.hottest_permille > Some(500));
+        let is_usual_typical =
+            !has_hot_key && !are_others_faster && !self.members.values().any(is_overloaded);
         let mut capacities = Vec::new();
         for (id, member) in &mut self.members {
             member.progress.is_as_fast_as_usual = is_usual_typical;

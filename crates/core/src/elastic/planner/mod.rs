@@ -18,7 +18,7 @@
 //! | balance | whole partitions | They move where that saves a split | `balance.rs` |
 //! | split by time | a member that is behind | Members with time get parts, sized so that all finish together | `gather/capacity.rs` |
 //! | split by number | a backlog above a threshold that is set, or one without a known speed | Members without work get even parts | `split.rs` |
-//! | standing split | members without a partition, under `elastic.split.standing` | They get even slices | `gather/standing.rs` |
+//! | standing split | a change of members or partitions, under `elastic.split.standing` | Every partition is spread evenly | `gather/standing.rs` |
 //! | deal by speed | slices that have drifted apart | Those that are behind give slots to those that are ahead | `gather/drift.rs` |
 //! | merge | a partition that one member could have read for `elastic.merge.delay.ms` | Its slices go to one member | `merge.rs` |
 //!
@@ -50,6 +50,7 @@ mod decision;
 mod gather;
 mod grant;
 mod inputs;
+mod layout;
 mod load;
 mod log;
 mod merge;
@@ -89,8 +90,9 @@ pub use settings::{
     Adaptive, CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,
 };
 pub use snapshot::{
-    Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
-    Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
+    Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, Memory, PartitionView,
+    PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView,
+    Transit,
 };
 pub(super) use text::number;
 pub(super) use thresholds::is_worth_splitting;

@@ -123,12 +123,13 @@ impl<'a> Planning<'a> {
                 if waits || self.gather.is_promised((topic, partition), loose) {
                     continue;
                 }
-                let inputs = Inputs::Grant(Box::new(
-                    self.gather.grant(topic, view, partition, divided, loose),
-                ));
-                match self.ask(inputs.clone()) {
-                    Outcome::Uncounted(_) => self.count(topic, partition, None),
-                    outcome => self.refuse(outcome, inputs),
+                let offer = self.gather.grant(topic, view, partition, divided, loose);
+                for offer in self.gather.inherit(offer, divided) {
+                    let inputs = Inputs::Grant(Box::new(offer));
+                    match self.ask(inputs.clone()) {
+                        Outcome::Uncounted(_) => self.count(topic, partition, None),
+                        outcome => self.refuse(outcome, inputs),
+                    }
                 }
             }
         }

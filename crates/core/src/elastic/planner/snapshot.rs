@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_wire::slot::Slot;
+
 use super::counts::SlotCounts;
 use super::load::PartitionTraffic;
 use super::settings::{ElasticSettings, GroupElasticSettings};
@@ -47,10 +49,25 @@ pub struct Snapshot {
     pub counted_ms: BTreeMap<(TopicId, i32), u64>,
     /// The partitions in which the group has committed no offset at which they could be split.
     pub uncommitted: BTreeSet<(TopicId, i32)>,
+    /// What earlier planning rounds have left for this one.
+    pub memory: Memory,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.
     pub topics: BTreeMap<TopicId, TopicView>,
+}
+
+/// What the planner has to know of earlier planning rounds. The default is that there were none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// For how many more milliseconds a standing split waits for further changes of members or partitions.
+    pub(in crate::elastic) spread_in_ms: u64,
+    /// The partitions that it has evened out since the last change.
+    pub(in crate::elastic) evened: BTreeSet<(TopicId, i32)>,
+    /// The number of its partitions, counting each of co-partitioned topics.
+    pub(in crate::elastic) partitions: usize,
+    /// The slots of hot keys that stay with their owners, since a move has not made them faster.
+    pub(in crate::elastic) pinned: BTreeSet<((TopicId, i32), Slot)>,
 }
 
 /// What a member is doing.

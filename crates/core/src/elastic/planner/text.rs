@@ -8,6 +8,11 @@ use crate::elastic::caveats::enable_hint;
 const NAMES_MAX: usize = 4;
 
 impl Decision {
+    /// Returns whether it spreads a partition for a standing split.
+    pub(in crate::elastic) fn is_standing(&self) -> bool {
+        self.change.kind == Kind::Split && before(&self.change) == 0 && has_parts(&self.inputs)
+    }
+
     /// What was done, and why, in one sentence.
     pub fn sentence(&self) -> String {
         let change = &self.change;
@@ -19,7 +24,7 @@ impl Decision {
         let owner = first.and_then(|moved| moved.from.clone()).unwrap_or_default();
         let to = first.map_or("", |moved| &moved.to);
         match change.kind {
-            Kind::Split if before(change) == 0 && has_parts(&self.inputs) => format!(
+            Kind::Split if self.is_standing() => format!(
                 "split {of} for the standing split: {} {} of {owner}{}",
                 takers(change),
                 slot_count(grants(change).iter().map(|moved| moved.slots.len()).sum()),

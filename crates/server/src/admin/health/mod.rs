@@ -147,6 +147,9 @@ pub(super) async fn take(
     health.custody = custody;
     ordering::describe(&mut health, &broker, &visible).await;
     bottleneck::describe(&mut health, &broker, &visible);
+    if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
+        health.summary = format!("{} {wait}", health.summary);
+    }
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);

@@ -5,6 +5,7 @@ use crate::twins::application::{
     Application, Arrivals, CacheCost, Commit, Incident, Keys, OffsetReset, Retention, Scaling, Slowdown,
 };
 use crate::twins::input;
+use crate::twins::settings::{STANDING, Setting};
 
 /// The bounds of a long incident's ideal time in seconds, before scaling and changes of cost.
 const LONG_MIN_S: f64 = 600.0;
@@ -32,13 +33,17 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     draw.members = draw.members.min(MEMBERS_MAX);
     draw.partitions = draw.partitions.min(PARTITIONS_MAX);
     let mut has_retention = false;
+    let mut is_busy = false;
     match draw.rng.below(100) {
         0..60 => {
             draw.short_incident();
             draw.late_start();
             draw.cost_change();
         }
-        60..82 => draw.busy_group(),
+        60..82 => {
+            draw.busy_group();
+            is_busy = true;
+        }
         82..96 => {
             draw.long_backlog();
             has_retention = draw.rng.percent(60);
@@ -46,6 +51,7 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
         _ => draw.long_stream(),
     }
     let mut application = draw.finish(seed);
+    application.is_busy = is_busy;
     if has_retention {
         draw.retention(&mut application);
     }
@@ -55,6 +61,9 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     if draw.rng.percent(20) {
         application.cost.first_record = Some(draw.magnitude(2.0, 20.0));
     }
+    if application.is_declared && draw.rng.percent(20) {
+        draw.standing(&mut application);
+    }
     // A join or leave causes revocations, so the merge deadline counts from the last one.
     let lifetimes = (0..application.members).flat_map(|member| application.lifetimes(member));
     let changes_s = lifetimes.filter_map(|lifetime| lifetime.to_s.or(lifetime.from_s));
@@ -63,6 +72,19 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
 }
 
 impl Draw {
+    /// Asks for a standing split. Half of the small groups without other scaling get a deploy, in which each new
+    /// member starts before its predecessor closes, or after that.
+    fn standing(&mut self, application: &mut Application) {
+        application.settings.push(Setting::new(STANDING, "true"));
+        if application.scaling == Scaling::Fixed && self.members <= 8 && self.rng.percent(50) {
+            application.scaling = Scaling::Deploy {
+                from_s: self.between(10.0, 60.0).round(),
+                interval_s: self.between(10.0, 40.0).round(),
+                down_s: self.pick(&[-6.0, 6.0]),
+            };
+        }
+    }
+
     /// Lets all members start on the waiting records, in a quarter of the applications with one burst or backlog.
     fn late_start(&mut self) {
         if let [Incident { from_s, to_s }] = self.incidents[..]

@@ -374,6 +374,7 @@ impl Draw {
             partitions: self.partitions,
             cost,
             has_free_start: false,
+            is_busy: false,
             slowness,
             streams,
             send_interval_s: self.pick(&[0.1, 0.25, 0.25, 0.5]),

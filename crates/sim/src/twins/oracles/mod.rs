@@ -1,8 +1,10 @@
 //! The figures of a twin, and the oracles that compare two twins. Times are in seconds.
 
+mod apart;
 mod drift;
 mod moves;
 mod settling;
+mod standing;
 
 use std::fmt;
 
@@ -11,9 +13,11 @@ use super::history::{History, percentile};
 use super::ideal::ideal_s;
 use super::input::{Record, arrived_by};
 use super::time::seconds;
+pub(super) use apart::kinds_apart;
 pub(super) use drift::Drift;
 use moves::Moves;
-use settling::Settling;
+pub(super) use settling::Settling;
+pub(super) use standing::{Evenness, slots_by_member};
 
 /// An application is healthy if no record waits longer than this, plus its own batch time.
 const HEALTHY_WAIT_S: f64 = 10.0;
@@ -51,6 +55,7 @@ pub(super) enum Oracle {
     Ends,
     Settles,
     FewMoves,
+    Even,
     Together,
     Retention,
     NoLoss,
@@ -121,7 +126,10 @@ pub(super) struct Comparison {
     pub(super) drift: Drift,
     /// Whether records are deleted, and no member is killed.
     pub(super) races_retention: bool,
-    pub(super) is_standing: bool,
+    /// `None` without a standing split.
+    pub(super) standing: Option<Evenness>,
+    /// See [`kinds_apart`]. A named application has none.
+    pub(super) apart: Vec<(Oracle, &'static str)>,
 }
 
 fn healthy_wait_s(application: &Application) -> f64 {
@@ -148,13 +156,14 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Untouched,
         Self::NeverSlower,
         Self::Help,
         Self::Ends,
         Self::Settles,
         Self::FewMoves,
+        Self::Even,
         Self::Together,
         Self::Retention,
         Self::NoLoss,
@@ -169,6 +178,7 @@ impl Oracle {
             Self::Ends => "it ends",
             Self::Settles => "it settles",
             Self::FewMoves => "few moves",
+            Self::Even => "stays even",
             Self::Together => "together",
             Self::Retention => "retention",
             Self::NoLoss => "no loss",
@@ -181,7 +191,7 @@ impl Oracle {
         match self {
             Self::Untouched | Self::NeverSlower | Self::Settles | Self::Retention => 99,
             Self::Help | Self::Together => 95,
-            Self::Ends | Self::FewMoves | Self::NoLoss | Self::KeyOrder => 100,
+            Self::Ends | Self::FewMoves | Self::Even | Self::NoLoss | Self::KeyOrder => 100,
         }
     }
 }
@@ -261,7 +271,8 @@ impl Comparison {
             settling: Settling::of(application, records, off, elastic),
             drift: Drift::of(application, records, elastic),
             races_retention: application.retention.is_some() && !is_killed,
-            is_standing: application.is_standing(),
+            standing: application.is_standing().then(|| Evenness::of(elastic)),
+            apart: Vec::new(),
         }
     }
 
@@ -285,8 +296,9 @@ impl Comparison {
         match oracle {
             // An off twin that has skipped records is no measure.
             Oracle::NeverSlower | Oracle::Settles | Oracle::Retention if self.off.expired > 0 => false,
-            Oracle::Untouched | Oracle::Ends if self.is_standing => false,
-            Oracle::Untouched => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
+            Oracle::Untouched | Oracle::Ends if self.standing.is_some() => false,
+            Oracle::Even if self.standing.is_none() => false,
+            Oracle::Untouched | Oracle::Even => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
             Oracle::Help => self.efficiency().is_some(),
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
@@ -311,6 +323,7 @@ impl Comparison {
             Oracle::Ends => self.late_merge(),
             Oracle::Settles => self.settling?.violation(),
             Oracle::FewMoves => elastic.moves.violation(),
+            Oracle::Even => self.standing?.violation(),
             Oracle::Together => self.drift.violation(),
             Oracle::Retention => (elastic.expired > 0)
                 .then(|| format!("{} records are lost, and none with the mode off", elastic.expired)),

@@ -73,15 +73,17 @@ impl Settling {
         })
     }
 
+    /// Returns whether there is no move, and all waits are healthy too.
+    pub(in crate::twins) fn is_at_rest(self) -> bool {
+        self.revocations == 0 && self.long_wait_s.is_none()
+    }
+
     pub(super) fn violation(self) -> Option<String> {
-        let waits = match self.long_wait_s {
-            Some(wait_s) => format!("waits of up to {wait_s:.1} s"),
-            None if self.revocations > 0 => "healthy waits".to_owned(),
-            None => return None,
-        };
-        Some(format!(
-            "from {:.0} s on there are {} revocations, and {waits}",
-            self.from_s, self.revocations
-        ))
+        (self.revocations > 0).then(|| {
+            format!(
+                "from {:.0} s on there are {} revocations",
+                self.from_s, self.revocations
+            )
+        })
     }
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::twins::application::Retention;
 use crate::twins::history::Revocation;
+use crate::twins::oracles::Settling;
 
 /// Returns 1,000 records of 1 s with keys of their own, which arrive at this interval.
 fn records(interval_s: f64) -> Vec<Record> {
@@ -76,6 +77,11 @@ fn two_minutes_after_the_off_twin_has_caught_up_only_a_merge_may_disturb() {
     assert_eq!(settles(revoking(merged.clone(), 0, [480, 500])), Some(false));
     assert_eq!(settles(revoking(merged, 0, [500, 520])), Some(false));
     let waiting = |late, wait_s| history(records, |id| if id == late { id + wait_s } else { id });
+    assert_eq!(settles(waiting(500, 11)), Some(true), "only moves count");
+    let settles = |elastic: History| {
+        let twins = Comparison::of(&small_backlog(), records, &off, &elastic);
+        twins.settling.map(Settling::is_at_rest)
+    };
     assert_eq!(settles(waiting(150, 60)), Some(true));
     assert_eq!(settles(waiting(500, 10)), Some(true));
     assert_eq!(settles(waiting(500, 11)), Some(false));

@@ -2,6 +2,7 @@ mod contention;
 mod long_runs;
 mod members;
 mod retention;
+mod standing;
 
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};
@@ -52,7 +53,8 @@ fn healthy() -> Comparison {
         settling: None,
         drift: Drift::Unmeasured,
         races_retention: false,
-        is_standing: false,
+        standing: None,
+        apart: Vec::new(),
     }
 }
 
@@ -184,6 +186,18 @@ fn a_set_passes_by_the_thresholds_of_its_oracles() {
     let mut lost = healthy();
     lost.elastic.unprocessed = 1;
     assert!(!passes(&[(999, &healthy()), (1, &lost)]));
+}
+
+#[test]
+fn a_kind_that_is_counted_apart_fails_no_set_but_still_counts_as_harm() {
+    let mut slower = healthy();
+    slower.elastic.p99_wait_s = 60.0;
+    assert!(!passes(&[(1, &slower)]));
+    slower.apart.push((Oracle::NeverSlower, "busy group"));
+    let mut summary = Summary::default();
+    summary.add("1", &slower, &[]);
+    assert!(summary.passes() && !summary.is_harmless());
+    assert!(summary.to_string().contains("busy group"), "{summary}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::elastic::planner::load::Capacity;
 use crate::elastic::planner::settings::Handover;
 use crate::elastic::planner::snapshot::{MemberId, MemberState, MemberView, Reading};
 use crate::elastic::planner::split;
-use crate::elastic::planner::thresholds::{RECORDS_MIN, by_time};
+use crate::elastic::planner::thresholds::by_time;
 use crate::limits::SPLIT_WORK_MS;
 
 /// A move must shorten its owner's time by this part of the level. The rest is left to a later one, which knows more.
@@ -288,7 +288,8 @@ impl<'g, 'a> Deal<'g, 'a> {
             .min_by(|a, b| done_s(a.0).total_cmp(&done_s(b.0)));
         let moved = self
             .try_cut(&holding, records, &takers, gain_s)
-            .or_else(|| self.try_cut(&holding, records, whole.as_slice(), 2.0 * gain_s));
+            .or_else(|| self.try_cut(&holding, records, whole.as_slice(), 2.0 * gain_s))
+            .or_else(|| self.isolate_hot_key(&holding, records, &takers));
         let Some(moved) = moved else {
             return false;
         };
@@ -329,7 +330,42 @@ impl<'g, 'a> Deal<'g, 'a> {
             return Some(takers.to_vec());
         };
         let moved = self.moved(&change, records);
-        if !self.pays(holding.owner, &moved, records, gain_s) {
+        let pinned = &self.gather.snapshot.memory.pinned;
+        let mut given = change.moves.iter().filter(|one| one.to != *holding.owner);
+        let is_pinned = given.any(|one| {
+            pinned
+                .iter()
+                .any(|(place, slot)| *place == holding.place() && one.slots.contains(*slot))
+        });
+        if is_pinned || !self.pays(holding.owner, &moved, records, gain_s) {
+            return None;
+        }
+        self.cuts.questions.push(inputs);
+        Some(moved)
+    }
+
+    /// Plans a cut that leaves the owner its hot key and nothing else. That pays for any number of other records,
+    /// since they would wait for that key's backlog.
+    fn isolate_hot_key(
+        &mut self,
+        holding: &Holding<'a>,
+        records: f64,
+        takers: &[(&'a MemberId, f64)],
+    ) -> Option<Vec<(&'a MemberId, f64)>> {
+        let mut inputs = self.question(holding, records, takers);
+        let how = split::choose(&inputs).ok()?.how;
+        inputs.victim = self
+            .gather
+            .weigh(self.gather.snapshot, &inputs, 0, how, takers.len() + 1);
+        let hot = inputs.victim.as_ref()?.hot_key()?;
+        let wait_s = hot.records as f64 * self.seats.get(holding.owner)?.capacity.record_s;
+        // The largest part gets the largest atom, and the owner wins a tie.
+        inputs.candidates.first_mut()?.arrivals = inputs.needy.iter().map(|taker| taker.arrivals).max()?;
+        let Outcome::Change(change) = split::decide(&inputs) else {
+            return None;
+        };
+        let moved = self.moved(&change, records);
+        if wait_s < GAIN_MAX_S || !self.pays(holding.owner, &moved, records, 0.0) {
             return None;
         }
         self.cuts.questions.push(inputs);
@@ -421,11 +457,7 @@ fn decide(inputs: &mut DivideInputs) -> Option<Change> {
     let Outcome::Change(change) = split::decide(inputs) else {
         return None;
     };
-    let hot = inputs
-        .victim
-        .as_ref()?
-        .hottest()
-        .filter(|hot| hot.records > hot.others.max(RECORDS_MIN));
+    let hot = inputs.victim.as_ref()?.hot_key();
     let owner = inputs.candidates.first_mut()?;
     let kept = change.moves.iter().find(|one| one.to == owner.owner);
     if owner.arrivals > 0

@@ -110,10 +110,7 @@ impl<'a> Gather<'a> {
         }
         let readers = self.readers(place, view, split);
         let totals = Totals::of(&readers);
-        if !readers
-            .iter()
-            .any(|one| one.member.progress.is_behind && self.is_late(one, totals))
-        {
+        if !readers.iter().any(|one| self.is_late(one, totals)) {
             return Cuts::default();
         }
         if !split.is_counted() {
@@ -245,7 +242,8 @@ impl<'a> Gather<'a> {
         let mut candidate = self.candidate(&reader.holding, &[]);
         candidate.hottest = None;
         let holds_suspect = reader.holding.share.is_some_and(|slice| slice.holds_suspect);
-        !holds_suspect
+        reader.member.progress.is_behind
+            && !holds_suspect
             && reader.member.progress.revocations_in_hour < REVOCATIONS_MAX
             && !candidate.is_stalled
             && obstacle(&candidate).is_none()

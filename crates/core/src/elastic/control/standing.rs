@@ -1,0 +1,112 @@
+//! When the partitions of a standing split are evened out: once, after members and partitions have stopped changing.
+//!
+//! All moments are monotonic milliseconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::elastic::{Decision, MemberId, Mode, Reading, Snapshot};
+use crate::group::model::TopicPartition;
+use crate::ids::TopicId;
+use crate::limits::{STANDING_START_MS, STANDING_WAIT_MS, STANDING_WAIT_MS_MAX};
+
+/// A move can be withdrawn or overtaken. After so many, a partition stays as it is until the next change.
+const ATTEMPTS_MAX: u8 = 3;
+
+/// The state of one group.
+#[derive(Debug, Default)]
+pub(super) struct Standing {
+    subscriptions: BTreeMap<MemberId, BTreeSet<TopicId>>,
+    /// The number of partitions and `elastic.slices.max` of each topic that may be split.
+    topics: BTreeMap<TopicId, (usize, u32)>,
+    changed_ms: u64,
+    /// The first of the changes that are being waited out.
+    waiting_since_ms: Option<u64>,
+    /// Whether the group's first members are still joining. They replace no other, so they do not wait.
+    is_starting: bool,
+    /// The moves of each partition since the last change, or [`ATTEMPTS_MAX`] once it has been even.
+    attempts: BTreeMap<TopicPartition, u8>,
+    /// The partitions that several members hold.
+    shared: BTreeSet<TopicPartition>,
+}
+
+impl Standing {
+    /// Notes changes, and adds to a snapshot what is due.
+    pub(super) fn describe(&mut self, snapshot: &mut Snapshot) {
+        if !snapshot.settings.is_standing {
+            *self = Self::default();
+            return;
+        }
+        let now_ms = snapshot.now.mono_ms;
+        self.note_merges(snapshot);
+        self.is_starting &= now_ms < self.changed_ms.saturating_add(STANDING_START_MS);
+        self.is_starting |= self.shared.is_empty();
+        if self.note_shape(snapshot) {
+            self.changed_ms = now_ms;
+            self.waiting_since_ms.get_or_insert(now_ms);
+            self.attempts.clear();
+        }
+        let since_ms = self.waiting_since_ms.filter(|_| !self.is_starting);
+        let due_ms = since_ms.map_or(0, |since_ms| {
+            let calm_ms = self.changed_ms.saturating_add(STANDING_WAIT_MS);
+            calm_ms.min(since_ms.saturating_add(STANDING_WAIT_MS_MAX))
+        });
+        self.waiting_since_ms = since_ms.filter(|_| now_ms < due_ms);
+        let done = self
+            .attempts
+            .iter()
+            .filter(|(_, attempts)| **attempts >= ATTEMPTS_MAX);
+        snapshot.memory.evened = done.map(|(tp, _)| *tp).collect();
+        snapshot.memory.spread_in_ms = due_ms.saturating_sub(now_ms);
+        snapshot.memory.partitions = self.topics.values().map(|(partitions, _)| partitions).sum();
+    }
+
+    /// Notes which partitions a planning round finds even, and which it spreads.
+    pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[Decision]) {
+        if !snapshot.settings.is_standing || self.waiting_since_ms.is_some() {
+            return;
+        }
+        let spreading = decisions.iter().filter(|decision| decision.is_standing());
+        let moves = spreading.flat_map(|decision| &decision.change.moves);
+        for tp in BTreeSet::from_iter(moves.map(|one| (one.of.topic, one.of.partition))) {
+            *self.attempts.entry(tp).or_default() += 1;
+        }
+        self.attempts
+            .extend(snapshot.newly_even().into_iter().map(|tp| (tp, ATTEMPTS_MAX)));
+    }
+
+    /// Makes the partitions due that a merge, a seek or a reset has left with one member.
+    fn note_merges(&mut self, snapshot: &Snapshot) {
+        let before = std::mem::take(&mut self.shared);
+        for (topic, view) in &snapshot.topics {
+            for (partition, state) in &view.partitions {
+                if let Reading::Divided(split) = &state.reading
+                    && !split.shares.values().any(|slice| slice.slots.is_all())
+                {
+                    self.shared.insert((*topic, *partition));
+                }
+            }
+        }
+        for tp in before.difference(&self.shared) {
+            self.attempts.remove(tp);
+        }
+    }
+
+    /// Returns whether members, subscriptions, partitions or their limits have changed.
+    fn note_shape(&mut self, snapshot: &Snapshot) -> bool {
+        let subscriptions = snapshot.members.iter().map(|(id, member)| (id, &member.topics));
+        let read = snapshot.topics.iter().filter(|(id, view)| {
+            view.settings.mode == Mode::Slices && subscriptions.clone().any(|(_, topics)| topics.contains(id))
+        });
+        let topics = read
+            .map(|(id, view)| (*id, (view.partitions.len(), view.settings.slices_max)))
+            .collect();
+        if self.topics == topics && subscriptions.clone().eq(&self.subscriptions) {
+            return false;
+        }
+        self.topics = topics;
+        self.subscriptions = subscriptions
+            .map(|(id, topics)| (id.clone(), topics.clone()))
+            .collect();
+        true
+    }
+}

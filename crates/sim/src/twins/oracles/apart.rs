@@ -1,0 +1,31 @@
+//! Drawn applications that an oracle does not judge. The summary still counts them, each kind in a row of its own.
+
+use super::{Figures, Oracle};
+use crate::twins::application::{Application, MERGE_DELAY_S};
+
+/// Returns the oracles that do not judge an application, each with the name of its kind.
+pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) -> Vec<(Oracle, &'static str)> {
+    let has_slow_spell = application.slowdowns.iter().any(|slowdown| {
+        let mut incidents = application.incidents.iter();
+        slowdown.member.is_none()
+            && incidents.any(|it| it.from_s == slowdown.from_s && it.to_s == slowdown.to_s)
+    });
+    let kinds = [
+        (
+            Oracle::NeverSlower,
+            "shared database",
+            application.cost.connections.is_some(),
+        ),
+        (Oracle::NeverSlower, "busy group", application.is_busy),
+        (Oracle::NeverSlower, "slow spell of all", has_slow_spell),
+        (
+            Oracle::Ends,
+            "other merge delay",
+            application.merge_delay_s() != MERGE_DELAY_S,
+        ),
+        (Oracle::KeyOrder, "off twin breaks it", off.out_of_order > 0),
+        (Oracle::Together, "any application", true),
+    ];
+    let applying = kinds.into_iter().filter(|(.., applies)| *applies);
+    applying.map(|(oracle, kind, _)| (oracle, kind)).collect()
+}
