@@ -127,7 +127,7 @@ export async function resetDialog(app, name) {
   const act = button("Reset", () => execute(), "risky");
   const { dialog } = openDialog(
     `Reset offsets of ${name}`,
-    h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again. A dry run shows them first."),
+    h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again, or its suspension ends. A dry run shows them first."),
     h("div", { class: "fields" }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
     result,
     command,

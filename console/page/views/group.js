@@ -10,6 +10,7 @@ import { readers, unread } from "../lib/slots.js";
 import { canResume, statusBadge, statusText } from "../lib/status.js";
 import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
+import { limitDialog, suspensionDialog } from "./brakes.js";
 import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
 import { eventsPanel } from "./events.js";
@@ -79,6 +80,7 @@ export function groupView(app, name) {
     buttons.element.hidden = isNobody();
     if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
     buttons.showCustody(health?.custody);
+    buttons.showBrakes(health);
     if (!group) return rowOnly(row);
     last = group;
     const loads = loadsOf(group);
@@ -210,6 +212,9 @@ function numbers(sums, group, loads, row, health) {
 function actions(app, name, owners) {
   let group = null;
   let custody;
+  let brakes;
+  const limit = button("Limit…", () => limitDialog(name, brakes));
+  const suspend = button("Suspend…", () => suspensionDialog(name, brakes));
   const checklist = button("Enable…", () => checklistDialog(name));
   const release = button("Release…", () => releaseDialog(name, custody));
   release.hidden = true;
@@ -220,7 +225,12 @@ function actions(app, name, owners) {
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
-    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, reset, copy),
+    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, limit, suspend, reset, copy),
+    showBrakes(health) {
+      brakes = health?.brakes;
+      limit.disabled = suspend.disabled = !health;
+      put(suspend, brakes?.suspended ? "Continue…" : "Suspend…");
+    },
     showCustody(now) {
       custody = now;
       release.hidden = !isHeld(now);
@@ -228,11 +238,11 @@ function actions(app, name, owners) {
     show(now, members) {
       group = now;
       for (const one of [split, merge, pause]) one.hidden = !now;
-      reset.disabled = members > 0;
-      attribute(reset, "title", members > 0 ? "Stop the group's members first" : null);
+      reset.disabled = members > 0 && !brakes?.stopped;
+      attribute(reset, "title", reset.disabled ? "Suspend the group, or stop its members first" : null);
       if (!now) return;
       put(pause, canResume(now.elastic) ? "Resume" : "Pause");
-      attribute(pause, "title", canResume(now.elastic) ? "Resume the planner for this group" : "Pause the planner: no splits or merges. Members keep consuming");
+      attribute(pause, "title", canResume(now.elastic) ? "Resume the planner for this group" : "Pause the planner: no splits or merges. Members keep consuming; Suspend stops them");
     },
   };
 }

@@ -5,6 +5,7 @@
 //! describe (slices), split ... explain          -> client::AdminApi  -> Anabranch's HTTP listener
 //! ```
 
+mod brakes;
 mod connector;
 mod describe;
 mod drill;
@@ -41,6 +42,8 @@ Examples:
   anabranch group drill billing                                    test it in staging
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group config billing elastic.mode=off                  never split this group
+  anabranch group limit billing --records-per-second 40            slow it down
+  anabranch group suspend billing                                  stop it while its members run
   anabranch group explain billing                                  why it is split as it is, or not at all
   anabranch group history billing --key k7 --at 03:00              which member had this key then
   anabranch group split billing orders --dry-run
@@ -67,7 +70,7 @@ enum GroupCommand {
     },
     /// Describe groups: committed offsets, lag, members, and who holds which slice.
     Describe(describe::Args),
-    /// Set the committed offsets of a group that has no members.
+    /// Set the committed offsets of a group that is suspended or has no members.
     Reset(reset::Args),
     /// Delete groups that have no members, with their offsets.
     Delete {
@@ -93,9 +96,15 @@ enum GroupCommand {
     Split(elastic::MoveArgs),
     /// Merge slices: one member's slice goes to the others.
     Merge(elastic::MoveArgs),
-    /// Stop automatic splits and merges of a group until it is resumed.
+    /// Slow a group down: limit its records a second, or the members that share a partition.
+    Limit(brakes::LimitArgs),
+    /// Stop a group while its members run: they stay in it with nothing assigned, and its offsets can be reset.
+    Suspend(brakes::SuspendArgs),
+    /// Let a suspended group work again.
+    Continue(elastic::GroupArgs),
+    /// Stop automatic splits and merges of a group until it is resumed. Members keep consuming; `group suspend` stops them.
     Pause(elastic::GroupArgs),
-    /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split.
+    /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split. `group continue` ends a suspension.
     Resume(elastic::GroupArgs),
     /// Keep one record from a group, with or without members.
     Skip(elastic::SkipArgs),
@@ -129,6 +138,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
         GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),
         GroupCommand::Merge(what) => elastic::move_slots(&api()?, "merge", what, format),
+        GroupCommand::Limit(what) => brakes::limit(&args.admin, what, format),
+        GroupCommand::Suspend(what) => brakes::suspend(&args.admin, what, format),
+        GroupCommand::Continue(what) => brakes::end_suspension(&args.admin, what.name(), format),
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
         GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),

@@ -6,6 +6,8 @@
 //! - Here: settings, replay, snapshots and recovery.
 //! - `requests`: Kafka's group APIs, and the coordinator's timers.
 //! - `slices`: connections, positions, and fetches of slices.
+//! - `verdicts`: how much a Fetch gets, and why no more.
+//! - `brakes`: suspensions and limits that an operator sets.
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
@@ -17,6 +19,7 @@
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
+mod brakes;
 mod custody;
 mod dead_letters;
 mod deleted_records;
@@ -31,6 +34,7 @@ mod slot_schemes;
 mod steering;
 mod transactions;
 mod upstream;
+mod verdicts;
 
 pub use planning::PlanningPass;
 
@@ -145,6 +149,7 @@ impl Coordinator {
                 "the broker has restarted, or another node has taken over",
             );
             self.recover_subscriptions(&mut step, group);
+            self.review_suspension(&mut step, group);
         }
         step.effects
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use anabranch_core::group::elastic::{DrillAction, DrillReport};
 use anabranch_core::group::{
-    Caller, Connection, Coordinator, Effects, NotSkipped, Notice, Reply, Token, Topics,
+    Brakes, Caller, Connection, Coordinator, Effects, NotSkipped, Notice, Reply, Token, Topics,
 };
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
-use anabranch_core::meta::Command;
+use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::security::SecurityChange;
@@ -117,9 +117,15 @@ impl<J: Appender> Engine<J> {
             now,
             gone: Vec::new(),
             topics: false,
+            brakes_before: BTreeMap::new(),
         };
         let result = work(&mut update);
-        let (gone, topics) = (update.gone, update.topics);
+        let Update {
+            gone,
+            topics,
+            brakes_before,
+            ..
+        } = update;
         let effects = match topics {
             true => {
                 let now = self.node.dated(now);
@@ -129,6 +135,12 @@ impl<J: Appender> Engine<J> {
         };
         let mut outcome = self.settle(effects);
         outcome.look_again.extend(gone);
+        for (group, before) in brakes_before {
+            let ((), more) = self.group(now, |groups, topics, now| {
+                ((), groups.brakes_changed(now, topics, &group, before))
+            });
+            outcome.absorb(more);
+        }
         (result, outcome)
     }
 
@@ -269,6 +281,8 @@ pub struct Update<'a, J> {
     gone: Vec<LogId>,
     /// Whether topics have come, gone or grown, or have other queues or ACLs.
     topics: bool,
+    /// The groups whose settings have changed, with the brakes that they had.
+    brakes_before: BTreeMap<String, Brakes>,
 }
 
 impl<J: Appender> Update<'_, J> {
@@ -285,6 +299,16 @@ impl<J: Appender> Update<'_, J> {
     /// Applies and journals what was decided.
     pub fn run(&mut self, commands: Vec<Command>) {
         for command in &commands {
+            // A group that arrives with this update is not recovered yet. Its brakes apply when it is.
+            if let Command::SetConfigs {
+                resource: Resource::Group(id),
+                ..
+            } = command
+                && self.node().groups().groups().contains_key(id)
+            {
+                let before = self.node().groups().brakes(id);
+                self.brakes_before.entry(id.clone()).or_insert(before);
+            }
             if let Command::AdvanceLogStart { log, offset } = command {
                 self.prepare_deletion(*log, *offset);
             }

@@ -15,8 +15,10 @@ pub mod progress;
 mod progress_test;
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_core::group::SliceFetch;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::log::{FetchBounds, Log};
+use anabranch_core::meta::Topic;
 use anabranch_core::node::{Node, TopicRef};
 use anabranch_store::{ReadError, Store};
 use anabranch_wire::ErrorCode;
@@ -108,7 +110,7 @@ pub struct Seen {
     pub shows_end: bool,
     /// Its transactions.
     pub stability: Stability,
-    /// The most records in the response during a slow start, or a search for a failing record.
+    /// The most records in the response during a slow start, a search for a failing record, or a rate limit.
     pub records_max: Option<usize>,
 }
 
@@ -193,7 +195,20 @@ impl Fetch {
 
     /// Looks at all of them.
     pub fn look(&self, node: &Node) -> Look {
-        self.topics.iter().flat_map(|topic| see(node, topic)).collect()
+        self.look_with(node, |_| None)
+    }
+
+    /// Looks at all of them. `found` returns the slice of the partition with this index, if that is located already.
+    pub(crate) fn look_with(&self, node: &Node, mut found: impl FnMut(usize) -> Option<SliceFetch>) -> Look {
+        let mut look = Look::new();
+        for wanted in &self.topics {
+            let topic = node.find_topic(wanted.place.as_ref());
+            for want in &wanted.partitions {
+                let slice = found(look.len());
+                look.push(topic.and_then(|topic| see(node, topic, want, slice)));
+            }
+        }
+        look
     }
 
     /// Makes a look that of a `read_committed` consumer.
@@ -399,26 +414,22 @@ fn is_at_end((seen, want): (&Result<Seen, ErrorCode>, &Want)) -> bool {
     })
 }
 
-/// Resolves and checks the partitions of one topic.
-fn see<'a>(node: &'a Node, wanted: &'a WantTopic) -> impl Iterator<Item = Result<Seen, ErrorCode>> + 'a {
-    let topic = node.find_topic(wanted.place.as_ref());
-    wanted.partitions.iter().map(move |want| {
-        let topic = topic?;
-        let log = topic.log(want.partition).and_then(|log| node.log(log));
-        let log = log.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        if let Some(at) = SliceOffset::from_wire(want.offset).filter(|at| at.slice().is_some()) {
-            // The epoch of the log says nothing about a slice, and clients ask with one that lags behind.
-            return see_slice(node, log, (topic.id, want.partition), at);
-        }
-        check_leader_epoch(log, want.leader_epoch)?;
-        Ok(Seen {
-            log: log.id(),
-            bounds: log.fetch_bounds(want.offset)?,
-            part: Part::Whole,
-            shows_end: false,
-            stability: Stability::of(log),
-            records_max: None,
-        })
+/// Resolves and checks one partition.
+fn see(node: &Node, topic: &Topic, want: &Want, found: Option<SliceFetch>) -> Result<Seen, ErrorCode> {
+    let log = topic.log(want.partition).and_then(|log| node.log(log));
+    let log = log.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if let Some(at) = SliceOffset::from_wire(want.offset).filter(|at| at.slice().is_some()) {
+        // The epoch of the log says nothing about a slice, and clients ask with one that lags behind.
+        return see_slice(node, log, (topic.id, want.partition), at, found);
+    }
+    check_leader_epoch(log, want.leader_epoch)?;
+    Ok(Seen {
+        log: log.id(),
+        bounds: log.fetch_bounds(want.offset)?,
+        part: Part::Whole,
+        shows_end: false,
+        stability: Stability::of(log),
+        records_max: None,
     })
 }
 

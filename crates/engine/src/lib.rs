@@ -65,6 +65,7 @@ pub mod slices;
 mod transactions;
 pub mod undated;
 pub mod validation;
+mod verdicts;
 
 pub use chores::{Deleted, log_stats, tell_store};
 pub use engine::{Engine, Outcome, Update};

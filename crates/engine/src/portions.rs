@@ -1,47 +1,17 @@
-//! Responses that the search for a failing record limits, or must know of.
+//! Responses whose records a rate limit or the search for a failing record must know of.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::group::elastic::{Screening, SearchLimit, Sent};
-use anabranch_core::group::{Caller, PartitionRequest};
-use anabranch_core::ids::{Now, Offset, TopicId};
+use anabranch_core::group::Caller;
+use anabranch_core::group::elastic::Sent;
+use anabranch_core::ids::{Offset, TopicId};
 
 use crate::Engine;
-use crate::fetch::{Look, Reads, Seen};
+use crate::fetch::{Look, Reads};
 use crate::journal::Appender;
 use crate::share::redriven_for;
 use crate::slice_fetch::Part;
-
-/// Applies a limit to a look at a partition.
-pub(crate) fn limit(seen: &mut Seen, key: (TopicId, i32), limit: SearchLimit) {
-    match (limit, &mut seen.part) {
-        (SearchLimit::Records(count), Part::Whole | Part::Slice(_)) => {
-            let count = usize::try_from(count).unwrap_or(usize::MAX);
-            seen.records_max = Some(count.min(seen.records_max.unwrap_or(count)));
-            if seen.part == Part::Whole {
-                seen.part = Part::First(key);
-            }
-        }
-        (SearchLimit::Below(end), Part::Slice(slice)) => {
-            let until = &mut Arc::make_mut(slice).until;
-            *until = Some(end.min(until.unwrap_or(end)));
-        }
-        _ => {}
-    }
-}
-
-/// The coordinator's verdicts on one partition of a Fetch.
-pub(crate) struct Screened {
-    /// Its index in the look.
-    pub(crate) at: usize,
-    pub(crate) request: PartitionRequest,
-    pub(crate) screening: Screening,
-    /// The limit of a slow start.
-    pub(crate) records_max: Option<usize>,
-    pub(crate) portion: SearchLimit,
-}
 
 /// An unsplit partition that is read without a limit, perhaps for a group with a dead-letter topic.
 #[derive(Debug)]
@@ -62,19 +32,6 @@ impl Watched {
 }
 
 impl<J: Appender> Engine<J> {
-    /// Limits the partitions that a Fetch names before one with suspects, which were screened without knowing of those.
-    pub(crate) fn isolate_portion(&mut self, now: Now, caller: &Caller, screened: &mut [Screened]) {
-        let last = screened
-            .iter()
-            .rposition(|one| matches!(one.portion, SearchLimit::Records(_)));
-        for one in &mut screened[..last.unwrap_or(0)] {
-            let now = self.node.dated(now);
-            let (groups, topics) = self.node.groups_mut();
-            let again = groups.search_limit(now, &topics, caller, one.request, &mut one.screening);
-            one.portion = one.portion.min(again);
-        }
-    }
-
     /// Returns the partitions of a look that [`Self::note_watched`] needs.
     pub(crate) fn watched(&self, look: &Look) -> Vec<Watched> {
         let groups = self.node.groups();
@@ -124,6 +81,7 @@ impl<J: Appender> Engine<J> {
                     .and_then(|first| SliceOffset::new(slice, first.offset))
             {
                 let (groups, topics) = self.node.groups_mut();
+                groups.records_delivered(caller, key, slice, &read.records);
                 groups.search_delivered(&topics, caller, key, at, &Sent::Records(&read.records));
                 if let [only] = read.records[..] {
                     groups.suspect_delivered(key, only.offset, &|| redriven_for(batches));

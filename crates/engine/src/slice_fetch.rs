@@ -7,20 +7,18 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
-use anabranch_core::group::{Caller, Connection, Effects, PartitionRequest, SliceFetch, SliceRead};
+use anabranch_core::group::elastic::{DeletedRecords, GapLimit};
+use anabranch_core::group::{Caller, Connection, SliceFetch, SliceRead};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
 use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
 
-use crate::fetch::{Batches, Fetch, FetchError, Look, Read, Reads, Seen, Source};
+use crate::fetch::{Batches, FetchError, Look, Read, Reads, Seen, Source};
 use crate::isolation::Stability;
 use crate::journal::Appender;
 pub use crate::outside_reader::renumbered;
-use crate::outside_reader::see_log_from;
-use crate::portions::Screened;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
 };
@@ -37,9 +35,9 @@ pub enum Part {
     Later(Arc<SliceSeen>),
     /// None: the slice was another member's, or is over. Whoever asks waits as for a log without new records.
     Nothing,
-    /// Only one, or [`Seen::records_max`], from the requested log offset of this partition; see [`Screening::FirstRecord`].
+    /// Only one, or [`Seen::records_max`], from the requested log offset of this partition; see `Screening::FirstRecord`.
     First((TopicId, i32)),
-    /// All from this offset on, for a reader outside the group; see [`Screening::WholeLog`].
+    /// All from this offset on, for a reader outside the group; see `Screening::WholeLog`.
     WholeFrom(SliceOffset),
 }
 
@@ -97,12 +95,13 @@ impl PartialEq for Part {
 
 impl Eq for Part {}
 
-/// Looks at the slice that an offset names.
+/// Looks at the slice that an offset names. It is located now unless a verdict has `found` it.
 pub(crate) fn see_slice(
     node: &Node,
     log: &Log,
     key: (TopicId, i32),
     at: SliceOffset,
+    found: Option<SliceFetch>,
 ) -> Result<Seen, ErrorCode> {
     let bounds = FetchBounds {
         start: log.start(),
@@ -120,7 +119,7 @@ pub(crate) fn see_slice(
             gap_limit: read.gap_limit,
         })
     };
-    let found = node.groups().locate_slice(key, at);
+    let found = found.unwrap_or_else(|| node.groups().locate_slice(key, at));
     let shows_end = node
         .groups()
         .slice_shows_end(key, at, &found, bounds.high_watermark);
@@ -279,88 +278,6 @@ pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
 }
 
 impl<J: Appender> Engine<J> {
-    /// Looks at all partitions of a client's Fetch, after the coordinator has seen it: see
-    /// [`Coordinator::screen_fetch`]. `(arrived_ms, until_ms)` is the time that the request waits, and the same at
-    /// each look. The outcome is `None` unless the request has changed a group.
-    ///
-    /// [`Coordinator::screen_fetch`]: anabranch_core::group::Coordinator::screen_fetch
-    pub fn screen_fetch(
-        &mut self,
-        now: Now,
-        caller: &Caller,
-        fetch: &Fetch,
-        (arrived_ms, until_ms): (u64, u64),
-    ) -> (Look, Option<Outcome>) {
-        let (mut screened, mut outcome, mut at) = (Vec::new(), None::<Outcome>, 0);
-        for wanted in &fetch.topics {
-            let topic = self.node.find_topic(wanted.place.as_ref());
-            let topic = topic.ok().map(|topic| (topic.id, topic.partitions()));
-            for want in &wanted.partitions {
-                at += 1;
-                let Some((id, _)) = topic.filter(|(_, count)| (0..*count).contains(&want.partition)) else {
-                    continue;
-                };
-                let request = PartitionRequest {
-                    key: (id, want.partition),
-                    offset: want.offset,
-                    arrived_ms,
-                    until_ms,
-                };
-                let now = self.node.dated(now);
-                let (groups, topics) = self.node.groups_mut();
-                let (mut screening, effects) = groups.screen_fetch(now, &topics, caller, request);
-                let portion = groups.search_limit(now, &topics, caller, request, &mut screening);
-                // A client that sets `fetch.min.bytes` has asked for large responses.
-                let may_limit = screening == Screening::Serve && fetch.bytes_min <= 1;
-                let records_max = may_limit
-                    .then(|| groups.response_limit(now, &topics, caller, request))
-                    .flatten();
-                if screening != Screening::Serve || records_max.is_some() || groups.watches_deliveries(id) {
-                    screened.push(Screened {
-                        at: at - 1,
-                        request,
-                        screening,
-                        records_max,
-                        portion,
-                    });
-                }
-                if effects != Effects::default() {
-                    let settled = self.settle(effects);
-                    outcome
-                        .get_or_insert_with(|| Outcome::nothing(settled.after))
-                        .absorb(settled);
-                }
-            }
-        }
-        self.isolate_portion(now, caller, &mut screened);
-        let mut look = fetch.look(&self.node);
-        for one in screened {
-            let (at, key) = (one.at, one.request.key);
-            match (one.screening, &mut look[at]) {
-                (Screening::Withhold { shows_end }, Ok(seen)) => {
-                    (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
-                }
-                (Screening::FirstRecord, Ok(seen)) => seen.part = Part::First(key),
-                (Screening::Redirect(to), Ok(seen)) => {
-                    if let Some(log) = self.node.log(seen.log) {
-                        look[at] = see_slice(&self.node, log, key, to);
-                    }
-                }
-                (Screening::WholeLog(from), seen) => *seen = see_log_from(&self.node, key, from),
-                (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
-                (Screening::Serve, Ok(seen)) if one.records_max == Some(0) => {
-                    (seen.part, seen.shows_end) = (Part::Nothing, false);
-                }
-                (Screening::Serve, Ok(seen)) => seen.records_max = one.records_max,
-                (_, Err(_)) => {}
-            }
-            if let Ok(seen) = &mut look[at] {
-                crate::portions::limit(seen, key, one.portion);
-            }
-        }
-        (look, outcome)
-    }
-
     /// Notes which whole partitions are fetched on a connection. Returns whether it has last fetched a slice of one.
     pub(crate) fn returns_from_slice(&mut self, connection: Connection, look: &Look) -> bool {
         if !self.node.groups().has_fetched_slices(connection) {
@@ -392,7 +309,7 @@ impl<J: Appender> Engine<J> {
     /// Notes that a quota keeps a client from fetching for `delay_ms`. Its member has neither paused nor stalled.
     pub fn fetch_throttled(&mut self, now: Now, caller: &Caller, look: &Look, delay_ms: u64) {
         self.slices_fetched(now, caller.connection, look, delay_ms);
-        self.node.groups_mut().0.fetch_throttled(now, caller);
+        self.node.groups_mut().0.fetch_delayed(now, caller, delay_ms);
     }
 
     /// Notes what was searched in vain. Says whether looking again at once may find more: a slice was over, or a search

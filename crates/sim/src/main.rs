@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
+use anabranch_sim::broker::brakes::Braking;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
@@ -42,6 +43,9 @@ struct Args {
     /// Adds 10^12 to the seeds. From there on all groups have an ordering key, also with --share.
     #[arg(long, conflicts_with_all = ["letters", "placement", "twins"])]
     order_by: bool,
+    /// Runs only seeds in which an operator suspends and limits groups, so many of them.
+    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
+    braked: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
@@ -217,7 +221,7 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let has_all_kinds = args.focus.is_none() && !args.declared;
+    let has_all_kinds = args.focus.is_none() && !args.declared && !args.braked;
     let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
     } else {
@@ -279,6 +283,7 @@ fn story_of(told: Outcome) -> Vec<String> {
 fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let seeds = (args.first..u64::MAX).filter(|seed| args.focus.is_none() || Focus::of(*seed) == args.focus);
     let seeds = seeds.filter(|seed| !args.declared || Declaration::is_in(*seed, args.backend()));
+    let seeds = seeds.filter(|seed| !args.braked || Braking::is_in(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {

@@ -1,6 +1,7 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
+use crate::broker::brakes::Braking;
 use crate::broker::{Intrusion, Settings, Upstream};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
@@ -89,6 +90,7 @@ impl Plan {
         let is_narrow = focus.is_some_and(Focus::is_narrow);
         let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
         let mut broker = draw_broker(rng, has_backlog || focus.is_some());
+        broker.braking = Braking::draw(rng, focus, has_backlog);
         let is_elastic = broker.is_elastic();
         let mut chaos_ms = draw_chaos(rng) + if is_embedded { 0 } else { TAKEOVERS_MS };
         let mut groups = draw_groups(rng, is_elastic, has_backlog.then_some(chaos_ms + BACKLOG_MS));
@@ -315,6 +317,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         queues: Vec::new(),
         compacts: false,
         operator_ms_max: None,
+        braking: Braking::Never,
         intrusion: None,
         focus: None,
         fault: None,

@@ -17,6 +17,7 @@ use anabranch_core::node::Node;
 
 pub use ctx::Ctx;
 
+use crate::broker::brakes::Braking;
 use crate::broker::{Broker, Cluster, Mutant, node_options};
 use crate::calm::Patience;
 use crate::client::Client;
@@ -138,7 +139,7 @@ impl Run {
         oracle.removals.modern_session_ms = plan.broker.session_ms;
         oracle.strangers.is_order_declared = plan.broker.is_declared();
         oracle.replay.ignore_keys(plan.broker.ignores_keys());
-        oracle.batches.may_be_cut = plan.broker.is_elastic();
+        oracle.batches.may_be_cut = plan.broker.is_elastic() || plan.broker.braking != Braking::Never;
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         crate::entity::arrange(seed, &mut plan, &mut oracle);

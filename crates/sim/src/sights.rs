@@ -145,6 +145,10 @@ sights! {
     RecalledAfterRestart: "what had been handed out before a restart was read again",
     OrderedByOperator: "an operator had a partition divided, or its shares flow together",
     GroupPaused: "an operator paused a group, or let it go on",
+    SplitSuspended: "an operator suspended a split group",
+    UnsplitSuspended: "an operator suspended a group without a split",
+    RateLimited: "an operator limited the records a second of a group",
+    SplitCapped: "an operator lowered `elastic.slices.max` of a split group",
     RefusedPaused: "nothing was divided, since an operator had paused the group",
     RefusedBeyondMax: "a share was not divided, since as many members have one as may",
     RefusedWithoutCommits: "a share was not divided, since its owner takes records and does not commit",
@@ -232,6 +236,9 @@ impl Sight {
             self,
             Self::Split
                 | Self::Released
+                | Self::SplitSuspended
+                | Self::RateLimited
+                | Self::SplitCapped
                 | Self::FenceOpened
                 | Self::PlainAgain
                 | Self::RecordsDeleted

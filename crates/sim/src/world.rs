@@ -60,6 +60,8 @@ pub enum Chore {
     Queues,
     /// An operator's orders to the planner.
     Operate,
+    /// An operator's brakes.
+    Brake,
 }
 
 /// The shared part of a run.

@@ -24,6 +24,9 @@ pub(super) struct Args {
     /// Spread every partition evenly over the members before there is a backlog, and keep the split. Help then comes at once, but members always see slice offsets.
     #[arg(long)]
     standing: bool,
+    /// The most members that share one partition. Start with 2 if they share a database or a service; `group limit` changes it.
+    #[arg(long, value_name = "N", value_parser = crate::number::number("a whole number", 1_u32..=4_096))]
+    slices_max: Option<u32>,
     /// For a Kafka Connect sink: its connector.class. One that is never safe is rejected.
     #[arg(long, value_name = "CLASS", value_parser = connector::class)]
     connector: Option<String>,
@@ -43,6 +46,8 @@ struct Declaration<'a> {
     order: &'a str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     standing: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slices_max: Option<u32>,
     vouched_for: Vec<&'static str>,
     dry_run: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,6 +74,7 @@ pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
         mode: MODE,
         order: &args.order,
         standing: args.standing,
+        slices_max: args.slices_max,
         vouched_for: checklist::requirements(&args.order),
         dry_run: args.dry_run,
         connector: args.connector.as_deref(),
@@ -140,6 +146,8 @@ fn store(admin: &Admin, args: &Args) -> Outcome {
     let group = &args.group;
     let mut settings = vec![("elastic.mode", MODE), ("elastic.order", args.order.as_str())];
     settings.extend(args.connector.as_deref().map(|class| (CONNECTOR_KEY, class)));
+    let slices_max = args.slices_max.map(|most| most.to_string());
+    settings.extend(slices_max.as_deref().map(|most| ("elastic.slices.max", most)));
     settings.extend(args.standing.then_some((STANDING_KEY, "true")));
     let changes = Vec::from_iter(settings.into_iter().map(|(name, value)| ConfigChange {
         name: name.to_owned(),
@@ -161,6 +169,7 @@ impl Declaration<'_> {
         lines.extend(checklist::numbered(&self.vouched_for));
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());
+        lines.extend(self.slices_line());
         lines.push(format!(
             "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
         ));
@@ -168,6 +177,13 @@ impl Declaration<'_> {
             "`anabranch group config {id} elastic.mode=off elastic.order=auto` turns splitting off."
         ));
         lines
+    }
+
+    fn slices_line(&self) -> Option<String> {
+        let most = self.slices_max?;
+        Some(format!(
+            "With elastic.slices.max={most}, no more members than that share a partition."
+        ))
     }
 
     fn standing_line(&self) -> Option<String> {
@@ -188,6 +204,7 @@ impl Declaration<'_> {
         lines.extend(checklist::numbered(&self.vouched_for));
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());
+        lines.extend(self.slices_line());
         lines.extend(signs.lines());
         lines.push(format!(
             "In staging, `anabranch group drill {}` puts most items to the test.",

@@ -19,7 +19,7 @@ use crate::time::{format_time_ms, now_ms, parse_time_ms, understood};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The group; it must have no members.
+    /// The group; it must be suspended or have no members.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
     /// A topic, or some partitions of it; may be given several times.
@@ -101,7 +101,10 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     if let Target::Time(ms) = target {
         output::note(&understood(ms), format);
     }
-    let is_share = require_no_members(admin, &args.group)?.is_some_and(|kind| kind == SHARE);
+    let is_share = match require_no_members(admin, &args.group) {
+        Err(_) if splits::has_stopped(admin, url, &args.group) => false,
+        kind => kind?.is_some_and(|kind| kind == SHARE),
+    };
     let committed = if is_share {
         admin
             .share_offsets(&args.group)?
@@ -213,7 +216,7 @@ fn require_no_members(admin: &Admin, group: &str) -> Outcome<Option<String>> {
                 found.state
             );
             Err(Failure::failed(message)
-                .hint("stop its consumers first, and wait for their session timeout if they crashed"))
+                .hint("stop its consumers first, and wait for their session timeout if they crashed; on Anabranch, `anabranch group suspend` is enough"))
         }
         found => Ok(found.map(|found| found.kind)),
     }

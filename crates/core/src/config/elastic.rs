@@ -57,7 +57,7 @@ rows! {
          also splits compacted topics and topics in queue mode. none: as key, but records are independent, so even those of one key \
          go to several members. It applies to a group while no topic that its members subscribe to has auto, and can change while they run.";
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
-        "The most members that share one partition of a group.";
+        "The most members that share one partition of a group. If more do, their slices merge at once.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),
         "The least time between two splits of a topic in one group, in milliseconds. While this is set in no scope, each \
          member also has a cooldown, which doubles with its moves from 5 seconds to 2 minutes, and a budget of revocations.";

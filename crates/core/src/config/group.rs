@@ -2,6 +2,7 @@
 
 use super::ConfigType::{Boolean, Int, String};
 use super::{Check, ConfigKey, elastic, share};
+use crate::group::Brakes;
 
 /// All group keys, in name order.
 pub const KEYS: &[ConfigKey] = &[
@@ -30,6 +31,12 @@ pub const KEYS: &[ConfigKey] = &[
          header:NAME, a JSON field such as value:/account/id or key:/id, a Protobuf field such as value:#1.3, \
          key:payload, or key. Commas separate alternatives. Semicolons separate entries, and TOPIC= limits one to a \
          topic. An entry applies whatever elastic.order is."),
+    ConfigKey::new(Brakes::AHEAD, Int, Some(Brakes::AHEAD_DEFAULT), Check::Between(1_000, 86_400_000),
+        "With elastic.rate.records.per.second: the members may have the records of so many milliseconds delivered and \
+         uncommitted. It bounds what they prefetch during an outage, and must be well above their commit interval."),
+    ConfigKey::new(Brakes::RATE, Int, None, Check::AtLeast(1),
+        "The most records that all members of a consumer group get in a second, as `anabranch group limit` sets it. \
+         While this is not set, there is no limit."),
     share::ORDER,
     share::OUTAGE_LETTERS,
     share::OUTAGE_REJECTIONS,
@@ -45,6 +52,9 @@ pub const KEYS: &[ConfigKey] = &[
          transactional ids end in the names of their partitions is not split."),
     elastic::STEAL_MIN_MS.group,
     elastic::STEAL_MIN_REMAINING.group,
+    ConfigKey::new(Brakes::SUSPENDED, Boolean, Some("false"), Check::Any,
+        "Whether the members of a consumer group stay in it with nothing assigned, as `anabranch group suspend` sets it. \
+         Its offsets can then be reset, and do not expire."),
     elastic::WATCHDOG_COMMIT.group,
     elastic::WATCHDOG_FETCH.group,
     share::LETTER_COPY,

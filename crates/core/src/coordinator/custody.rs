@@ -84,10 +84,12 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether the planner would move work in a group that is passed through.
+    /// Returns whether the planner would move work in a group that is passed through, or the group is to be suspended.
     pub fn is_wanted(&self, group: &str) -> bool {
         let passed = self.model().view(group).passed();
-        passed.is_some_and(|passed| passed.is_wanted)
+        passed.is_some_and(|passed| {
+            passed.is_wanted || (passed.obstacle.is_none() && self.brakes(group).is_suspended)
+        })
     }
 
     /// Returns whether a new classic member with this instance id and assignor would get no partition from Kafka, and a
@@ -172,8 +174,12 @@ impl Coordinator {
     }
 
     /// Returns whether a group is to be Kafka's: it commits in transactions, or its mode is `off` in all its topics.
+    /// A suspended group is not, since Kafka would assign its partitions.
     pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
+        if view.brakes().is_suspended {
+            return false;
+        }
         let names = view.members().flat_map(|state| &state.member.topics);
         let committed = view.state.into_iter().flat_map(|state| state.cursors.keys());
         let mut read = committed

@@ -5,42 +5,14 @@
 
 use super::Coordinator;
 use crate::cursor::{Plain, SliceOffset};
-use crate::group::elastic::{FailingRecord, Screening, SearchLimit, Sent};
+use crate::group::elastic::{FailingRecord, Sent};
 use crate::group::hooks::Rebalance;
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
-use crate::group::{Caller, Effects, PartitionRequest, Topics};
+use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 impl Coordinator {
-    /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
-    /// [`Self::screen_fetch`], which it changes if the Fetch gets nothing.
-    pub fn search_limit(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: PartitionRequest,
-        screening: &mut Screening,
-    ) -> SearchLimit {
-        let at = match *screening {
-            Screening::Serve | Screening::FirstRecord => SliceOffset::from_wire(request.offset),
-            Screening::Redirect(at) => Some(at),
-            _ => None,
-        };
-        let Some(at) = at else { return SearchLimit::All };
-        let (model, elastic) = self.inner.parts_mut();
-        let limit = elastic.search_limit((model, topics), caller, request, at, now.mono_ms);
-        if limit == SearchLimit::Nothing {
-            *screening = super::steering::withhold(caller);
-            match at.slice() {
-                Some(slice) => self.slice_fetched(caller.connection, request.key, slice, request.until_ms),
-                None => elastic.steering.held_back(caller.connection, request.key),
-            }
-        }
-        limit
-    }
-
     /// Returns whether a group with a dead-letter topic reads this topic, and so needs [`Self::search_delivered`].
     pub fn watches_deliveries(&self, topic: TopicId) -> bool {
         self.elastic().dead_letters.watches(topic)
@@ -51,7 +23,7 @@ impl Coordinator {
         self.elastic().letter_totals().next().is_some()
     }
 
-    /// Notes the records that were read at `at`, of an unsplit partition or under a [`SearchLimit::Records`], before the response leaves.
+    /// Notes the records that were read at `at`, of an unsplit partition or under a counted verdict, before the response leaves.
     pub fn search_delivered(
         &mut self,
         topics: &dyn Topics,
@@ -64,7 +36,7 @@ impl Coordinator {
         elastic.search_delivered((model, topics), caller, key, at, sent);
     }
 
-    /// Notes a record that a response has alone under a [`SearchLimit::Records`]. `redriven_for` returns the value of its
+    /// Notes a record that a response has alone under a counted verdict. `redriven_for` returns the value of its
     /// [`REDRIVE_GROUP_HEADER`](crate::share::REDRIVE_GROUP_HEADER); it is called only for the last suspect of a search.
     pub fn suspect_delivered(
         &mut self,

@@ -24,7 +24,7 @@ impl Coordinator {
     /// Adds an event to the history of a group, unless the group is moving between nodes.
     pub fn note(&mut self, now: Now, topics: &dyn Topics, group: &str, event: Event) -> Effects {
         let mut step = Step::new(now, topics);
-        if !self.model().view(group).is_suspended() {
+        if !self.model().view(group).is_changing_shard() {
             self.model_mut().edit(&mut step, group).note(event);
         }
         step.effects
@@ -59,7 +59,7 @@ impl Coordinator {
 
     /// Adds a change of the coordinator to the history of a group with members.
     pub(super) fn note_takeover(&mut self, step: &mut Step<'_>, group: &str, text: &str) {
-        if self.has_members(group) && !self.model().view(group).is_suspended() {
+        if self.has_members(group) && !self.model().view(group).is_changing_shard() {
             self.model_mut().edit(step, group).note_takeover(text);
         }
     }
@@ -98,7 +98,7 @@ impl Coordinator {
     }
 
     fn change_history(&mut self, step: &mut Step<'_>, group: &str, change: HistoryChange) {
-        if !self.model().view(group).is_suspended() {
+        if !self.model().view(group).is_changing_shard() {
             self.model_mut().edit(step, group).change_history(change);
         }
     }

@@ -24,10 +24,13 @@ impl Coordinator {
     /// Plans and assigns for suspended groups again.
     pub fn end_suspension(&mut self, now: Now, topics: &dyn Topics, groups: &BTreeSet<String>) -> Effects {
         self.model_mut().reach.suspended.retain(|id| !groups.contains(id));
-        Effects {
-            plan_soon: true,
-            ..self.topics_changed(now, topics)
+        let mut step = Step::new(now, topics);
+        step.effects = self.topics_changed(now, topics);
+        step.effects.plan_soon = true;
+        for id in groups {
+            self.review_suspension(&mut step, id);
         }
+        step.effects
     }
 
     /// Recovers and suspends the groups of a parcel that was just applied. Their sessions begin after `grace_ms`. The

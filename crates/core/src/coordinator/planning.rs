@@ -219,6 +219,9 @@ impl Coordinator {
         let Some(snapshot) = self.snapshot(&mut step, group, counts) else {
             return (None, step.effects);
         };
+        if self.brakes(group).is_suspended {
+            return (Some(Ordered::default()), step.effects);
+        }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
             let is_drill = elastic.drills.is_in_charge(group.id);
             order.plan(group, (&elastic.control, &elastic.ownership), snapshot, is_drill)
@@ -280,7 +283,10 @@ impl Coordinator {
 
     /// Returns the number of members beyond which a group with a backlog has not become faster, if more were tried.
     pub fn downstream_limit(&self, group: &str) -> Option<u64> {
-        self.elastic().control.downstream_limit(group)
+        let control = &self.elastic().control;
+        control
+            .downstream_limit(group)
+            .or_else(|| control.saturated_at(group))
     }
 
     /// Iterates over how many members the keys of a backlog have work for, in each counted partition of a topic.
@@ -413,6 +419,7 @@ impl Coordinator {
             {
                 elastic.ownership.update_siblings(group, subscriptions.iter());
             }
+            elastic.note_held_back(group.view(), group.now().mono_ms);
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
             snapshot.paused |= elastic.drills.is_in_charge(group.id);

@@ -23,12 +23,7 @@ impl Coordinator {
 
     /// Notes that a quota delays a client's fetches, so that its member is not taken for a stalled one.
     pub fn fetch_throttled(&mut self, now: Now, caller: &Caller) {
-        self.inner
-            .parts_mut()
-            .1
-            .clients
-            .throttled
-            .note(now.mono_ms, caller);
+        self.fetch_delayed(now, caller, 0);
     }
 
     /// Forgets a connection. Call it for every one that closes.
@@ -36,6 +31,9 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(connection);
         elastic.dead_letters.connection_closed(connection);
+        for pacer in elastic.delivery.pacers.values_mut() {
+            pacer.connection_closed(connection);
+        }
         elastic.steering.connection_closed(model, connection);
     }
 
@@ -136,9 +134,7 @@ impl Coordinator {
 
     /// Finds where a Fetch of a slice offset reads. Changes nothing.
     pub fn locate_slice(&self, key: TopicPartition, at: SliceOffset) -> SliceFetch {
-        let elastic = self.elastic();
-        let found = elastic.delivery.locate(self.model(), &elastic.ownership, key, at);
-        elastic.drills.hold_back(self.model(), key, found)
+        self.locate_bounded(key, at).0
     }
 
     /// Returns whether an empty response to a Fetch of a slice has the requested offset as its high watermark, which

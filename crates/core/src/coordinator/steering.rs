@@ -4,10 +4,10 @@ use super::Coordinator;
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::inference::{Ration, Surroundings};
 use crate::elastic::steering::{FetchContext, OffsetLookup, PartitionRequest, Screened, Screening, Steering};
-use crate::group::elastic::{ClientFacts, recognise};
+use crate::group::elastic::{FetchVerdict, Limiter};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
-use crate::group::{Caller, Effects, Topics};
+use crate::group::{Caller, Topics};
 use crate::ids::{Now, Offset};
 
 impl Coordinator {
@@ -17,15 +17,10 @@ impl Coordinator {
         self.elastic().steering.first_fetch(&state.member, key)
     }
 
-    /// Notes one partition of a Fetch, each time before it is read, and carries out a seek that it shows. Locate
-    /// the offset afterwards: the cursor may have changed.
-    pub fn screen_fetch(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: PartitionRequest,
-    ) -> (Screening, Effects) {
+    /// Decides where one partition of a Fetch reads, and carries out a seek that it shows.
+    pub(super) fn screen(&mut self, step: &mut Step<'_>, caller: &Caller, verdict: &mut FetchVerdict) {
+        let topics = step.topics;
+        let request = verdict.request;
         let (topic, partition) = request.key;
         let log = (
             topics.log_start(topic, partition),
@@ -37,12 +32,12 @@ impl Coordinator {
         if request.offset >= log.0 {
             self.inner.parts_mut().1.starts.fetched(caller, request.key);
         }
-        let mut step = Step::new(now, topics);
+
         // After a seek is carried out the request is either in its slice, or has none.
         for _ in 0..2 {
             let (model, elastic) = self.inner.parts_mut();
             let Some(at) = SliceOffset::from_wire(request.offset) else {
-                return (Screening::Serve, step.effects);
+                return;
             };
             let fetch = FetchContext {
                 model,
@@ -52,35 +47,35 @@ impl Coordinator {
                 at,
                 log_start: log.0,
                 log_end: log.1,
-                now_ms: now.mono_ms,
+                now_ms: step.now.mono_ms,
             };
             match elastic.steering.screen(&mut elastic.clients, &fetch) {
-                Screened::Serve => match self.ration(&mut step, caller, request, at) {
-                    Ration::All => return (Screening::Serve, step.effects),
-                    Ration::FirstRecord => return (Screening::FirstRecord, step.effects),
-                    Ration::Nothing => break,
-                },
+                Screened::Serve => return self.ration(step, caller, verdict, at),
                 Screened::Redirect(at) => {
-                    if self.ration(&mut step, caller, request, at) == Ration::Nothing {
-                        break;
-                    }
-                    return (Screening::Redirect(at), step.effects);
+                    verdict.screening = Screening::Redirect(at);
+                    return self.ration(step, caller, verdict, at);
                 }
-                Screened::WholeLog(at) => return (Screening::WholeLog(at), step.effects),
-                Screened::Reject => return (Screening::Reject, step.effects),
+                Screened::WholeLog(at) => {
+                    verdict.screening = Screening::WholeLog(at);
+                    return;
+                }
+                Screened::Reject => {
+                    verdict.screening = Screening::Reject;
+                    return;
+                }
                 Screened::Reassign(reassignment) => {
-                    self.change(&mut step, &reassignment.group, |elastic, group| {
+                    self.change(step, &reassignment.group, |elastic, group| {
                         reassignment.start(group, &mut elastic.ownership)
                     });
                     break;
                 }
                 Screened::Withhold => break,
-                Screened::Steer(steer) => self.change(&mut step, steer.by.group(), |elastic, group| {
+                Screened::Steer(steer) => self.change(step, steer.by.group(), |elastic, group| {
                     Steering::follow(group, &mut elastic.ownership, &steer)
                 }),
             }
         }
-        (withhold(caller), step.effects)
+        verdict.withhold(caller, Limiter::Position);
     }
 
     /// Returns the most records for a response after [`Screening::Serve`], in a group that may be split. With 0 the Fetch
@@ -103,33 +98,35 @@ impl Coordinator {
         control.siblings.lulls.first_read(key, |_| record);
     }
 
-    /// Returns how much a Fetch gets of records that are about to move, or may be split with those of their siblings.
-    fn ration(
-        &mut self,
-        step: &mut Step<'_>,
-        caller: &Caller,
-        request: PartitionRequest,
-        at: SliceOffset,
-    ) -> Ration {
-        let (tp, times) = (request.key, (request.arrived_ms, step.now.mono_ms));
+    /// Limits a Fetch of records that are about to move, or may be split with those of their siblings.
+    fn ration(&mut self, step: &mut Step<'_>, caller: &Caller, verdict: &mut FetchVerdict, at: SliceOffset) {
+        let tp = verdict.request.key;
         let (model, elastic) = self.inner.parts_mut();
-        let is_draining = elastic.is_draining(model, caller, (tp, at), times);
+        if elastic.is_draining(
+            model,
+            caller,
+            (tp, at),
+            (verdict.request.arrived_ms, step.now.mono_ms),
+        ) {
+            return verdict.withhold(caller, Limiter::Draining);
+        }
         let around = Surroundings {
             clients: &elastic.clients,
             ownership: &elastic.ownership,
             topics: step.topics,
             now_ms: step.now.mono_ms,
         };
-        let ration = match is_draining {
-            true => Ration::Nothing,
-            false => elastic
-                .control
-                .ration(model, around, (caller, (tp, at)), &mut step.effects),
-        };
-        if ration == Ration::Nothing && at.slice().is_none() {
-            elastic.steering.held_back(caller.connection, tp);
+        match elastic
+            .control
+            .ration(model, around, (caller, (tp, at)), &mut step.effects)
+        {
+            Ration::Nothing => verdict.withhold(caller, Limiter::Lull),
+            Ration::FirstRecord if verdict.screening == Screening::Serve => {
+                verdict.screening = Screening::FirstRecord;
+                verdict.limiter = Some(Limiter::Lull);
+            }
+            Ration::FirstRecord | Ration::All => {}
         }
-        ration
     }
 
     /// Notes a ListOffsets for the end of a partition, which is the log offset `end`. Returns the offset to respond with.
@@ -180,16 +177,4 @@ impl Coordinator {
             .steering
             .time_found(caller.connection, key, offset);
     }
-}
-
-/// Returns the screening of a Fetch that gets no records for now.
-pub(super) fn withhold(caller: &Caller) -> Screening {
-    let facts = ClientFacts {
-        software: caller.software.clone(),
-        ..ClientFacts::default()
-    };
-    let shows_end = recognise(&facts, &caller.client_id, Some(&[]))
-        .habits()
-        .needs_end_when_empty;
-    Screening::Withhold { shows_end }
 }

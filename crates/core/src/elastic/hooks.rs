@@ -103,7 +103,9 @@ impl Hooks for Elastic {
             || view.is_adopted()
             || view.is_returning()
             || problem.topics.iter().any(|topic| topic.is_queued);
-        if differs_from_kafka {
+        if view.brakes().is_suspended {
+            super::brakes::hold_starts(group, &problem.topics);
+        } else if differs_from_kafka {
             starts::keep_starts(group);
         }
         self.control.plan_soon(group);

@@ -13,6 +13,7 @@
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
+//! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
 //! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
 //! `inference` has the guesses that `group enable` turns off. ARCHITECTURE.md lists those that every group gets.
@@ -25,6 +26,7 @@
 //! The items of this module are the planner's, and those of `gain` and `caveats`, which inform the operator.
 //! The other parts' public types are in [`crate::group::elastic`].
 
+pub(crate) mod brakes;
 mod caveats;
 pub(crate) mod clients;
 pub(crate) mod control;

@@ -26,7 +26,7 @@ use crate::ids::{Now, Offset};
 use crate::limits::{CONNECTION_MEMBERS_MAX, START_LOOKUP_MS};
 
 /// Starts are kept for two rebalance timeouts, one to revoke and one to begin again, and one to two times this long.
-const KEEP_MARGIN_MS: i64 = 60_000;
+pub(super) const KEEP_MARGIN_MS: i64 = 60_000;
 
 /// The owners that are about to look up where to begin. Volatile, with at most one entry for a group and partition.
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ impl<'a> GroupView<'a> {
 }
 
 /// Records what a change of the starts would alter.
-fn record(group: &mut GroupEdit<'_, '_>, mut change: StartsChange) {
+pub(super) fn record(group: &mut GroupEdit<'_, '_>, mut change: StartsChange) {
     let Some(state) = group.view().state.filter(|_| !group.model().reach.keeps_format_5) else {
         return;
     };
@@ -255,7 +255,7 @@ impl StartLookups {
         let view = group.view();
         let Some(state) = view
             .state
-            .filter(|_| view.members().next().is_none() && !self.is_evicting)
+            .filter(|_| view.members().next().is_none() && !self.is_evicting && !view.was_suspended())
         else {
             return;
         };

@@ -70,6 +70,7 @@ pub use assign::Assignor;
 pub(crate) use broker_assigned::{LEAVE_FOR_A_WHILE, Subscriptions};
 pub(crate) use coordinator::GroupCoordinator;
 pub use describe::{ConsumerDescribed, ConsumerMember, Described, DescribedMember, Listed, MemberView};
+pub use model::brakes::{Brakes, RateLimit};
 pub use model::change::GroupChange;
 pub use model::state;
 pub use passed::Observed;
@@ -89,7 +90,9 @@ pub mod elastic {
     };
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
-    pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::delivery::{
+        DeletedRecords, FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead, SliceRecall,
+    };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::inference::GapLimit;
     pub use crate::elastic::skip::NotSkipped;

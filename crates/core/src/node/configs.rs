@@ -235,6 +235,8 @@ impl Node {
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
             self.check_ordering_keys(id, &configs)?;
+            let checked = self.groups.check_brakes(&self.partitions(), id, &configs);
+            checked.map_err(|why| Refused::new(ErrorCode::InvalidConfig, why))?;
         }
         if let Resource::Topic(name) = resource {
             self.check_topic_configs(&configs)?;

@@ -462,6 +462,7 @@ impl Node {
         let configs = self.state.group_configs(group);
         let settings = configs.map(|configs| ConsumerGroupSettings::new(configs, self.layers()));
         self.groups.set_own_settings(group, settings);
+        self.groups.set_brakes(group, configs);
     }
 
     fn refresh_logs(&mut self, concerns: impl Fn(&Topic) -> bool) {

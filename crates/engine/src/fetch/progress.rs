@@ -25,6 +25,7 @@ use crate::journal::Appender;
 use crate::portions::Watched;
 use crate::rights::{Denied, Permissions};
 use crate::slice_fetch::Part;
+use crate::verdicts::ScreenedFetch;
 use crate::{Engine, GroupClock, Outcome};
 
 /// The first and the longest wait for batches that a cache lacks. Their arrival ends it early.
@@ -96,6 +97,8 @@ pub struct Progress {
     look: Look,
     watched: Vec<Watched>,
     looked_ms: u64,
+    /// When a rate limit may allow more than at the latest look.
+    retry_ms: Option<u64>,
     fault: Option<Fault>,
 }
 
@@ -114,6 +117,7 @@ impl Progress {
             look: Look::new(),
             watched: Vec::new(),
             looked_ms: now_ms,
+            retry_ms: None,
             fault: None,
         }
     }
@@ -161,7 +165,7 @@ impl Progress {
         if at.is_draining || Fetch::has_lost_slice(&self.look, &look) {
             (self.deadline_ms, self.load_deadline_ms) = (now_ms, now_ms);
         } else if now_ms < wake_ms && look == self.look {
-            return (Step::Park(wake_ms), outcome);
+            return (self.park(wake_ms), outcome);
         }
         // Until this response, librdkafka reports the end of the slice minus a log offset as its lag.
         if engine.returns_from_slice(at.caller.connection, &look) {
@@ -172,7 +176,7 @@ impl Progress {
         let wait_ms = self.deadline_ms.saturating_sub(now_ms);
         engine.slices_fetched(group_now, at.caller.connection, &self.look, wait_ms);
         let step = if wait_ms > 0 && self.fetch.bytes_min > 0 && self.fetch.finds_nothing(&self.look) {
-            Step::Park(self.deadline_ms)
+            self.park(self.deadline_ms)
         } else if at.bytes_allowed == 0 {
             self.conclude(self.fetch.nothing(&self.look), Verdict::Respond)
         } else {
@@ -221,7 +225,12 @@ impl Progress {
             .permissions
             .and_then(|access| Denied::find(&access, engine.node(), available));
         let allowed = denied.as_ref().map_or(available, |denied| &denied.rest);
-        let (mut look, outcome) = engine.screen_fetch(now, at.caller, allowed, waits);
+        let ScreenedFetch {
+            mut look,
+            outcome,
+            retry_ms,
+        } = engine.screen_fetch_at(now, at.now.mono_ms, at.caller, allowed, waits);
+        self.retry_ms = retry_ms;
         if self.fault == Some(Fault::StrayFetchServed) {
             look = allowed.look(engine.node());
         }
@@ -232,6 +241,10 @@ impl Progress {
             Fetch::read_committed(&mut look);
         }
         (look, outcome)
+    }
+
+    fn park(&self, until_ms: u64) -> Step {
+        Step::Park(until_ms.min(self.retry_ms.unwrap_or(until_ms)))
     }
 
     fn conclude(&mut self, reads: Reads, verdict: Verdict) -> Step {
@@ -275,7 +288,8 @@ impl Progress {
     fn respond(&mut self, reads: Reads, verdict: Verdict, after: Lsn) -> Step {
         if let Verdict::Unloaded = verdict {
             for (seen, want) in self.look.iter_mut().zip(self.fetch.wants()) {
-                if matches!(seen, Ok(seen) if seen.part == Part::Whole && want.offset < seen.end()) {
+                if matches!(seen, Ok(seen) if matches!(seen.part, Part::Whole | Part::First(_)) && want.offset < seen.end())
+                {
                     // Makes every client refresh its metadata and ask again at the same offset.
                     *seen = Err(ErrorCode::NotLeaderOrFollower);
                 }

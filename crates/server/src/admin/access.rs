@@ -147,6 +147,8 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
             _,
             "split" | "merge" | "pause" | "resume" | "enable" | "release" | "drill",
         ] => vec![group(AlterConfigs)],
+        ["groups", _, "brakes"] => vec![group(Describe)],
+        ["groups", _, "suspend" | "continue" | "limit"] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
         ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],
         ["topics", _, "produce"] => vec![topic(Write)],

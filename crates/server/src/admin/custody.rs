@@ -36,17 +36,36 @@ pub(super) async fn custody(
     Ok(Json(of(&broker, &group)?))
 }
 
-/// Stores settings of a group, and waits until they are durable and every node can read them. An empty value deletes.
+/// Sets settings of a group by [`store`]. An empty value deletes.
 async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)]) -> Result<(), Rejection> {
-    let changes = Vec::from_iter(settings.iter().map(|(name, value)| AlterConfig {
+    let settings = Vec::from_iter(
+        settings
+            .iter()
+            .map(|(name, value)| (*name, (!value.is_empty()).then(|| (*value).to_owned()))),
+    );
+    store(broker, group, &settings).await
+}
+
+/// Returns the changes that set these values. `None` deletes a setting.
+pub(super) fn changes_of(settings: &[(&str, Option<String>)]) -> Vec<AlterConfig> {
+    Vec::from_iter(settings.iter().map(|(name, value)| AlterConfig {
         name: (*name).to_owned(),
-        op: if value.is_empty() {
-            AlterOp::Delete
-        } else {
+        op: if value.is_some() {
             AlterOp::Set
+        } else {
+            AlterOp::Delete
         },
-        value: Some((*value).to_owned()),
-    }));
+        value: value.clone(),
+    }))
+}
+
+/// Stores settings of a group, and waits until they are durable and every node can read them.
+pub(super) async fn store(
+    broker: &Arc<Broker>,
+    group: &str,
+    settings: &[(&str, Option<String>)],
+) -> Result<(), Rejection> {
+    let changes = changes_of(settings);
     let refreshed = broker.backend.refresh_settings().await;
     refreshed.map_err(|why| unavailable("unavailable", &why))?;
     let resource = Resource::Group(group.to_owned());
@@ -92,6 +111,12 @@ pub(super) async fn release(
     Json(request): Json<Release>,
 ) -> Result<Json<Custody>, Rejection> {
     let before = of(&broker, &group)?;
+    if broker.with(|core| core.node().groups().brakes(&group).is_suspended) {
+        let text = format!(
+            "group {group:?} is suspended, which Kafka cannot keep up; run `anabranch group continue` first"
+        );
+        return Err(refused(StatusCode::CONFLICT, "suspended", &text).into());
+    }
     configure(&broker, &group, &[("elastic.mode", "off")]).await?;
     if request.force {
         let forced = broker.backend.force_release(&group).await;

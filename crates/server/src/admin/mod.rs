@@ -26,6 +26,7 @@
 //! | `broker_info` | the broker's disk, listeners and settings |
 //! | `checklist` | what an application must fulfil to be split |
 //! | `history` | what has happened to a group, and which member had a record |
+//! | `brakes` | suspending, continuing and limiting a group |
 //! | `drill` | the actions of `group drill` |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
@@ -38,6 +39,7 @@
 
 pub(crate) mod access;
 mod bands;
+mod brakes;
 pub(crate) mod broker_info;
 pub mod checklist;
 mod custody;

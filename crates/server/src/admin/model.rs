@@ -6,6 +6,7 @@
 //!
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
+mod brakes;
 mod broker;
 mod custody;
 mod drill;
@@ -24,6 +25,7 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
+pub use brakes::{GroupBrakes, GroupLimits, NewLimit};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use drill::{DrillMember, DrillRequest, DrillStatus};

@@ -142,7 +142,7 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
     if !described.exists {
         return Err(Box::new(no_group(group)));
     }
-    if !described.members.is_empty() {
+    if !described.members.is_empty() && !node.groups().has_stopped(group) {
         return Err(Box::new(has_members(group)));
     }
     let topic = node.topic_by_name(&order.topic);
@@ -181,8 +181,9 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
 }
 
 fn has_members(group: &str) -> Response {
-    let text =
-        format!("group {group:?} has members, whose next commit would undo the reset; stop them first");
+    let text = format!(
+        "group {group:?} has members, whose next commit would undo the reset; stop them first, or wait for `anabranch group suspend`"
+    );
     refused(StatusCode::CONFLICT, "has-members", &text)
 }
 

@@ -119,6 +119,11 @@ fn operations() -> Vec<Operation> {
         post::<Decisions>("/api/v1/groups/{group}/merge", "Merge the slices of a partition").body::<Order>(),
         post::<Decisions>("/api/v1/groups/{group}/pause", "Pause the planner for a group"),
         post::<Decisions>("/api/v1/groups/{group}/resume", "Resume the planner for a group"),
+        get::<model::GroupBrakes>("/api/v1/groups/{group}/brakes", "The suspension and the limits of a group"),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/suspend", "Start taking all partitions from the members of a group"),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group"),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/limit", "Limit the records a second of a group, or the members of a partition")
+            .body::<model::GroupLimits>(),
         post::<model::Enable>("/api/v1/groups/{group}/enable", "Turn splitting on for a group, and declare its order")
             .body::<model::Enable>(),
         post::<model::Custody>(
@@ -128,7 +133,7 @@ fn operations() -> Vec<Operation> {
         .body::<model::Release>(),
         post::<model::Reset>(
             "/api/v1/groups/{group}/reset",
-            "Reset the committed offsets of a group without members, or show what that would do",
+            "Reset the committed offsets of a group that is suspended or has no members, or show what that would do",
         )
         .body::<model::ResetOrder>(),
         post::<model::DrillStatus>("/api/v1/groups/{group}/drill", "Carry out one action of `anabranch group drill`")

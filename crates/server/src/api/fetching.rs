@@ -116,6 +116,9 @@ pub(crate) async fn run(
             let (reads, has_missed);
             ((reads, has_missed), permit) =
                 read(broker, &limited, progress.look(), client.meter.as_ref()).await;
+            if has_missed {
+                note_throttled_reads(broker, &client, progress.look());
+            }
             step = progress.read_done(&limited, reads, has_missed);
         }
         if let Step::Respond(reads, after) = step {
@@ -147,12 +150,27 @@ fn charge(broker: &Broker, client: &Client, look: &Look, reads: &Reads) -> Durat
     let delay = meter.delay(QuotaKind::ConsumerBytes, size(reads));
     if !delay.is_zero() {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-        broker.with(|core| {
-            let now = core.group_clock.now(broker.clock.now());
-            core.engine.fetch_throttled(now, &client.caller, look, delay_ms);
-        });
+        note_delay(broker, client, look, delay_ms);
     }
     delay
+}
+
+/// Reports a Fetch that waits for batches which a quota keeps the node from reading.
+fn note_throttled_reads(broker: &Broker, client: &Client, look: &Look) {
+    if look
+        .iter()
+        .flatten()
+        .any(|seen| broker.backend.bottleneck(seen.log).is_some())
+    {
+        note_delay(broker, client, look, 0);
+    }
+}
+
+fn note_delay(broker: &Broker, client: &Client, look: &Look, delay_ms: u64) {
+    broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        core.engine.fetch_throttled(now, &client.caller, look, delay_ms);
+    });
 }
 
 /// Takes one step under the lock. A fetch that parks is registered under the same lock.

@@ -1,5 +1,6 @@
 //! Finds out whether the broker, and not its members, limits a group.
 
+use anabranch_core::group::elastic::Limiter;
 use anabranch_core::ids::LogId;
 
 use super::Broker;
@@ -11,6 +12,8 @@ pub(crate) enum Bottleneck {
     KafkaQuota,
     ReadRate,
     Cpu,
+    RateLimit,
+    Quota,
 }
 
 impl Bottleneck {
@@ -20,6 +23,8 @@ impl Bottleneck {
             Self::KafkaQuota => "kafka-quota",
             Self::ReadRate => "read-rate",
             Self::Cpu => "cpu",
+            Self::RateLimit => "rate-limit",
+            Self::Quota => "quota",
         }
     }
 }
@@ -44,7 +49,12 @@ impl From<Progress<'_>> for PartitionLag {
 impl Broker {
     /// Returns what holds up a quarter or more of a group's lag. A member may work through one partition at a time, so
     /// not all of them need have waited.
-    pub(crate) fn bottleneck(&self, lags: impl IntoIterator<Item = PartitionLag>) -> Option<Bottleneck> {
+    /// `limiter` is what the coordinator has seen hold the group back.
+    pub(crate) fn bottleneck(
+        &self,
+        limiter: Option<Limiter>,
+        lags: impl IntoIterator<Item = PartitionLag>,
+    ) -> Option<Bottleneck> {
         let cpu = self.scan_pool.is_saturated().then_some(Bottleneck::Cpu);
         let mut total = 0_u64;
         let mut held_up = 0_u64;
@@ -57,6 +67,11 @@ impl Broker {
                 largest = largest.max(Some((lag.records, cause)));
             }
         }
-        largest.filter(|_| held_up >= total / 4).map(|(_, cause)| cause)
+        let of_reads = largest.filter(|_| held_up >= total / 4).map(|(_, cause)| cause);
+        match limiter.filter(|_| total > 0) {
+            Some(Limiter::Rate) => Some(Bottleneck::RateLimit),
+            Some(Limiter::Quota) => of_reads.or(Some(Bottleneck::Quota)),
+            _ => of_reads,
+        }
     }
 }

@@ -18,8 +18,9 @@ rows! {
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
     UNPROCESSED: Gauge "anabranch_group_unprocessed_records" ["consumergroup", "topic"] "The lag without the records that faster slices have committed; for split partitions an estimate, by how their records were last seen to be spread over the slots";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a slice of one";
-    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set; 0 if there is nothing to read";
-    BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of a `kafka-quota`, its own `read-rate` or its `cpu`; else absent";
+    DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set, and as many while it is suspended; 0 if there is nothing to read";
+    BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of the group's `rate-limit`, its members' `quota`, a `kafka-quota`, its own `read-rate` or its `cpu`; else absent";
+    SUSPENDED: Gauge "anabranch_group_suspended" ["consumergroup"] "1 while an operator has suspended the group; else absent";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
     GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
@@ -38,7 +39,7 @@ pub(super) fn find_bottlenecks(broker: &Broker, scrape: &Scrape, outlook: &mut O
             records: place.lag.unsigned_abs(),
             is_split: place.division.is_some(),
         });
-        if let Some(cause) = broker.bottleneck(lags) {
+        if let Some(cause) = broker.bottleneck(group.limiter, lags) {
             outlook.note_bottleneck(group, cause);
         }
     }
@@ -56,6 +57,13 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let of_group = |group: &Group| vec![group.id.clone()];
     let gains = || scrape.gains.iter();
     vec![
+        SUSPENDED.with(
+            scrape
+                .groups
+                .iter()
+                .filter(|group| group.brakes.is_suspended)
+                .map(|group| (of_group(group), level(1))),
+        ),
         MEMBERS.with(
             scrape
                 .groups

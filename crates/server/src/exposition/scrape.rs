@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Divided};
 use anabranch_core::elastic::{Gain, Totals};
-use anabranch_core::group::Topics;
+use anabranch_core::group::elastic::Limiter;
+use anabranch_core::group::{Brakes, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
 use anabranch_core::node::is_internal;
 use anabranch_core::node::{Node, Partitions};
@@ -56,6 +57,9 @@ pub(super) struct Group {
     pub(super) id: String,
     pub(super) members: usize,
     pub(super) stalled_members: usize,
+    pub(super) brakes: Brakes,
+    /// What the broker holds it back by.
+    pub(super) limiter: Option<Limiter>,
     /// When its last member left, in milliseconds since 1970; `None` if that is not known.
     pub(super) empty_since_ms: Option<i64>,
     /// Members that hold no partition; `None` where a client assigns them and the broker does not know.
@@ -87,6 +91,8 @@ pub(super) struct Place {
     pub(super) slot_lags: Vec<SlotLag>,
     /// The slots of stalled members.
     pub(super) stalled: Option<Box<SlotSet>>,
+    /// Whether all its readers only wait for the rate limit.
+    pub(super) awaits_turn: bool,
 }
 
 /// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
@@ -144,6 +150,7 @@ impl Scrape {
             self.groups.insert(
                 index,
                 Group {
+                    brakes: node.groups().brakes(&id),
                     id,
                     idle: Some(0),
                     ..Group::default()
@@ -186,6 +193,8 @@ impl Scrape {
                 idle: idle.sum(),
                 empty_since_ms: state.empty_since_ms,
                 member_per_s: node.groups().member_rate(id),
+                brakes: node.groups().brakes(id),
+                limiter: node.groups().group_limiter(now, id),
                 ..Group::default()
             });
         }
@@ -207,7 +216,11 @@ impl Scrape {
         position.cursor = last.filter(|_| cursors == work);
         let keys = (from, position.cursor.map_or(Unbounded, Included));
         for progress in progress::of(node, &group.id, keys) {
-            let place = place(node, &group.id, progress);
+            let waiting =
+                node.groups()
+                    .awaiting_turn(now, &group.id, (progress.topic.id, progress.partition));
+            let mut place = place(node, &group.id, progress);
+            place.awaits_turn = waiting.len() >= place.division.map_or(1, |(holders, _)| holders.max(1));
             done += place.slot_lags.len() * GROUP_UNITS;
             group.places.push(place);
         }
@@ -301,6 +314,7 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         division: progress.split.map(division),
         slot_lags: slot_lags(node, group, &progress),
         stalled: None,
+        awaits_turn: false,
     }
 }
 

@@ -165,7 +165,9 @@ impl Trends {
                 let counts = split_log.and_then(|log| before.counts.remove(&log));
                 let before = before.places.get(&key).copied();
                 let mut one = OfPlace::after(before, sampled_ms, place, &timestamp);
-                if place.lag > 0 {
+                if group.brakes.is_suspended || place.awaits_turn {
+                    one.stall = None;
+                } else if place.lag > 0 {
                     one.stall = StallClock::after(one.stall, now.mono_ms, group, has_emptied);
                 }
                 let seen = outlook.topics.entry((group.id.clone(), key.0.clone()));
@@ -383,6 +385,9 @@ impl Speed {
         if group.places.is_empty() {
             return None;
         }
+        if group.brakes.is_suspended {
+            return Some(group.members as u64);
+        }
         let lag = group
             .places
             .iter()
@@ -406,7 +411,14 @@ impl Speed {
                 let useful = movable
                     .members_needed()
                     .saturating_add(group.stalled_members as u64);
-                all.members_needed().min(useful.max(group.members as u64))
+                // One more than the limit keeps busy, since keys do not spread evenly.
+                let for_limit = group
+                    .brakes
+                    .records_per_second()
+                    .map_or(f64::MAX, |rate| (rate as f64 / member_per_s).ceil() + 1.0);
+                all.members_needed()
+                    .min(useful.max(group.members as u64))
+                    .min(for_limit as u64)
             }
             None => group.members as u64,
         };

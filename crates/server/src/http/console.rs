@@ -74,6 +74,7 @@ static FILES: &[File] = files! {
     "/console/lib/table.js" SCRIPT "lib/table.js";
     "/console/lib/upstream.js" SCRIPT "lib/upstream.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
+    "/console/views/brakes.js" SCRIPT "views/brakes.js";
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/checklist.js" SCRIPT "views/checklist.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";

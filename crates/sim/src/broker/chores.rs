@@ -52,6 +52,7 @@ impl Process {
             Chore::Plan if self.is_planned_later(ctx) => return false,
             Chore::Plan => self.plan(ctx, life),
             Chore::Queues => self.count_queues(ctx, life),
+            Chore::Brake => self.brake(ctx, life, settings.braking),
             Chore::Operate => match settings.operator_ms_max {
                 Some(pause_ms_max) => self.operate(ctx, life, pause_ms_max),
                 None => return false,

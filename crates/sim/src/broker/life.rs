@@ -217,6 +217,7 @@ impl Broker {
         for (chore, ms) in chores.into_iter().chain(operator) {
             ctx.world.after_ms(ms, Event::Broker(self.life, chore));
         }
+        self.settings.braking.schedule(ctx, self.life);
         process.resume(ctx);
         if self.settings.compacts {
             process.start_cleaning(ctx, self.life);

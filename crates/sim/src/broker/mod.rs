@@ -9,6 +9,7 @@
 //!         at moments that chance chooses                       net --> client
 //! ```
 
+pub mod brakes;
 mod chores;
 mod cleaning;
 mod fetch;
@@ -79,6 +80,8 @@ pub struct Settings {
     pub compacts: bool,
     /// An operator gives orders to the planner, so many milliseconds apart at most.
     pub operator_ms_max: Option<u64>,
+    /// Whether an operator sets brakes.
+    pub braking: brakes::Braking,
     /// Whether ACLs are on, and a principal without rights on groups repeats the requests of others.
     pub intrusion: Option<Intrusion>,
     /// What the run is arranged for.
@@ -238,8 +241,10 @@ impl Broker {
     /// Nobody gives orders any more, and no request to Kafka fails.
     pub fn leave_alone(&mut self) {
         self.settings.operator_ms_max = None;
+        self.settings.braking.calm();
         if let Some(cluster) = &mut self.cluster {
             (cluster.is_calm, cluster.settings.operator_ms_max) = (true, None);
+            cluster.settings.braking.calm();
         }
     }
 

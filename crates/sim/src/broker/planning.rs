@@ -156,6 +156,8 @@ impl Process {
                 ctx.oracle.exemptions.note(Exemption::PauseCancelled);
             } else if self.is_split_switched_off(&key) {
                 ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
+            } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
+                ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
             } else if ctx.oracle.strangers.is_order_declared {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderDeclaration);
             } else {

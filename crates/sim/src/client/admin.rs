@@ -145,7 +145,8 @@ impl Admin {
         }
         let deserted = |group: &&String| {
             let found = ctx.oracle.replay.groups().groups().get(*group);
-            found.is_some_and(|group| group.is_empty() && !group.cursors.is_empty())
+            let is_suspended = ctx.oracle.suspended.contains(*group);
+            found.is_some_and(|group| (group.is_empty() || is_suspended) && !group.cursors.is_empty())
         };
         if let Some(group) = self.groups.iter().find(deserted).cloned()
             && ctx.world.rng.percent(30)

@@ -162,6 +162,8 @@ const STEADY: &str = "a reader sees every record once, in the order of offsets";
 #[derive(Debug)]
 #[expect(missing_docs, reason = "each field is the oracle of the module of its name")]
 pub struct Oracles {
+    /// The groups that an operator has asked to suspend.
+    pub suspended: std::collections::BTreeSet<String>,
     pub batches: batches::Batches,
     pub ledger: ledger::Ledger,
     pub agreement: agreement::Agreement,
@@ -228,6 +230,7 @@ impl Oracles {
     pub fn new(node: Node) -> Self {
         Self {
             batches: batches::Batches::default(),
+            suspended: Default::default(),
             ledger: ledger::Ledger::default(),
             agreement: agreement::Agreement::default(),
             durability: durability::Durability::default(),

@@ -90,7 +90,11 @@ impl Causes<'_> {
         let cause = if at == NONE {
             self.may_delete.then_some(Exemption::EndForDeletion)
         } else if self.rewinds.take_reset(key, at) {
-            Some(Exemption::EndForTool)
+            Some(if self.may_delete {
+                Exemption::EndForTool
+            } else {
+                Exemption::EndForRewind
+            })
         } else {
             // A record that is passed over lies below those that come again, and is found first.
             self.must_end

@@ -100,6 +100,11 @@ impl Rewinds {
         self.of_tools.push((key, offset));
     }
 
+    /// Returns whether a tool is committing this offset.
+    pub(super) fn is_reset_to(&self, key: &Key, offset: i64) -> bool {
+        self.of_tools.iter().any(|(of, to)| of == key && *to == offset)
+    }
+
     /// Uses up a tool's commit of an offset. Returns whether there was one.
     pub fn take_reset(&mut self, key: &Key, offset: i64) -> bool {
         let found = self

@@ -68,8 +68,13 @@ impl Rising {
 
     /// Notes that a partition had to get log offsets again. That excuses the next record of each member.
     pub fn had_to_unsplit(&mut self, key: &Key) {
+        self.excuse(key, Exemption::FallAfterEnd);
+    }
+
+    /// Excuses the next record of each member in a partition.
+    pub(super) fn excuse(&mut self, key: &Key, exemption: Exemption) {
         for (_, last) in self.last.iter_mut().filter(|((_, of), _)| of == key) {
-            last.excuse = Some(Exemption::FallAfterEnd);
+            last.excuse = Some(exemption);
         }
     }
 

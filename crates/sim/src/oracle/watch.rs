@@ -266,6 +266,16 @@ impl Watch<'_> {
         } else {
             self.marks.is_marked(&key.0).then_some(Exemption::EndForMark)
         };
+        let has_members = !node.groups().groups()[&key.0].is_empty();
+        if is_unsplit
+            && has_members
+            && self
+                .commits
+                .rewinds
+                .is_reset_to(key, cursor.outside_view(None).offset)
+        {
+            self.rising.excuse(key, Exemption::FallAfterRewind);
+        }
         let mut causes = Causes {
             rewinds: &mut self.commits.rewinds,
             must_end,

@@ -77,9 +77,10 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Returns whether the group has members here, or is about to.
+    /// Returns whether the group has members here, is about to, or is suspended: Kafka would then let members work.
     pub(super) fn is_in_use(&self, shard: &Shard<impl Host>, group: &str) -> bool {
-        self.expects_join(shard.now()) || shard.read(|node| node.groups().has_members(group))
+        self.expects_join(shard.now())
+            || shard.read(|node| node.groups().has_members(group) || node.groups().brakes(group).is_suspended)
     }
 
     pub(super) fn expects_join(&self, now: Instant) -> bool {

@@ -1,7 +1,7 @@
-//! What a reset asks the broker about split partitions.
+//! What a reset asks the broker about split partitions and suspended groups.
 
 use super::{Step, Target};
-use crate::client::{AdminUrl, TopicPartition};
+use crate::client::{Admin, AdminUrl, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format};
 
@@ -57,4 +57,13 @@ pub(super) fn plan_splits(
         step.is_estimate = planned.is_estimate;
     }
     Ok(())
+}
+
+/// Returns whether a group is known to be suspended, with no member at work. The broker checks that again at the commit.
+pub(super) fn has_stopped(admin: &Admin, url: &AdminUrl, group: &str) -> bool {
+    matches!(admin.instance(), Ok(Some(_)))
+        && url
+            .open()
+            .and_then(|api| api.brakes(group))
+            .is_ok_and(|brakes| brakes.stopped)
 }

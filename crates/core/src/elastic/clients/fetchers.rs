@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::Clients;
 use crate::cursor::{ChainState, SliceId, SliceOffset};
 use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::Member;
 use crate::group::{Caller, Connection};
 
 impl Clients {
@@ -23,16 +24,19 @@ impl Clients {
             }
             (None, None) => {
                 let owner = &group.member(group.owners(tp)?.first()?)?.member;
-                // Some clients name their software on their first connection only.
-                let is_like = owner.client_id == caller.client_id
-                    && owner.client_host == caller.host
-                    && self
-                        .software(caller)
-                        .is_none_or(|software| owner.client.software == Some(software));
-                is_like.then_some(owner.member_id.as_str())
+                self.is_like(owner, caller).then_some(owner.member_id.as_str())
             }
             (Some(_), None) | (None, Some(_)) => None,
         }
+    }
+
+    /// Returns whether a request has the client id, address and library of a member.
+    pub(in crate::elastic) fn is_like(&self, member: &Member, caller: &Caller) -> bool {
+        // Some clients name their software on their first connection only.
+        super::is_same_client(member, caller)
+            && self
+                .software(caller)
+                .is_none_or(|software| member.client.software == Some(software))
     }
 
     /// Returns whether a connection has ever fetched a slice.

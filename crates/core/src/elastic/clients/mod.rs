@@ -357,7 +357,7 @@ impl Clients {
 
     /// Returns whether a member is bound to an open connection. A dead one is not, although it stays a member
     /// until its session expires.
-    pub(super) fn is_connected(&self, group: &str, member_id: &str) -> bool {
+    pub(crate) fn is_connected(&self, group: &str, member_id: &str) -> bool {
         self.connection_counts
             .contains_key(&(group.to_owned(), member_id.to_owned()))
     }

@@ -17,14 +17,18 @@ pub(crate) struct Throttled {
 }
 
 impl Throttled {
-    pub(crate) fn note(&mut self, now_ms: u64, caller: &Caller) {
+    pub(crate) fn note(&mut self, now_ms: u64, caller: &Caller, delay_ms: u64) {
         if now_ms >= self.swept_ms.saturating_add(COUNTS_MS) {
             self.until_ms.retain(|_, until_ms| *until_ms > now_ms);
             self.swept_ms = now_ms;
         }
         let key = key(&caller.host, &caller.client_id);
         if self.until_ms.len() < CONNECTIONS_KNOWN_MAX || self.until_ms.contains_key(&key) {
-            self.until_ms.insert(key, now_ms.saturating_add(COUNTS_MS));
+            let until_ms = self.until_ms.entry(key).or_default();
+            *until_ms = now_ms
+                .saturating_add(delay_ms)
+                .saturating_add(COUNTS_MS)
+                .max(*until_ms);
         }
     }
 

@@ -244,6 +244,11 @@ impl Control {
         state.throughput.limit()
     }
 
+    /// Returns a number of members that are no faster than the owners were before the split.
+    pub(crate) fn saturated_at(&self, group: &str) -> Option<u64> {
+        self.groups.get(group)?.throughput.saturated_at()
+    }
+
     /// Returns those decisions of a planning round that may be applied.
     pub(crate) fn admit(
         &mut self,
@@ -402,7 +407,9 @@ impl Control {
 
 /// Returns whether the planner watches a group: a broker-assigned one with several members or a split.
 pub(crate) fn is_watched(group: GroupView<'_>, ownership: &Ownership) -> bool {
-    let consumer = group.consumer().filter(|_| !group.is_suspended());
+    let consumer = group
+        .consumer()
+        .filter(|_| !group.is_changing_shard() && !group.brakes().is_suspended);
     consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(group, ownership))
 }
 

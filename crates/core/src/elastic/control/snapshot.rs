@@ -102,16 +102,14 @@ impl Control {
                 }
                 state => state,
             };
-            let host = &member.member.client_host;
             let work = Work {
-                has_unsplit_records: load.work.has_unsplit_records
-                    && !clients
-                        .throttled
-                        .includes(now.mono_ms, host, &member.member.client_id),
                 batch_records,
                 ..load.work
             };
             let estimator = delivery.observe_member(now.mono_ms, view.id, &id, state, work);
+            // The size of a backlog is no reason for a split if the broker sets the pace.
+            let is_paced = view.brakes().rate.is_some() || estimator.is_held_back(now.mono_ms);
+            let unwatched = if is_paced { 0 } else { load.unwatched };
             let member = MemberView {
                 state,
                 since_ms: estimator.state_since_ms(),
@@ -125,7 +123,7 @@ impl Control {
                 commits: estimator.commits(),
                 uncommitted_ms: estimator.uncommitted_since_ms(),
                 progress: Progress {
-                    unwatched_records: Some(load.unwatched.min(estimator.unprocessed_max())),
+                    unwatched_records: Some(unwatched.min(estimator.unprocessed_max())),
                     undelivered_records: load.undelivered,
                     ..estimator.progress(now.mono_ms, work)
                 },

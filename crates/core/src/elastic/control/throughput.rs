@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::elastic::{MemberState, Snapshot};
+use crate::elastic::{MemberState, MemberView, Reading, Snapshot};
 
 /// The least time and the fewest records that show the throughput of a group.
 const WINDOW_MS: u64 = 15_000;
@@ -24,6 +24,75 @@ struct Level {
     per_s: f64,
 }
 
+/// The members of a new split have so many milliseconds to show that they are behind.
+const BASELINE_KEPT_MS: u64 = 60_000;
+
+/// What the owners of a backlog did before its split. Members that were idle before get their slices at once, so no
+/// window may have shown that. It can rest on few records, and so only bears on advice, never on a move.
+#[derive(Clone, Copy, Debug)]
+struct Baseline {
+    level: Level,
+    /// When a member was last behind, and when the group was last as fast as `level`.
+    behind_ms: u64,
+    matched_ms: u64,
+    /// The fewest members that have been no faster than that, although they were clearly more.
+    saturated_at: Option<u64>,
+}
+
+impl Baseline {
+    /// Returns `None` unless each partition has one reader, and the speed of all members with a backlog is known.
+    fn of(snapshot: &Snapshot) -> Option<Self> {
+        let mut partitions = snapshot
+            .topics
+            .values()
+            .flat_map(|topic| topic.partitions.values());
+        if partitions.any(|one| one.awaits_yield || matches!(&one.reading, Reading::Divided(split) if split.shares.len() != 1 || split.has_loose())) { return None; }
+        let mut level = Level {
+            members: 0.0,
+            per_s: 0.0,
+        };
+        for member in snapshot.members.values().filter(|member| is_working(member)) {
+            level.members += 1.0;
+            level.per_s += 1e6 / member.progress.record_us?.max(1) as f64;
+        }
+        let now_ms = snapshot.now.mono_ms;
+        (level.members > 0.0).then_some(Self {
+            level,
+            behind_ms: now_ms,
+            matched_ms: now_ms,
+            saturated_at: None,
+        })
+    }
+
+    /// Compares a window with it. Returns `None` once more members have proved faster, or the work has changed for long.
+    fn compare(mut self, level: Level, now_ms: u64) -> Option<Self> {
+        if level.per_s * GAIN_MIN >= self.level.per_s {
+            self.matched_ms = now_ms;
+        }
+        if level.members >= self.level.members * MORE_MEMBERS {
+            let members = level.members.round() as u64;
+            self.saturated_at =
+                (!level.gains_on(self.level)).then(|| members.min(self.saturated_at.unwrap_or(members)));
+        }
+        (level.per_s < self.level.per_s * MORE_MEMBERS && now_ms.saturating_sub(self.matched_ms) < LIMIT_MS)
+            .then_some(self)
+    }
+}
+
+impl Level {
+    /// Returns whether this is clearly faster than `other`. Each further step of members must show its own gain.
+    fn gains_on(self, other: Self) -> bool {
+        let steps = (self.members / other.members.max(1.0)).log(MORE_MEMBERS).max(1.0);
+        self.per_s >= other.per_s * GAIN_MIN.powf(steps)
+    }
+}
+
+/// Returns whether a member is at work on a backlog.
+fn is_working(member: &MemberView) -> bool {
+    member.state == MemberState::Busy
+        && (member.progress.is_behind || member.progress.has_lag || member.commits.seen == 0)
+}
+
 /// The milliseconds that each member has worked, and the records that it has processed in them.
 type Worked = BTreeMap<String, (u64, u64)>;
 
@@ -38,25 +107,33 @@ pub(super) struct Throughput {
     /// The fewest members that were as fast as any number has been.
     best: Option<Level>,
     limited_since_ms: Option<u64>,
+    baseline: Option<Baseline>,
 }
 
 impl Throughput {
     pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         let now_ms = snapshot.now.mono_ms;
         let is_old = |since_ms: u64| now_ms.saturating_sub(since_ms) >= LIMIT_MS;
-        if !snapshot.members.values().any(|member| member.progress.is_behind)
-            || self.limited_since_ms.is_some_and(is_old)
-        {
-            *self = Self::default();
+        let is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
+        self.baseline
+            .take_if(|baseline| now_ms.saturating_sub(baseline.behind_ms) >= BASELINE_KEPT_MS);
+        if let Some(baseline) = self.baseline.as_mut().filter(|_| is_behind) {
+            baseline.behind_ms = now_ms;
+        }
+        self.baseline = Baseline::of(snapshot).or(self.baseline);
+        if !is_behind || self.limited_since_ms.is_some_and(is_old) {
+            *self = Self {
+                baseline: self.baseline,
+                ..Self::default()
+            };
             return;
         }
         let Some(level) = self.end_window(snapshot) else {
             return;
         };
         let best = *self.best.get_or_insert(level);
-        // Each further step of members must show its own gain.
-        let steps = (level.members / best.members.max(1.0)).log(MORE_MEMBERS).max(1.0);
-        if level.per_s >= best.per_s * GAIN_MIN.powf(steps) {
+        self.baseline = self.baseline.and_then(|baseline| baseline.compare(level, now_ms));
+        if level.gains_on(best) {
             (self.best, self.limited_since_ms) = (Some(level), None);
         } else if level.members >= best.members.max(1.0) * MORE_MEMBERS {
             self.limited_since_ms.get_or_insert(now_ms);
@@ -81,10 +158,7 @@ impl Throughput {
                 worked().map(|(id, worked)| (id.clone(), worked)).collect(),
             )
         };
-        let working = snapshot.members.values().filter(|member| {
-            member.state == MemberState::Busy
-                && (member.progress.is_behind || member.progress.has_lag || member.commits.seen == 0)
-        });
+        let working = snapshot.members.values().filter(|member| is_working(member));
         self.working += working.count() as u64;
         self.rounds += 1;
         let (since_ms, before) = self.window.get_or_insert_with(begin);
@@ -106,6 +180,11 @@ impl Throughput {
             members,
             per_s: members * records as f64 * 1e3 / ms.max(1) as f64,
         })
+    }
+
+    /// Returns a number of members that are no faster than the owners were before the split.
+    pub(super) fn saturated_at(&self) -> Option<u64> {
+        self.baseline?.saturated_at
     }
 
     /// Returns the number of members beyond which the group has not become faster.
@@ -182,6 +261,22 @@ mod tests {
         let mut group = Group::default();
         let limits = [2, 3, 4, 5, 6].map(|members| group.run(16, members, 60));
         assert_eq!(limits[4], Some(2));
+    }
+
+    #[test]
+    fn the_owners_speed_before_a_split_shows_a_limit_for_as_long_as_it_lasts() {
+        for (per_s, saturated_at) in [(12, Some(6)), (36, None)] {
+            let mut group = Group::default();
+            group.run(1, 2, 12);
+            for member in group.snapshot.members.values_mut() {
+                member.progress.record_us = Some(166_000);
+            }
+            group.run(1, 2, 12);
+            // No member is behind while the owners revoke.
+            group.run(5, 0, 0);
+            assert_eq!(group.run(1_000, 6, per_s), None);
+            assert_eq!(group.throughput.saturated_at(), saturated_at);
+        }
     }
 
     #[test]

@@ -136,7 +136,7 @@ impl Elastic {
                 .of(id)
                 .iter()
                 .any(|search| search.limits(now_ms))
-                && let SliceFetch::Read(slice) = self.delivery.locate(model, &self.ownership, tp, at)
+                && let (SliceFetch::Read(slice), _) = self.delivery.locate(model, &self.ownership, tp, at)
                 && let Some((split, live)) = self.ownership.split(cursors.group, tp)
             {
                 let (plan, from) = (&slice.plan, slice.plan.scan_from.max(*log().start()));

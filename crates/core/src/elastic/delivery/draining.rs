@@ -121,7 +121,10 @@ fn wait_ms(interval_ms: u64, work_ms: Option<u64>) -> u64 {
 /// Iterates over the partitions that their owners have to yield, each with that member's id.
 fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> {
     let shared = group.consumer().into_iter().flat_map(|consumer| &consumer.shared);
-    let returning = group.consumer().filter(|_| group.is_returning()).into_iter();
+    let returning = group
+        .consumer()
+        .filter(|_| group.is_returning() || group.brakes().is_suspended)
+        .into_iter();
     let owned = returning.flat_map(|consumer| &consumer.owners);
     let all = owned.flat_map(|(tp, owners)| owners.iter().map(|id| (*tp, id.as_str())));
     all.filter(move |(_, id)| group.must_revoke_all(id))
@@ -218,7 +221,8 @@ impl Elastic {
                 return false;
             };
             let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
-            let is_yielded = sharing == Some(&Sharing::Yields) || group.is_returning();
+            let is_yielded =
+                sharing == Some(&Sharing::Yields) || group.is_returning() || group.brakes().is_suspended;
             waits
                 .get_mut(member_id)
                 .filter(|_| is_yielded)

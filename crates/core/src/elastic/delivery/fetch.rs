@@ -1,7 +1,7 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
 use super::slow_records::Portion;
-use super::{Delivery, GapLimit};
+use super::{Delivery, GapLimit, Limiter};
 use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
@@ -49,44 +49,33 @@ pub struct SliceRecall {
 }
 
 impl Delivery {
-    /// Finds where a Fetch of a slice offset reads. Changes nothing.
+    /// Finds where a Fetch of a slice offset reads, and what bounds that read. Changes nothing.
     pub(crate) fn locate(
         &self,
         model: &Model,
         ownership: &Ownership,
         tp: TopicPartition,
         at: SliceOffset,
-    ) -> SliceFetch {
+    ) -> (SliceFetch, Limiter) {
         let (Some(id), Some(pool)) = (at.slice(), model.slice_ids(tp)) else {
-            return SliceFetch::Unknown;
+            return (SliceFetch::Unknown, Limiter::Position);
         };
         let group = match pool.get(id) {
-            None => return SliceFetch::Unknown,
-            Some(IdUse::Retired { .. }) => return SliceFetch::Silent,
+            None => return (SliceFetch::Unknown, Limiter::Position),
+            Some(IdUse::Retired { .. }) => return (SliceFetch::Silent, Limiter::Position),
             Some(IdUse::Taken { group }) => model.view(group),
         };
         let Some(split) = group.split_cursor(tp) else {
-            return SliceFetch::Silent;
+            return (SliceFetch::Silent, Limiter::Position);
         };
         ownership.positions(group).with_live(tp, |live| {
             let Found::Read(mut plan) = split.locate(live, id, at.offset()) else {
-                return SliceFetch::Silent;
+                return (SliceFetch::Silent, Limiter::Position);
             };
             if let Some(skipped) = group.skipped(tp) {
                 plan.sieve.leave_out(skipped.range(plan.from..).copied());
             }
-            let (records_max, until, gap_limit) = self.bounds(group, tp, (split, live), &plan);
-            let read = Box::new(SliceRead {
-                group: group.id.to_owned(),
-                plan,
-                records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
-                until,
-                gap_limit,
-            });
-            match records_max {
-                0 => SliceFetch::Full(read),
-                _ => SliceFetch::Read(read),
-            }
+            self.bounded(group, tp, (split, live), plan)
         })
     }
 
@@ -139,23 +128,23 @@ impl Delivery {
         Ok(reserved)
     }
 
-    /// Returns the most records that a read may return, the offset below which it must end, and its limit of gaps.
+    /// Returns a read with its bounds, and the limiter that has set them.
     ///
     /// Records that the member was sent before do not count against it: the response was lost, or the client went
     /// back.
-    fn bounds(
+    fn bounded(
         &self,
         group: GroupView<'_>,
         tp: TopicPartition,
         (split, live): (&Divided, &Live),
-        plan: &ReadPlan,
-    ) -> (u64, Option<Offset>, Option<GapLimit>) {
+        plan: ReadPlan,
+    ) -> (SliceFetch, Limiter) {
         // The limit keeps short what a stall at a gap repeats, and that ends no split with transactions.
         let (may_stall, group) = (!group.has_transactional_slices(), group.id);
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let pace = self.estimators.pace(group, member_id);
         let flow = self.flows.get_or_initial(group, tp, member_id, pace);
-        let is_repeated = split.is_repeated(live, plan);
+        let is_repeated = split.is_repeated(live, &plan);
         let outstanding = match is_repeated {
             true => 0,
             false => split.outstanding(live, plan.chain),
@@ -165,14 +154,25 @@ impl Delivery {
         let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
         let portion = self
             .suspects
-            .portion((group, tp), plan, pace.steady_interval_ms(), is_uncommitted);
+            .portion((group, tp), &plan, pace.steady_interval_ms(), is_uncommitted);
         let interval_ms = pace.interval_ms.filter(|_| may_stall && !is_repeated);
-        let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);
-        match portion {
-            _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, gap_limit),
-            Portion::Nothing => (0, None, gap_limit),
-            Portion::Until(until) => (room, Some(until), gap_limit),
-            Portion::All => (room, None, gap_limit),
+        let gap_limit = self.gaps.limit((group, tp), (split, live), &plan, interval_ms);
+        let (records_max, until, limiter) = match portion {
+            _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, Limiter::Gaps),
+            Portion::Nothing => (0, None, Limiter::SlowRecord),
+            Portion::Until(until) => (room, Some(until), Limiter::SlowRecord),
+            Portion::All => (room, None, Limiter::Window),
+        };
+        let read = Box::new(SliceRead {
+            group: group.to_owned(),
+            plan,
+            records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
+            until,
+            gap_limit,
+        });
+        match records_max {
+            0 => (SliceFetch::Full(read), limiter),
+            _ => (SliceFetch::Read(read), limiter),
         }
     }
 }

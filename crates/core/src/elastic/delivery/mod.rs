@@ -1,5 +1,8 @@
 //! The delivery of slices: all that a Fetch reads or changes, and the offset commits that let it go on.
 //!
+//! - `verdict`: how much a Fetch gets, and all reasons why it gets no more.
+//! - `rate_limit`: which fetches a group's rate limit applies to; `pacer` has its token bucket.
+//! - `held_back`: members that only the broker keeps from being faster.
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
@@ -20,14 +23,18 @@ mod draining;
 mod fetch;
 mod flow_control;
 mod flow_window;
+mod held_back;
 mod last_offset_commits;
 mod offset_maps;
+mod pacer;
 mod partition_end;
 mod ramp;
+mod rate_limit;
 pub(super) mod search;
 mod slow_records;
 mod slow_start;
 pub(super) mod span;
+mod verdict;
 
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
@@ -39,6 +46,9 @@ pub(super) use flow_window::Flow;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
 pub(super) use ramp::{Ramp, RampPart};
+pub use verdict::{FetchAttempt, FetchVerdict, Limiter};
+
+use std::collections::BTreeMap;
 
 use super::estimator::{Estimator, Estimators, Work};
 use super::inference::{GapLimit, GapStalls};
@@ -63,6 +73,8 @@ pub(crate) struct Delivery {
     pub(super) suspects: Suspects,
     pub(crate) slow_start: slow_start::SlowStart,
     pub(crate) draining: draining::Draining,
+    /// By the id of a group with a rate limit.
+    pub(crate) pacers: BTreeMap<String, pacer::Pacer>,
 }
 
 impl Delivery {
@@ -308,6 +320,9 @@ impl Delivery {
         self.suspects.retain(group, |search| search.is_for_letter);
         self.slow_start.forget_group(group);
         self.draining.forget_group(group);
+        if let Some(pacer) = self.pacers.get_mut(group) {
+            pacer.forget_readers();
+        }
     }
 }
 

@@ -29,7 +29,9 @@ pub(super) use polls::{AVAILABLE_MIN, POLL_COST_FACTOR, PollTimer, Stage, Timed}
 pub(super) use speed::{Period, Speed};
 
 use super::{Commits, MemberState, Progress};
-use crate::limits::{HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN};
+use crate::limits::{
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN,
+};
 use commits::CommitHistory;
 use lag::Lag;
 use speed::{Recovery, SpeedMeter};
@@ -69,6 +71,8 @@ pub(super) struct Estimator {
     assigned_ms: Option<u64>,
     /// See [`Self::unprocessed_max`].
     unprocessed_max: u64,
+    /// The latest planning round in which only the broker kept it from being faster.
+    held_back_ms: Option<u64>,
 }
 
 /// The inputs.
@@ -83,6 +87,7 @@ impl Estimator {
             poll_ms: 0,
             assigned_ms: None,
             unprocessed_max: 0,
+            held_back_ms: None,
         }
     }
 
@@ -109,6 +114,12 @@ impl Estimator {
     /// Notes that the broker keeps records from the member, so that its commits up to now show no speed.
     pub(super) fn withheld(&mut self, now_ms: u64) {
         self.lag.withheld(now_ms);
+    }
+
+    /// Notes that only the broker keeps the member from being faster, so that it is not behind in this planning round.
+    pub(super) fn held_back(&mut self, now_ms: u64) {
+        self.held_back_ms = Some(now_ms);
+        self.lag.restart(now_ms);
     }
 
     /// Notes that a commit is about to leave so many records of an unsplit partition. One at the member's
@@ -210,6 +221,21 @@ impl Estimator {
         self.unprocessed_max
     }
 
+    /// Returns whether so many delivered and uncommitted records are no more than three commits or a few seconds cover.
+    /// Until it has committed twice, nothing shows otherwise.
+    pub(super) fn copes_with(&self, records: u64) -> bool {
+        let soon = self
+            .latest_speed()
+            .map_or(0, |speed| speed.records_in(COMMIT_INTERVAL_ASSUMED_MS));
+        self.commits().interval_ms.is_none()
+            || records <= soon.max(self.commits.most_records().saturating_mul(3))
+    }
+
+    /// Returns whether the planning round at this time has found the member [held back](Self::held_back).
+    pub(super) fn is_held_back(&self, now_ms: u64) -> bool {
+        self.held_back_ms == Some(now_ms)
+    }
+
     /// Returns what is measured of the member itself, for delivery.
     pub(super) fn pace(&self) -> Pace {
         Pace {
@@ -223,10 +249,12 @@ impl Estimator {
     /// Returns the estimates for the planner. `work` is that of the latest planning round.
     pub(super) fn progress(&self, now_ms: u64, work: Work) -> Progress {
         let interval_ms = self.commits().interval_ms;
-        let has_records = work.has_unsplit_records || self.uncommitted_since_ms().is_some();
+        let is_held_back = self.is_held_back(now_ms);
+        let has_records =
+            (work.has_unsplit_records && !is_held_back) || self.uncommitted_since_ms().is_some();
         // An application that commits by count leaves its last records uncommitted for good.
         let owes_commit = work.remaining >= work.batch_records;
-        let is_overdue = self.lag.is_overdue() && owes_commit;
+        let is_overdue = self.lag.is_overdue() && owes_commit && !is_held_back;
         let is_behind = self.lag.is_behind() || is_overdue;
         // Until two commits have shown its interval, this may be a sink that writes once a minute.
         let may_be_sink = interval_ms.is_none() && work.has_stream && !work.has_slice && !is_behind;
@@ -235,7 +263,7 @@ impl Estimator {
             record_us: self.speed.smoothed().map(Speed::record_us),
             measured_records: self.speed.measured_records(),
             keeping_up_per_min: self.speed.keeping_up_per_min(),
-            has_unmeasured_lag: self.lag.is_unmeasured(),
+            has_unmeasured_lag: self.lag.is_unmeasured() && !is_held_back,
             worked_ms: self.lag.worked().ms,
             worked_records: self.lag.worked().records,
             unseen_ms: self.lag.unseen_ms(now_ms, &self.commits),
@@ -245,7 +273,7 @@ impl Estimator {
             is_behind,
             sustained_ms: self.speed.sustained().ms,
             sustained_records: self.speed.sustained().records,
-            has_lag: self.lag.has_lag(),
+            has_lag: self.lag.has_lag() && !is_held_back,
             committed_records: self.pace().committed_records,
             is_stalled: is_late && has_records && owes_commit && !may_be_sink,
             ..Progress::default()

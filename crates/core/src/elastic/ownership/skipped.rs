@@ -180,7 +180,7 @@ impl Ownership {
     }
 
     /// Revokes a partition from an owner and gives it the same slots again, unless it is to revoke it anyway.
-    pub(super) fn reassign(
+    pub(in crate::elastic) fn reassign(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         tp: TopicPartition,

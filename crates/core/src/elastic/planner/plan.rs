@@ -50,6 +50,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     };
     planning.give_back(snapshot);
     planning.give_away(snapshot);
+    planning.merge_excess(snapshot);
     planning.isolate(snapshot);
     planning.place(snapshot);
     planning.cut(planning.gather.deal_by_capacity());
@@ -130,6 +131,17 @@ impl<'a> Planning<'a> {
                         Outcome::Uncounted(_) => self.count(topic, partition, None),
                         outcome => self.refuse(outcome, inputs),
                     }
+                }
+            }
+        }
+    }
+
+    /// Merges slices until no more members share a partition than `elastic.slices.max` allows.
+    fn merge_excess(&mut self, snapshot: &Snapshot) {
+        for (topic, view, partition, split) in self.decidable(snapshot) {
+            if !self.gather.is_held((topic, partition)) {
+                for inputs in self.gather.excess_merges((topic, partition), view, split) {
+                    self.ask(inputs);
                 }
             }
         }

@@ -267,6 +267,9 @@ fn means(change: &Change, owner: &str) -> String {
 /// Returns the reason for a merge. An operator's merge is planned with a delay of 0, whatever the backlog, and gets none.
 fn calm(decision: &Decision) -> String {
     let delay_ms = match &decision.inputs {
+        Inputs::Fold(inputs) if inputs.shares.iter().any(|slice| !slice.takes) => {
+            return " because fewer members are to share it".to_owned();
+        }
         Inputs::Fold(inputs) => inputs.merge_delay_ms,
         Inputs::Plain(inputs) => inputs.merge_delay_ms,
         _ => 0,

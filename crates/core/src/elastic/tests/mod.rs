@@ -1,6 +1,7 @@
 //! Tests of elastic groups, through the coordinator.
 
 mod admin_requests;
+mod brakes;
 mod bystanders;
 mod claims;
 mod client_fixture;

@@ -17,7 +17,7 @@ impl World {
     }
 
     /// Sends the OffsetFetch of a new owner of partition 0.
-    fn ask_offset(&mut self, member: &str) {
+    pub(super) fn ask_offset(&mut self, member: &str) {
         use crate::group::tests::fixture::{fetch, t};
         let asked = fetch(
             Some(member),
@@ -60,7 +60,7 @@ fn quiet_on(bench: Bench) -> World {
     world
 }
 
-fn quiet() -> World {
+pub(super) fn quiet() -> World {
     quiet_on(Bench::new(&[("t", 2)]))
 }
 

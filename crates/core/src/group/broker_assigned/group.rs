@@ -114,6 +114,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             }
             topics_hash = 0;
         }
+        if view.brakes().is_suspended {
+            plan.values_mut().for_each(BTreeMap::clear);
+        }
         let epoch = consumer.epoch.saturating_add(1);
         let is_empty = consumer.members.is_empty();
         let targets: Vec<GroupChange> = plan
@@ -303,7 +306,7 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Plans anew if what the group can be given is not what its plan was made from.
     pub(in crate::group) fn replan_if_topics_differ(&mut self, step: &mut Step<'_>, group: &str) {
-        if self.model.view(group).is_suspended() {
+        if self.model.view(group).is_changing_shard() {
             return;
         }
         if self.is_mirrored(group) {
@@ -315,6 +318,22 @@ impl<H: Hooks> GroupCoordinator<H> {
         {
             self.rebalance(step, group);
         }
+    }
+
+    /// Returns whether a member of a suspended group may still process records, or commit those that it has.
+    pub(crate) fn is_stopping(&self, group: &str, state: &MemberState) -> bool {
+        let sync = TimerKey::new(group, &state.member.member_id, TimerKind::Sync);
+        !state.current.partitions().is_empty() || self.timers.get(&sync).is_some()
+    }
+
+    /// Returns whether a group is suspended, and none of its members is at work. A tool may then set its offsets.
+    pub(crate) fn has_stopped(&self, group: &str) -> bool {
+        let view = self.model.view(group);
+        let is_assigned_here =
+            || view.passed().is_none() && view.consumer().is_some_and(|consumer| consumer.led.is_none());
+        view.brakes().is_suspended
+            && (!self.has_members(group)
+                || (is_assigned_here() && !view.members().any(|state| self.is_stopping(group, state))))
     }
 
     /// Restarts the session of a member.

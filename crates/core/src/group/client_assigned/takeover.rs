@@ -106,6 +106,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             topics.elastic_mode(group, topic.unwrap_or_default()) != Mode::Off
         };
         self.always_assigns()
+            || self.model.view(group).brakes().is_suspended
             || names.iter().any(|name| {
                 self.is_topic_split(topics, group, name)
                     || follows_queues(topics, group, name)
@@ -126,6 +127,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let subscribed: BTreeSet<&String> = view.members().flat_map(|state| &state.member.topics).collect();
         let must = self.always_assigns()
             || view.is_returning()
+            || view.brakes().is_suspended
             || view
                 .consumer()
                 .is_some_and(|consumer| !consumer.shared.is_empty())

@@ -58,7 +58,7 @@ pub enum EventKind {
     Takeover = 10,
     /// A node has stopped coordinating the group.
     Release = 11,
-    /// Splitting was stopped or allowed again, by a pause or by the broker's mark.
+    /// Splitting was stopped or allowed again, by a pause or by the broker's mark; or a brake was changed.
     Pause = 12,
 }
 

@@ -71,9 +71,11 @@ impl<'a> GroupView<'a> {
         }
     }
 
-    /// Returns whether a member has to revoke all partitions for a release.
+    /// Returns whether a member has to revoke all partitions, for a suspension or a release.
     pub(crate) fn must_revoke_all(self, member_id: &str) -> bool {
-        self.release()
-            .is_some_and(|release| release.revokes_from(member_id))
+        self.brakes().is_suspended
+            || self
+                .release()
+                .is_some_and(|release| release.revokes_from(member_id))
     }
 }

@@ -8,6 +8,7 @@
 //! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
 mod access;
+pub(crate) mod brakes;
 pub(crate) mod change;
 mod chronicle;
 pub(crate) mod client;
@@ -53,6 +54,9 @@ pub(crate) struct Model {
     /// Not durable.
     custody: std::collections::BTreeMap<String, custody::Custody>,
     pub(crate) reach: parts::Reach,
+    /// Derived from the settings of groups. Every Fetch looks at the ids of those with a rate limit.
+    brakes: std::collections::BTreeMap<String, brakes::Brakes>,
+    rate_limited: std::collections::BTreeSet<String>,
 }
 
 impl Model {

@@ -78,7 +78,7 @@ impl GroupView<'_> {
             .map(|tp| tp.0)
     }
 
-    pub(crate) fn is_suspended(self) -> bool {
+    pub(crate) fn is_changing_shard(self) -> bool {
         self.model.reach.suspended.contains(self.id)
     }
 }

@@ -1,7 +1,7 @@
 //! OffsetCommit: who may move a group's cursors.
 //!
 //! Who may commit depends on the group (behaviour of Kafka's `validateOffsetCommit` of each kind of group):
-//! - no members: anybody without a generation (tools, consumers that assign themselves);
+//! - no members, or suspended ones that have stopped: anybody without a generation (tools, consumers that assign themselves);
 //! - broker assigns: a member at its present epoch for anything; at an older one for partitions that it already
 //!   held then (KIP-1251). Between a classic member's JoinGroup and SyncGroup its clients still work in the former
 //!   generation, so that one is good, too, as long as nobody else holds the partition;
@@ -48,9 +48,19 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
         let mut step = Step::new(now, topics);
+        let is_reset = request.generation_or_epoch < 0
+            && request.member_id.is_empty()
+            && self.has_members(&request.group_id)
+            && self.has_stopped(&request.group_id);
         let right = self
             .check_offsets_group(topics, &request.group_id)
-            .and_then(|()| self.may_commit(request))
+            .and_then(|()| {
+                if is_reset {
+                    Ok(Right::All)
+                } else {
+                    self.may_commit(request)
+                }
+            })
             .and_then(|right| self.check_held(topics, request, right));
         if let Err(error) = right {
             return (self.reject(&mut step, request, error), step.effects);
@@ -60,7 +70,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let committer = Committer {
             member_id: &request.member_id,
             epoch: request.generation_or_epoch,
-            group_has_members: self.has_members(&request.group_id),
+            group_has_members: self.has_members(&request.group_id) && !is_reset,
             is_transactional: false,
         };
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);

@@ -287,6 +287,9 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(crate) fn expire_some(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
         let mut step = Step::new(now, topics);
         for id in ids {
+            if self.model.view(&id).brakes().is_suspended {
+                continue;
+            }
             let expired = self.expired_cursors(now, topics, &id);
             if !expired.is_empty() {
                 self.drop_cursors(&mut step, &id, expired);

@@ -1,11 +1,13 @@
 //! Says that the broker is what limits a group with a backlog.
 
+use anabranch_core::group::elastic::Limiter;
+
 use crate::admin::model::Health;
 use crate::admin::visibility::Visibility;
 use crate::broker::bottleneck::{Bottleneck, PartitionLag};
 use crate::broker::{Broker, progress};
 
-pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibility) {
+pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibility, limiter: Option<Limiter>) {
     // Members that get no records look stalled.
     if !["backlog", "falling-behind", "partition-waiting", "stalled"].contains(&health.condition.as_str()) {
         return;
@@ -14,7 +16,7 @@ pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibilit
         let shown = progress::of(core.node(), &health.group, ..).filter(|one| visible.topic(&one.topic.name));
         Vec::from_iter(shown.map(PartitionLag::from))
     });
-    let Some(bottleneck) = broker.bottleneck(lags) else {
+    let Some(bottleneck) = broker.bottleneck(limiter, lags) else {
         return;
     };
     let (sentence, remedy) = match bottleneck {
@@ -25,6 +27,18 @@ pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibilit
         Bottleneck::ReadRate => (
             "The node reads from Kafka as fast as it is allowed to.",
             "Raise upstream.read.bytes.per.second.",
+        ),
+        Bottleneck::RateLimit if health.condition == "falling-behind" => (
+            "Records arrive faster than its rate limit allows.",
+            "Raise the limit with `anabranch group limit` before retention deletes unread records.",
+        ),
+        Bottleneck::RateLimit => (
+            "It runs at its rate limit.",
+            "`anabranch group limit` changes or removes the limit.",
+        ),
+        Bottleneck::Quota => (
+            "A quota delays the fetches of its members.",
+            "Raise their quota with `anabranch quota`.",
         ),
         Bottleneck::Cpu => (
             "The broker's CPU is the limit: all threads that filter and compress slices are busy.",

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_core::group::elastic::Limiter;
+
+use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
 use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
 
@@ -68,6 +71,15 @@ pub(super) struct Facts {
     pub(super) client_ids: BTreeMap<String, String>,
     /// Members without unread records.
     pub(super) idle: usize,
+    /// Members without an open connection.
+    pub(super) disconnected: usize,
+    /// Whether the planner sees a member behind.
+    pub(super) is_behind: bool,
+    pub(super) is_split: bool,
+    /// Whether `elastic.slices.max` leaves no work for more members.
+    pub(super) is_capped: bool,
+    /// What the broker holds it back by.
+    pub(super) limiter: Option<Limiter>,
     /// Whether it may have members in Kafka, which this broker does not see.
     pub(super) may_be_elsewhere: bool,
     /// The members of a passed group that do not use this shard.
@@ -124,6 +136,10 @@ impl Facts {
         if diagnosis.condition == "no-offsets" {
             self.stalls.append(&mut self.uncommitted_starts);
         }
+        // Tools would offer to skip these records, which are only where each slice has come to.
+        if self.has_died_after_split() {
+            self.stalls.clear();
+        }
         self.stalls.dedup_by(|one, other| {
             (&one.topic, one.partition, one.offset) == (&other.topic, other.partition, other.offset)
         });
@@ -170,7 +186,11 @@ impl Facts {
             return Some(found(
                 "no-members",
                 format!("has no members{here}{backlog}"),
-                (self.unread > 0).then_some(action),
+                (self.unread > 0).then_some(if self.was_split() {
+                    LOST_AFTER_SPLIT
+                } else {
+                    action
+                }),
             ));
         }
         let Some(stall) = self.stalls.first() else {
@@ -200,14 +220,16 @@ impl Facts {
             more => format!(" and at {}", plural(more, "other record")),
         };
         let owner = owner.map(|name| format!(" (member {name})")).unwrap_or_default();
-        let action = if self.is_rebalancing {
+        let action = if self.has_died_after_split() {
+            LOST_AFTER_SPLIT
+        } else if self.is_rebalancing {
             "The group is rebalancing, and waits for all its members. Restart those that no longer poll."
         } else if stall.at_gap {
             AT_GAP
         } else if others.is_empty() {
             "This is the first uncommitted record, and it may be a good one. The member's log shows whether it fails there, fails at a later one, or has only stopped committing."
         } else {
-            "These are the first uncommitted records, and they may be good ones. Check the members' logs for a common cause, such as a service that is down, or commits that have stopped."
+            COMMON_STALL
         };
         Some(found(
             "stalled",
@@ -283,6 +305,13 @@ impl Facts {
                 None,
             );
         }
+        if self.has_only_a_few() {
+            return found(
+                "backlog",
+                format!("has {unread}, and no member is known to be behind"),
+                None,
+            );
+        }
         // A key limits the group if it has clearly more than one member's part.
         let parts = self.client_ids.len().max(2) as f64;
         if let Some(hot) = self
@@ -320,28 +349,6 @@ impl Facts {
         let (first, middle, last) = (recent.first()?, recent.get(recent.len() / 2)?, recent.last()?);
         (first.lag < middle.lag && middle.lag < last.lag)
             .then(|| (last.lag - first.lag, last.time_ms.abs_diff(first.time_ms)))
-    }
-
-    fn speed_up(&self) -> &'static str {
-        match (self.splitting, self.idle) {
-            _ if self.direct_members > 0 => {
-                "No backlog is split until all members connect through this node."
-            }
-            _ if self.downstream_limit.is_some() => {
-                "More members have not made it faster, so the limit is downstream: look at what they share, such as a database."
-            }
-            (Splitting::Allowed, 0) => "To finish sooner, add members: the backlog is split among them.",
-            (Splitting::Allowed, _) => {
-                "Some members have no work. If that lasts, the planner's latest refusal says why."
-            }
-            (Splitting::Paused, _) => "The planner is paused. Resume it, so that the backlog can be split.",
-            (Splitting::Off, _) => {
-                "Splitting is off. If the application needs only the order of each key, `anabranch group enable` lets more members than partitions work."
-            }
-            (Splitting::Prevented, _) => {
-                "The backlog cannot be split now, so more members help only up to one for each partition."
-            }
-        }
     }
 
     /// Returns a member's client id, with the end of its member id if that is needed to tell it from others.

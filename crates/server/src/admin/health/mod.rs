@@ -2,7 +2,9 @@
 //!
 //! Hidden topics are left out before anything is summed or worded.
 
+mod advice;
 mod bottleneck;
+mod brakes;
 mod diagnosis;
 mod failing_records;
 mod hot_keys;
@@ -142,14 +144,17 @@ pub(super) async fn take(
     for hot in &mut facts.hot_keys {
         hot.key.take_if(|_| !may_read(&hot.topic));
     }
+    let limiter = facts.limiter;
     let mut health = facts.into_health();
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
     ordering::describe(&mut health, &broker, &visible).await;
-    bottleneck::describe(&mut health, &broker, &visible);
+    bottleneck::describe(&mut health, &broker, &visible, limiter);
     if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
         health.summary = format!("{} {wait}", health.summary);
     }
+    let set = super::brakes::status(&broker, &health.group);
+    brakes::describe(&mut health, set, limiter);
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
@@ -190,8 +195,11 @@ fn members(broker: &Broker, core: &Core, group: &str) -> Option<Facts> {
     if !groups.groups().contains_key(group) && groups.failing_records(group).is_empty() {
         return None;
     }
-    let members = groups.members(core.group_clock.now(broker.clock.now()), group);
+    let now = core.group_clock.now(broker.clock.now());
+    let members = groups.members(now, group);
     Some(Facts {
+        limiter: groups.group_limiter(now, group),
+        disconnected: groups.disconnected_members(group),
         group: group.to_owned(),
         client_ids: members
             .into_iter()
@@ -228,6 +236,7 @@ fn add_backlog(
             view.remaining().min(one.lag())
         });
         facts.unstable += unstable;
+        facts.is_split |= one.split.is_some();
         facts.has_offsets = true;
     }
     for place in offsets::places_in_kafka(core, &group, in_kafka) {
@@ -302,7 +311,13 @@ fn add_backlog(
         .values()
         .filter(|one| matches!(one.state, MemberState::Idle | MemberState::Drained))
         .count();
-    facts.downstream_limit = snapshot.downstream_limit;
+    facts.downstream_limit = node.groups().downstream_limit(&group);
+    facts.is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
+    facts.is_capped = fullest
+        .and_then(|(_, id)| snapshot.topics.get(&id))
+        .is_some_and(|topic| {
+            snapshot.members.len() >= topic.partitions.len() * topic.settings.slices_max as usize
+        });
     facts.splitting = match fullest {
         _ if snapshot.paused => Splitting::Paused,
         Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,

@@ -11,14 +11,14 @@ use super::{Custody, ShareGroup, Text};
 pub struct Health {
     /// Id of the group.
     pub group: String,
-    /// `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `open-transaction`, `caught-up`,
+    /// `suspending`, `suspended`, `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `open-transaction`, `caught-up`,
     /// `hot-key`, `falling-behind` or `backlog`.
     pub condition: String,
     /// The condition as one sentence.
     pub summary: String,
     /// What helps; `None` if nothing needs to be done.
     pub action: Option<String>,
-    /// What keeps the broker from delivering the backlog faster: `kafka-quota`, `read-rate` or `cpu`; else absent.
+    /// What keeps the broker from delivering the backlog faster: `rate-limit`, `quota`, `kafka-quota`, `read-rate` or `cpu`; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bottleneck: Option<String>,
     /// Records that are not yet processed.
@@ -46,6 +46,9 @@ pub struct Health {
     /// `custody` in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub custody_text: Option<String>,
+    /// The brakes of a consumer group; absent if none is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub brakes: Option<super::GroupBrakes>,
 }
 
 /// The first uncommitted record of a partition or slice that does not advance.

@@ -97,6 +97,7 @@ struct Observed {
     sample: GroupSample,
     backlogs: Vec<Backlog>,
     split_lag: u64,
+    is_suspended: bool,
 }
 
 /// The uncommitted records of a partition.
@@ -227,6 +228,7 @@ impl Monitor {
                             .iter()
                             .map(|one| self.member_hasher.hash_one(&one.member_id)),
                     );
+                    group.is_suspended = node.groups().brakes(id).is_suspended;
                     done += 4 + members.len();
                     groups.push((id.clone(), group));
                 }
@@ -324,7 +326,11 @@ impl Observed {
         for backlog in &self.backlogs {
             for place in backlog.positions.iter().map(|offset| (backlog.key, *offset)) {
                 let continued = known(&place).map(|wait| wait.after(elapsed_ms, backlog.last_stable));
-                waits.insert(place, continued.unwrap_or(Wait::at(place.1)));
+                let mut wait = continued.unwrap_or(Wait::at(place.1));
+                if self.is_suspended {
+                    wait.waited_ms = 0;
+                }
+                waits.insert(place, wait);
             }
         }
         waits

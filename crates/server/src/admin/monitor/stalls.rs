@@ -197,7 +197,10 @@ pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<
                 None if snapshot.is_some() => STALL_MS_MIN,
                 None => WAIT_MS_MIN,
             };
-            if wait.waited_ms >= needed_ms {
+            let awaits_turn = snapshot
+                .zip(member.as_deref())
+                .is_some_and(|(all, id)| node.groups().awaiting_turn(all.now, group, place.0).contains(&id));
+            if wait.waited_ms >= needed_ms && !awaits_turn {
                 stalls.push(Stall {
                     topic: named.name.clone(),
                     partition: *partition,

@@ -17,10 +17,12 @@ fn is_served(method: &Method, route: &str) -> bool {
             "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill",
         ]
         | ["cluster", "finalize"]
+        | ["groups", _, "suspend" | "continue" | "limit"]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
         | ["topics", _, "record"]
+        | ["groups", _, "brakes"]
         | [
             "groups",
             _,

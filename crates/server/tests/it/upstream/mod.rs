@@ -1,6 +1,7 @@
 //! Upstream mode. A broker on its embedded log stands in for Kafka here; `compat` runs the same in front of Kafka itself.
 
 mod admin;
+mod brakes;
 mod data_format;
 mod fitness;
 mod groups;

@@ -32,6 +32,7 @@ impl Deployment {
         let mut world = World::new(seed, Keep::Nothing);
         let mut settings = Plan::draw(&mut world.rng, Backend::Upstream(layout)).broker;
         (settings.operator_ms_max, settings.intrusion) = (None, None);
+        settings.braking = crate::broker::brakes::Braking::Never;
         if let Some(upstream) = &mut settings.upstream {
             upstream.visitors = 0..0;
             arrange(upstream);

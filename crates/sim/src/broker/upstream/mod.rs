@@ -401,6 +401,7 @@ impl Cluster {
         if self.has_judged_groups(ctx, term.journal) {
             taken_over(ctx, &format!("node {node} has taken over"));
         }
+        self.settings.braking.schedule(ctx, self.lives);
         if let Some(ms) = self.settings.operator_ms_max {
             ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));
         }

@@ -1,6 +1,7 @@
 mod contention;
 mod long_runs;
 mod members;
+mod rate_limit;
 mod retention;
 mod standing;
 

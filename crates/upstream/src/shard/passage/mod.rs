@@ -134,7 +134,7 @@ pub(super) fn begin(shard: &Shard<impl Host>, group: &str, entry: &Lock) -> bool
     true
 }
 
-/// Passes a group through that is not held. Returns `false` if it must be held instead, to continue its split.
+/// Passes a group through that is not held. Returns `false` if it must be held instead, for its split or suspension.
 pub(super) async fn open(shard: &Shard<impl Host>, group: &str, entry: &Arc<Lock>) -> Result<bool, Refused> {
     if lock(&entry.passage).is_open {
         return Ok(true);
@@ -146,6 +146,9 @@ pub(super) async fn open(shard: &Shard<impl Host>, group: &str, entry: &Arc<Lock
     if is_full {
         let text = "the shard has its maximum of groups: delete some, or raise groups.max";
         return Err(Refused::new(ErrorCode::GroupMaxSizeReached, text));
+    }
+    if shard.read(|node| node.groups().brakes(group).is_suspended) {
+        return Ok(false);
     }
     let failed = |failure: Failure| {
         let text = format!("the service account cannot look the group up in Kafka: {failure}");

@@ -84,7 +84,7 @@ impl<H: Host> Mirror<H> {
     /// Ends the passage of a group without members. A caller that wants it held does not wait for an expected join.
     fn end_if_empty(&self, is_requested: bool) -> bool {
         let has_members = || self.shard.read(|node| node.groups().has_members(&self.group));
-        if has_members() || (!is_requested && self.lock.is_in_use(&self.shard, &self.group)) {
+        if has_members() || (!is_requested && self.lock.expects_join(self.shard.now())) {
             return false;
         }
         let exclusive = Arc::clone(&self.lock.is_held).try_write_owned();

@@ -1,10 +1,25 @@
 //! When the slices of a partition merge, and when it returns to log offsets.
 
-use super::{Gather, of};
+use std::cmp::Reverse;
+
+use super::{Gather, Place, of};
 use crate::elastic::planner::inputs::{FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
 use crate::elastic::planner::settings::{Handover, Mode};
 use crate::elastic::planner::snapshot::{DividedView, MemberId, MemberView, Reading, ShareView, TopicView};
 use crate::ids::TopicId;
+
+/// Returns the question that merges slices at the one that takes, without a delay; `None` for a single slice.
+fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
+    (shares.len() > 1).then(|| {
+        Inputs::Fold(Box::new(FoldInputs {
+            of,
+            shares,
+            quiet_for_ms: None,
+            merge_delay_ms: 0,
+            mode: Mode::Off,
+        }))
+    })
+}
 
 impl Gather<'_> {
     /// Returns the question that merges at `target` all slices whose members may revoke now.
@@ -25,15 +40,60 @@ impl Gather<'_> {
             remaining: slice.remaining,
             takes: id == target,
         }));
-        (shares.len() > 1).then(|| {
-            Inputs::Fold(Box::new(FoldInputs {
-                of,
-                shares,
-                quiet_for_ms: None,
-                merge_delay_ms: 0,
-                mode: Mode::Off,
-            }))
-        })
+        merge_now(of, shares)
+    }
+
+    /// Returns the questions that merge the slices beyond `elastic.slices.max` into the others.
+    ///
+    /// That is an operator's request, so it waits for no cooldown, no pause and no quiet time.
+    pub(in crate::elastic::planner) fn excess_merges(
+        &self,
+        (topic, partition): Place,
+        view: &TopicView,
+        split: &DividedView,
+    ) -> Vec<Inputs> {
+        let most = view.settings.slices_max as usize;
+        if split.shares.len() <= most || !split.transits.is_empty() {
+            return Vec::new();
+        }
+        let holders = split.shares.iter().filter_map(|(id, slice)| {
+            // A member that is slow to revoke is on its way out already.
+            let member = self
+                .snapshot
+                .members
+                .get(id)
+                .filter(|member| member.progress.revoking_since_ms.is_none())?;
+            Some(FoldShare {
+                member: id.clone(),
+                slots: slice.slots.clone(),
+                remaining: slice.remaining,
+                takes: member.takes(),
+            })
+        });
+        let mut holders = Vec::from_iter(holders);
+        holders.sort_by_key(|slice| Reverse((slice.takes, slice.remaining, slice.slots.len())));
+        let excess = holders.split_off(most.min(holders.len()));
+        let mut merges = Vec::from_iter(
+            holders
+                .into_iter()
+                .filter(|kept| kept.takes)
+                .map(|kept| vec![kept]),
+        );
+        for slice in excess {
+            let lightest = merges
+                .iter_mut()
+                .min_by_key(|slices| (slices.iter().map(|one| one.remaining).sum::<u64>(), slices.len()));
+            if let Some(slices) = lightest {
+                slices.push(FoldShare {
+                    takes: false,
+                    ..slice
+                });
+            }
+        }
+        merges
+            .into_iter()
+            .filter_map(|slices| merge_now(of(topic, view, partition), slices))
+            .collect()
     }
 
     /// Returns whether the merge delay of some partition is running. Merges wait for it, for up to one more delay, so

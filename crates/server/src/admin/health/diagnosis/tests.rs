@@ -123,3 +123,44 @@ fn the_action_for_a_stall_names_the_causes_that_are_no_record() {
     assert!(action(true).contains("gap") && action(true).contains("Do not skip"));
     assert!(action(false).contains("stopped committing") && !action(false).contains("gap"));
 }
+
+#[test]
+fn more_members_are_advised_only_for_a_backlog_of_healthy_ones() {
+    let health = |change: &dyn Fn(&mut Facts)| {
+        let mut facts = Facts {
+            client_ids: [("m".to_owned(), "app".to_owned())].into(),
+            splitting: Splitting::Allowed,
+            is_split: true,
+            has_offsets: true,
+            unread: 9_000,
+            ..Facts::default()
+        };
+        change(&mut facts);
+        facts.into_health()
+    };
+    assert!(health(&|_| {}).action.unwrap().contains("add members"));
+    assert_eq!(health(&|facts| facts.unread = 7).action, None);
+    let three_left = |facts: &mut Facts| {
+        facts.samples = vec![LagSample::default(); 100];
+        facts.samples[0].joined = 4;
+        facts.samples[9].left = 3;
+    };
+    let all_killed = |facts: &mut Facts| {
+        facts.disconnected = 1;
+        facts.stalls = vec![Stall::default(); 2];
+    };
+    for failing in [
+        health(&three_left),
+        health(&all_killed),
+        health(&|facts| facts.client_ids.clear()),
+    ] {
+        let action = failing.action.unwrap();
+        assert!(
+            ["group limit", "group suspend", "mode=off"]
+                .iter()
+                .all(|brake| action.contains(brake)),
+            "{action}"
+        );
+        assert!(!action.contains("add members") && !action.contains("skip") && failing.stalls.is_empty());
+    }
+}

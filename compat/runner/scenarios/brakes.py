@@ -1,0 +1,81 @@
+"""An operator suspends, rewinds and limits a group whose members keep running."""
+
+import time
+from typing import Any
+
+from ..context import Context
+from ..workers import FENCED_SECONDS, Workers
+from . import console
+from .elastic import NEEDS, RECORDS, _family, elastic
+from .registry import check, scenario
+
+NO_BRAKES = "a real Kafka can neither suspend a group nor limit its records"
+REWOUND_TO = 50
+RATE = 200
+
+
+def _unsplit(context: Context, records: int, **options: Any) -> Workers:
+    crew = Workers(context, **options)
+    console.run(context, "group", "config", crew.group, "elastic.mode=off")
+    crew.write(records)
+    return crew
+
+
+def _suspend_and_rewind(context: Context, crew: Workers) -> None:
+    console.run(context, "group", "suspend", crew.group)
+    worked = len(crew.judge().deliveries)
+    crew.write(100)
+    context.stays(3, "no member works", lambda: len(crew.judge().deliveries) == worked)
+    check(len(crew.shown()["members"]) == len(crew.members), lambda: f"a member has left: {crew.story()}")
+    console.run(context, "group", "reset", crew.group, "--topic", crew.topic, "--to-offset", str(REWOUND_TO), "--execute")
+    logs = list(crew.logs)
+    crew.begin_at(REWOUND_TO)
+    for log in logs:
+        log.deliveries.clear()
+    crew.logs.extend(logs)
+    console.run(context, "group", "continue", crew.group)
+    crew.drain()
+    crew.check()
+
+
+@elastic("suspend", short=("",))
+def suspend_split(context: Context, **options: Any) -> None:
+    """A split group is suspended, rewound and continued: its members stop, and then get every record from there on."""
+    crew = Workers(context, **options)
+    crew.write(RECORDS)
+    crew.gather("first", "second")
+    crew.until_shared("second")
+    _suspend_and_rewind(context, crew)
+
+
+def _declare_suspend(variant: str) -> None:
+    needs = tuple(need for need in NEEDS[variant] if need != "shares")
+
+    @scenario(f"group-suspend{variant}", needs=needs, short=not variant, beyond_kafka=NO_BRAKES)
+    def suspend(context: Context) -> None:
+        """A group that is never split is suspended, rewound and continued without a restart of its member."""
+        crew = _unsplit(context, 5_000, **_family(context, variant))
+        crew.gather("first")
+        _suspend_and_rewind(context, crew)
+
+
+for _variant in NEEDS:
+    _declare_suspend(_variant)
+
+
+@scenario("group-rate-limit", beyond_kafka=NO_BRAKES)
+def rate_limit(context: Context) -> None:
+    """A member with a compressed backlog gets no more records than the group's limit allows, and the rest once that is removed."""
+    crew = _unsplit(context, 100)
+    crew.write(10_000, codec="gzip")
+    crew.hurry()
+    console.run(context, "group", "limit", crew.group, "--records-per-second", str(RATE))
+    began = time.monotonic()
+    crew.join("first")
+    crew.until(FENCED_SECONDS, "the member works", lambda: crew.done_by("first") >= 3 * RATE)
+    done = crew.done_by("first")
+    seconds = time.monotonic() - began
+    check(done <= RATE * (seconds + 1) + 1, f"{done} records in {seconds:.1f} s")
+    console.run(context, "group", "limit", crew.group, "--records-per-second", "none")
+    crew.drain()
+    crew.check()

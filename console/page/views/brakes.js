@@ -1,0 +1,63 @@
+// Suspends, continues and limits a consumer group.
+
+import { post } from "../lib/api.js";
+import { cli } from "../lib/cli.js";
+import { askToken, formDialog } from "../lib/dialog.js";
+import { h } from "../lib/dom.js";
+import { field, toast } from "../lib/parts.js";
+
+/** @typedef {{ suspended: boolean, stopped: boolean, records_per_second: number | null, slices_max: number | null }} Brakes */
+
+const SUSPENDS = "Its members finish the records in work, and stay in the group with nothing assigned. Its offsets can then be reset.";
+const CONTINUES = "Its members get their partitions again, and resume at the committed offsets. To spare what they share, set a limit first.";
+
+/**
+ * Suspends a group, or continues a suspended one.
+ * @param {string} group
+ * @param {Brakes | undefined} brakes
+ */
+export function suspensionDialog(group, brakes) {
+  const verb = brakes?.suspended ? "Continue" : "Suspend";
+  formDialog({
+    title: `${verb} ${group}`,
+    content: [h("p", {}, brakes?.suspended ? CONTINUES : SUSPENDS)],
+    verb,
+    command: () => cli.suspension(group, verb.toLowerCase()),
+    async submit() {
+      await post(["groups", group, verb.toLowerCase()], {}, askToken);
+      toast(brakes?.suspended ? `${group} continues.` : `Suspending ${group}. This page shows when its members have stopped.`);
+    },
+  });
+}
+
+/**
+ * @param {number | null | undefined} value
+ * @param {number} max
+ */
+const limitInput = (value, max) => h("input", { type: "number", min: "1", max: String(max), step: "1", placeholder: "none", value: String(value ?? "") });
+
+/**
+ * @param {string} group
+ * @param {Brakes | undefined} brakes
+ */
+export function limitDialog(group, brakes) {
+  const rate = limitInput(brakes?.records_per_second, 2 ** 31 - 1);
+  const slices = limitInput(brakes?.slices_max, 4096);
+  /** @param {HTMLInputElement} input */
+  const limitOf = (input) => (input.value === "" ? null : Number(input.value));
+  const limits = () => ({ records_per_second: limitOf(rate), slices_max: limitOf(slices) });
+  formDialog({
+    title: `Limit ${group}`,
+    content: [
+      field("Records a second", rate),
+      field("Members for a partition", slices),
+      h("p", { class: "quiet" }, "The rate is for all members together. Those that have prefetched far more revoke their partitions once. An empty field removes its limit."),
+    ],
+    verb: "Limit",
+    command: () => cli.limit(group, limits()),
+    async submit() {
+      const { obstacle } = await post(["groups", group, "limit"], limits(), askToken);
+      toast(obstacle ? `The limits of ${group} do not hold in full yet: ${obstacle}.` : `Changed the limits of ${group}.`);
+    },
+  });
+}

@@ -1,0 +1,246 @@
+//! An operator's brakes on a group: whether they can hold, what follows from a change, and how far they have taken effect.
+
+use std::collections::BTreeSet;
+
+use super::Coordinator;
+use crate::config::Values;
+use crate::elastic::brakes::release_starts;
+use crate::group::elastic::Limiter;
+use crate::group::history::{Event, EventKind};
+use crate::group::model::TopicPartition;
+use crate::group::state::MemberState;
+use crate::group::step::Step;
+use crate::group::{Brakes, Effects, Topics};
+use crate::ids::Now;
+
+impl Coordinator {
+    /// Returns the brakes that are set on a group, which need not exist.
+    pub fn brakes(&self, group: &str) -> Brakes {
+        self.model().view(group).brakes()
+    }
+
+    /// Reads the brakes from a group's own settings.
+    pub(crate) fn set_brakes(&mut self, group: &str, settings: Option<&Values>) {
+        let brakes = settings.map(Brakes::of).unwrap_or_default();
+        let (model, elastic) = self.inner.parts_mut();
+        model.set_brakes(group, brakes);
+        if brakes.rate.is_none() {
+            elastic.delivery.pacers.remove(group);
+        }
+    }
+
+    /// Acts on a change of a group's settings, and adds it to the history if the brakes are not those `before`.
+    pub fn brakes_changed(&mut self, now: Now, topics: &dyn Topics, group: &str, before: Brakes) -> Effects {
+        let mut step = Step::new(now, topics);
+        let view = self.model().view(group);
+        let brakes = view.brakes();
+        if brakes == before || view.state.is_none() || view.is_changing_shard() {
+            return step.effects;
+        }
+        self.inner.with_hooks(&mut step, group, |elastic, group| {
+            for text in changes(before, brakes) {
+                group.note(Event::new(EventKind::Pause, &text));
+                group.notice(text);
+            }
+            elastic.control.plan_soon(group);
+        });
+        self.review_suspension(&mut step, group);
+        if let Some(limit) = brakes.rate
+            && before
+                .records_per_second()
+                .is_none_or(|rate| limit.records_per_second < rate)
+        {
+            self.change(&mut step, group, |elastic, group| {
+                elastic.drop_prefetched(group, limit)
+            });
+        }
+        step.effects
+    }
+
+    /// Makes the assignment of a group follow `elastic.suspended`, which may have changed while it was not served.
+    pub(super) fn review_suspension(&mut self, step: &mut Step<'_>, group: &str) {
+        let view = self.model().view(group);
+        let is_assigned_here = view.members().next().is_some() && view.passed().is_none();
+        if view.is_changing_shard() {
+            return;
+        }
+        if view.brakes().is_suspended {
+            if is_assigned_here
+                && (!view.was_suspended() || view.members().any(|state| !state.target.is_empty()))
+            {
+                self.inner.rebalance(step, group);
+            }
+        } else if view.was_suspended() {
+            self.inner.parts_mut().1.forget_measurements(group);
+            if is_assigned_here {
+                self.inner.rebalance(step, group);
+            }
+            self.inner
+                .with_hooks(step, group, |_, group| release_starts(group));
+        }
+    }
+
+    /// Returns whether a group is suspended, and none of its members is at work. A tool may then set its offsets.
+    pub fn has_stopped(&self, group: &str) -> bool {
+        self.inner.has_stopped(group)
+    }
+
+    /// Iterates over the ids of the members of a suspended group that have yet to revoke their partitions.
+    pub fn stopping_members<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a str> {
+        let view = self.model().view(group);
+        let stopping = view
+            .members()
+            .filter(move |state| view.brakes().is_suspended && self.inner.is_stopping(group, state));
+        stopping.map(|state| state.member.member_id.as_str())
+    }
+
+    /// Returns whether a group has fetched so much that it would have to revoke for this rate limit.
+    pub fn has_prefetched(&self, now: Now, group: &str, records_per_second: u64) -> bool {
+        self.elastic()
+            .has_prefetched(self.model().view(group), records_per_second, now.mono_ms)
+    }
+
+    /// Returns what keeps a group from being faster, if that is [`Limiter::Rate`], [`Limiter::Prefetch`] or [`Limiter::Quota`].
+    pub fn group_limiter(&self, now: Now, group: &str) -> Option<Limiter> {
+        self.elastic()
+            .group_limiter(self.model().view(group), now.mono_ms)
+    }
+
+    /// Returns the ids of the members that do not advance in a partition only because the rate limit gives them nothing.
+    pub fn awaiting_turn(&self, now: Now, group: &str, key: TopicPartition) -> Vec<&str> {
+        let pacer = self.elastic().delivery.pacers.get(group);
+        pacer.map_or_else(Vec::new, |pacer| pacer.awaiting_turn(key, now.mono_ms).collect())
+    }
+
+    /// Counts the members without an open connection. One that was killed stays in its group until its session ends.
+    pub fn disconnected_members(&self, group: &str) -> usize {
+        let members = self.model().view(group).members();
+        members
+            .filter(|state| {
+                !self
+                    .elastic()
+                    .clients
+                    .is_connected(group, &state.member.member_id)
+            })
+            .count()
+    }
+
+    /// Returns why a suspension of a group cannot hold, as a sentence without a full stop.
+    pub fn suspension_obstacle(&self, topics: &dyn Topics, group: &str) -> Option<String> {
+        let view = self.model().view(group);
+        if let Some(name) = view.members().find_map(|state| state.member.own_assignor()) {
+            return Some(format!(
+                "only its clients know its assignor {name:?}; stop its consumers instead"
+            ));
+        }
+        if self.is_transactional(group) {
+            return Some(
+                "it commits offsets in transactions, so Kafka coordinates it; stop its consumers instead"
+                    .to_owned(),
+            );
+        }
+        self.kind_obstacle(topics, group)
+            .or_else(|| self.obstacle(group))
+            .map(str::to_owned)
+    }
+
+    /// Returns why a rate limit cannot hold for a group, or for it alone, as a sentence without a full stop.
+    pub fn rate_obstacle(&self, topics: &dyn Topics, group: &str) -> Option<String> {
+        if let Some(why) = self.kind_obstacle(topics, group) {
+            return Some(why.to_owned());
+        }
+        let view = self.model().view(group);
+        let named = view
+            .members()
+            .flat_map(|state| &state.member.topics)
+            .filter_map(|name| Some(topics.by_name(name)?.id));
+        let read = BTreeSet::from_iter(
+            view.members()
+                .flat_map(|state| state.target.keys().copied())
+                .chain(named),
+        );
+        let clients = BTreeSet::from_iter(
+            view.members()
+                .map(|state| (&state.member.client_id, &state.member.client_host)),
+        );
+        let is_alike = |state: &&MemberState| {
+            let other = &state.member;
+            clients.contains(&(&other.client_id, &other.client_host))
+                && view
+                    .members()
+                    .any(|own| own.member.client.software == other.client.software)
+                && read
+                    .iter()
+                    .filter_map(|id| topics.by_id(*id))
+                    .any(|topic| state.reads(topic))
+        };
+        let others = self.model().views().filter(|other| other.id != group);
+        // The other group is not named, since the operator may not be allowed to see it.
+        let alike = others
+            .flat_map(crate::group::model::GroupView::members)
+            .find(is_alike)?;
+        Some(format!(
+            "another group reads the same topic with the client id {:?} from the same host, and a Fetch names no group, \
+             so both would share the limit; give this group's consumers a client.id of their own",
+            alike.member.client_id
+        ))
+    }
+
+    fn kind_obstacle(&self, topics: &dyn Topics, group: &str) -> Option<&'static str> {
+        if topics.is_share_group(group) {
+            return Some("it is a share group, and brakes are for consumer groups");
+        }
+        (self.has_members(group) && self.model().view(group).members().next().is_none())
+            .then_some("only its clients know its assignor, so the broker does not see what its members read")
+    }
+
+    /// Checks the brakes that new settings of a group would add.
+    pub(crate) fn check_brakes(
+        &self,
+        topics: &dyn Topics,
+        group: &str,
+        settings: &Values,
+    ) -> Result<(), String> {
+        let before = self.brakes(group);
+        let brakes = Brakes::of(settings);
+        if brakes.is_suspended
+            && !before.is_suspended
+            && let Some(why) = self.suspension_obstacle(topics, group)
+        {
+            return Err(format!("group {group:?} cannot be suspended: {why}"));
+        }
+        if brakes.rate.is_some()
+            && before.rate.is_none()
+            && let Some(why) = self.rate_obstacle(topics, group)
+        {
+            return Err(format!("group {group:?} cannot have a rate limit: {why}"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns a sentence for each brake that has changed.
+fn changes(before: Brakes, after: Brakes) -> Vec<String> {
+    let mut texts = Vec::new();
+    if after.is_suspended != before.is_suspended {
+        let verb = if after.is_suspended {
+            "suspended"
+        } else {
+            "continued"
+        };
+        texts.push(format!("an operator has {verb} the group"));
+    }
+    if after.records_per_second() != before.records_per_second() {
+        texts.push(match after.records_per_second() {
+            Some(rate) => format!("an operator has limited the group to {rate} records a second"),
+            None => "an operator has removed the group's rate limit".to_owned(),
+        });
+    }
+    if after.slices_max != before.slices_max {
+        texts.push(match after.slices_max {
+            Some(most) => format!("an operator has limited the members of a partition to {most}"),
+            None => "an operator has removed the group's limit of members for a partition".to_owned(),
+        });
+    }
+    texts
+}

@@ -1,0 +1,190 @@
+//! The one place that decides how much a Fetch gets. Each [`Limiter`] can only lower a [`FetchVerdict`].
+
+use super::Coordinator;
+use crate::cursor::{Record, SliceId, SliceOffset};
+use crate::group::elastic::{FetchAttempt, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch};
+use crate::group::model::TopicPartition;
+use crate::group::step::Step;
+use crate::group::{Caller, Effects, PartitionRequest, Topics};
+use crate::ids::Now;
+
+impl Coordinator {
+    /// Returns how much each partition of a Fetch gets, and why no more, in the order of the request. A partition
+    /// without a verdict is read as on Kafka. Call it before each read: it also carries out the seeks that a Fetch shows.
+    pub fn fetch_verdicts(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        fetch: FetchAttempt<'_>,
+    ) -> (Vec<FetchVerdict>, Effects) {
+        let mut step = Step::new(now, topics);
+        let mut verdicts = Vec::new();
+        let caller = fetch.caller;
+        let may_be_paced = self.elastic().may_be_paced(self.model(), caller);
+        for &(index, request) in fetch.partitions {
+            let mut verdict = FetchVerdict::new(index, request);
+            self.screen(&mut step, caller, &mut verdict);
+            self.limit_by_search(&step, caller, &mut verdict);
+            if verdict.screening == Screening::Serve && !fetch.wants_large_responses {
+                verdict.records_max = self.response_limit(now, topics, caller, request);
+                verdict.limiter = verdict.records_max.map(|_| Limiter::SlowStart);
+            }
+            let is_as_on_kafka = verdict.screening == Screening::Serve
+                && verdict.limiter.is_none()
+                && request.offset < SliceOffset::OFFSET_END;
+            if !is_as_on_kafka || may_be_paced || self.watches_deliveries(request.key.0) {
+                verdicts.push(verdict);
+            }
+        }
+        // The partitions before one with suspects were screened without knowing of those.
+        let last = verdicts
+            .iter()
+            .rposition(|one| matches!(one.search, SearchLimit::Records(_)));
+        for verdict in verdicts.iter_mut().take(last.unwrap_or(0)) {
+            self.limit_by_search(&step, caller, verdict);
+        }
+        // Only now, since a seek in any partition may have changed the cursors.
+        for verdict in &mut verdicts {
+            self.locate(verdict);
+        }
+        let (model, elastic) = self.inner.parts_mut();
+        elastic.pace(model, &step, fetch, &mut verdicts);
+        for verdict in &verdicts {
+            self.report(caller, verdict);
+        }
+        (verdicts, step.effects)
+    }
+
+    /// Notes the records of a verdict that [is counted](FetchVerdict::is_counted), before the response leaves.
+    pub fn records_delivered(
+        &mut self,
+        caller: &Caller,
+        key: TopicPartition,
+        slice: Option<SliceId>,
+        records: &[Record],
+    ) {
+        if let Some(last) = records
+            .last()
+            .and_then(|last| SliceOffset::new(slice, last.offset))
+        {
+            for pacer in self.inner.parts_mut().1.delivery.pacers.values_mut() {
+                pacer.delivered(caller.connection, key, last, records.len() as u64);
+            }
+        }
+    }
+
+    /// Notes that a quota delays a client's next Fetch by `delay_ms`. The delay is known only with the response.
+    pub fn fetch_delayed(&mut self, now: Now, caller: &Caller, delay_ms: u64) {
+        let clients = &mut self.inner.parts_mut().1.clients;
+        clients.throttled.note(now.mono_ms, caller, delay_ms);
+    }
+
+    fn limit_by_search(&mut self, step: &Step<'_>, caller: &Caller, verdict: &mut FetchVerdict) {
+        let Some(at) = verdict.position() else { return };
+        let (model, elastic) = self.inner.parts_mut();
+        let limit = elastic.search_limit(
+            (model, step.topics),
+            caller,
+            verdict.request,
+            at,
+            step.now.mono_ms,
+        );
+        verdict.search = verdict.search.min(limit);
+        if limit == SearchLimit::Nothing {
+            verdict.withhold(caller, Limiter::FailingRecord);
+            if let Some(slice) = at.slice() {
+                self.slice_fetched(
+                    caller.connection,
+                    verdict.request.key,
+                    slice,
+                    verdict.request.until_ms,
+                );
+            }
+        }
+    }
+
+    /// Finds the slice of a verdict with its bounds, and applies the limit of a search.
+    fn locate(&self, verdict: &mut FetchVerdict) {
+        if verdict.records_max.take_if(|records| *records == 0).is_some() {
+            verdict.screening = Screening::Withhold { shows_end: false };
+        }
+        if let Some(at) = verdict.position().filter(|at| at.slice().is_some()) {
+            let (found, limiter) = self.locate_bounded(verdict.request.key, at);
+            verdict.slice = Some(found);
+            if verdict.records_max != Some(verdict.room()) {
+                verdict.limiter = Some(limiter);
+            }
+        }
+        if let SearchLimit::Records(records) = verdict.search
+            && verdict.room() > 0
+        {
+            verdict.count_up_to(records, Limiter::FailingRecord);
+        }
+        if let (SearchLimit::Below(end), Some(SliceFetch::Read(read))) = (verdict.search, &mut verdict.slice)
+        {
+            read.until = Some(end.min(read.until.unwrap_or(end)));
+            verdict.limiter = Some(Limiter::FailingRecord);
+        }
+    }
+
+    /// Finds where a Fetch of a slice offset reads, and what bounds that read.
+    pub(super) fn locate_bounded(&self, key: TopicPartition, at: SliceOffset) -> (SliceFetch, Limiter) {
+        let elastic = self.elastic();
+        let (found, limiter) = elastic.delivery.locate(self.model(), &elastic.ownership, key, at);
+        let has_room = matches!(found, SliceFetch::Read(_));
+        match elastic.drills.hold_back(self.model(), key, found) {
+            held @ SliceFetch::Full(_) if has_room => (held, Limiter::Drill),
+            found => (found, limiter),
+        }
+    }
+
+    /// Reports a verdict to the code that watches members: one that the broker lets wait has not paused.
+    fn report(&mut self, caller: &Caller, verdict: &FetchVerdict) {
+        // A reader at a wrong position is no sign of the member, and a slow start skips a response only for a busy one.
+        let is_waiting = matches!(verdict.screening, Screening::Withhold { .. })
+            && !matches!(verdict.limiter, Some(Limiter::Position | Limiter::SlowStart));
+        if is_waiting && verdict.request.offset < SliceOffset::OFFSET_END {
+            let steering = &mut self.inner.parts_mut().1.steering;
+            steering.held_back(caller.connection, verdict.request.key);
+        }
+    }
+}
+
+/// Single steps of [`Coordinator::fetch_verdicts`].
+impl Coordinator {
+    /// Notes one partition of a Fetch, each time before it is read, and carries out a seek that it shows. Locate
+    /// the offset afterwards: the cursor may have changed.
+    pub fn screen_fetch(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: PartitionRequest,
+    ) -> (Screening, Effects) {
+        let mut step = Step::new(now, topics);
+        let mut verdict = FetchVerdict::new(0, request);
+        self.screen(&mut step, caller, &mut verdict);
+        self.report(caller, &verdict);
+        (verdict.screening, step.effects)
+    }
+
+    /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
+    /// [`Self::screen_fetch`], which it changes if the Fetch gets nothing.
+    pub fn search_limit(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: PartitionRequest,
+        screening: &mut Screening,
+    ) -> SearchLimit {
+        let mut verdict = FetchVerdict::new(0, request);
+        verdict.screening = *screening;
+        self.limit_by_search(&Step::new(now, topics), caller, &mut verdict);
+        if verdict.limiter.is_some() {
+            self.report(caller, &verdict);
+        }
+        *screening = verdict.screening;
+        verdict.search
+    }
+}

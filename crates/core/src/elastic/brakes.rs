@@ -1,0 +1,107 @@
+//! What a suspension and a new rate limit mean for the parts of [`Elastic`].
+//!
+//! A suspended group is assigned as if its members subscribed to nothing. Split cursors stay, without owners. Its
+//! [starts](super::starts) are kept without a deadline, which also shows after a crash that it has yet to continue.
+
+use super::Elastic;
+use super::starts::{KEEP_MARGIN_MS, record};
+use crate::group::RateLimit;
+use crate::group::assign::Topic;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView};
+use crate::group::state::StartsChange;
+use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
+
+const NO_DEADLINE: Option<i64> = Some(i64::MAX);
+
+/// Kafka's default `max.poll.interval.ms`, for a group that continues without members.
+const REBALANCE_TIMEOUT_ASSUMED_MS: i32 = 300_000;
+
+impl GroupView<'_> {
+    /// Returns whether the group was assigned as a suspended one, and has not continued since.
+    pub(crate) fn was_suspended(self) -> bool {
+        self.state
+            .is_some_and(|state| state.starts.kept_until_ms == NO_DEADLINE)
+    }
+}
+
+/// Keeps the starts of a suspended group, and adds those that its members would have looked up by now.
+pub(super) fn hold_starts(group: &mut GroupEdit<'_, '_>, subscribed: &[Topic]) {
+    let Some(state) = group.view().state else { return };
+    let all = subscribed
+        .iter()
+        .flat_map(|topic| (0..topic.partitions).map(|partition| (topic.id, partition)));
+    let unknown = all.filter(|tp| !state.cursors.contains_key(tp) && !state.starts.offsets.contains_key(tp));
+    let change = StartsChange {
+        offsets: unknown
+            .map(|tp| (tp, Some(group.topics().log_end(tp.0, tp.1))))
+            .collect(),
+        kept_until_ms: NO_DEADLINE,
+    };
+    record(group, change);
+}
+
+/// Gives the starts of a group that has continued the deadline of any rebalance that the broker causes.
+pub(crate) fn release_starts(group: &mut GroupEdit<'_, '_>) {
+    let timeouts = group
+        .view()
+        .members()
+        .map(|state| state.member.rebalance_timeout_ms);
+    let kept_ms = 2 * i64::from(timeouts.max().unwrap_or(REBALANCE_TIMEOUT_ASSUMED_MS)) + KEEP_MARGIN_MS;
+    let change = StartsChange {
+        kept_until_ms: Some(group.now().wall_ms.saturating_add(kept_ms)),
+        ..StartsChange::default()
+    };
+    record(group, change);
+}
+
+impl Elastic {
+    /// Forgets what was measured before a suspension, whose length would pass for a commit interval.
+    pub(crate) fn forget_measurements(&mut self, group: &str) {
+        self.delivery.estimators.forget_group(group);
+        self.control.forget_group(group);
+    }
+
+    /// Returns whether a group has fetched more than a rate limit would have delivered in two commit intervals.
+    pub(crate) fn has_prefetched(&self, group: GroupView<'_>, records_per_second: u64, now_ms: u64) -> bool {
+        let each = group
+            .members()
+            .map(|state| self.uncommitted_of(group, state, now_ms));
+        each.fold(0, u64::saturating_add)
+            > records_per_second.saturating_mul(2 * COMMIT_INTERVAL_ASSUMED_MS / 1_000)
+    }
+
+    /// Has members revoke their partitions and get them again, if a new limit would not reach them for long otherwise.
+    pub(crate) fn drop_prefetched(&mut self, group: &mut GroupEdit<'_, '_>, limit: RateLimit) -> Rebalance {
+        let view = group.view();
+        let now_ms = group.now().mono_ms;
+        let mut rebalance = Rebalance::NotNeeded;
+        if view.passed().is_some() || !self.has_prefetched(view, limit.records_per_second, now_ms) {
+            return rebalance;
+        }
+        let mut held = Vec::new();
+        for state in view
+            .members()
+            .filter(|state| self.uncommitted_of(view, state, now_ms) > 0)
+        {
+            let id = &state.member.member_id;
+            // A partition that is about to be split is revoked anyway.
+            let is_settled = |tp: &_| {
+                view.cursor(*tp).is_some()
+                    && (view.sharers(*tp).is_none() || view.held_chain(*tp, id).is_some())
+            };
+            held.extend(
+                state
+                    .current
+                    .partitions()
+                    .into_iter()
+                    .filter(is_settled)
+                    .map(|tp| (tp, id.clone())),
+            );
+        }
+        for (tp, member_id) in held {
+            rebalance |= self.ownership.reassign(group, tp, &member_id);
+        }
+        rebalance
+    }
+}

@@ -1,0 +1,104 @@
+//! The guarantee of a rate limit, for readers of an endless backlog.
+
+use super::*;
+use crate::ids::TopicId;
+
+/// Reads a partition of its own.
+#[derive(Clone, Default)]
+struct Client {
+    /// How long it works on a response.
+    away_ms: u64,
+    is_stalled: bool,
+    offset: i64,
+    next_ms: u64,
+}
+
+/// Runs for a minute, and returns the records that were delivered in each millisecond.
+fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
+    let limit = RateLimit {
+        records_per_second,
+        ahead_ms: 30_000,
+    };
+    let at = |offset| SliceOffset::new(None, offset).unwrap();
+    let mut pacer = Pacer::default();
+    let mut delivered = vec![0; 60_000];
+    for (now_ms, sum) in (0..).zip(&mut delivered) {
+        for (index, client) in (0_u8..)
+            .zip(clients.iter_mut())
+            .filter(|(_, one)| one.next_ms <= now_ms)
+        {
+            let connection = Connection(index.into());
+            let tp = (TopicId::default(), index.into());
+            let demand = Demand {
+                tp,
+                member_id: "m",
+                from: at(client.offset),
+                committed: (!client.is_stalled).then(|| at(client.offset)),
+                slices: Vec::new(),
+                records: u64::MAX,
+                starting_sharers: 0,
+            };
+            let now = Moment {
+                real_ms: now_ms,
+                group_ms: now_ms,
+            };
+            client.next_ms = match pacer.grant(limit, connection, &[demand], now)[0] {
+                Grant::Records(records) => {
+                    client.offset += records as i64;
+                    *sum += records;
+                    pacer.delivered(connection, tp, at(client.offset - 1), records);
+                    now_ms + client.away_ms
+                }
+                Grant::AwaitsTurn(at_ms) | Grant::AwaitsCommit(at_ms) => at_ms,
+            };
+        }
+    }
+    delivered
+}
+
+#[test]
+fn readers_share_the_rate_evenly_and_no_second_has_a_burst() {
+    for (rate, count) in [(1, 3), (40, 1), (40, 8), (40, 100), (100_000, 8)] {
+        let mut clients = vec![Client::default(); count];
+        let delivered = run(rate, &mut clients);
+        let total: u64 = delivered.iter().sum();
+        assert!(
+            (rate * 58..=rate * 60).contains(&total),
+            "{rate} {count}: {total}"
+        );
+        let most = delivered
+            .windows(1_000)
+            .step_by(50)
+            .map(|second| second.iter().sum())
+            .max();
+        assert!(most <= Some(rate * 115 / 100 + 1), "{rate} {count}: {most:?}");
+        let least = clients.iter().map(|client| client.offset as u64).min();
+        assert!(
+            least >= Some(total / count as u64 * 8 / 10),
+            "{rate} {count}: {least:?}"
+        );
+    }
+}
+
+#[test]
+fn a_client_that_works_in_batches_reaches_the_rate() {
+    let total: u64 = run(
+        1_000,
+        &mut [Client {
+            away_ms: 800,
+            ..Client::default()
+        }],
+    )
+    .iter()
+    .sum();
+    assert!((57_000..=60_000).contains(&total), "{total}");
+}
+
+#[test]
+fn a_stalled_reader_prefetches_only_its_part_and_stops_no_other() {
+    let mut clients = vec![Client::default(); 2];
+    clients[0].is_stalled = true;
+    run(40, &mut clients);
+    assert_eq!(clients[0].offset, 600);
+    assert!(clients[1].offset > 1_750, "{}", clients[1].offset);
+}

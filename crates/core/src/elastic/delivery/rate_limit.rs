@@ -1,0 +1,141 @@
+//! Which fetches count against a group's `elastic.rate.records.per.second`.
+//!
+//! A slice names its group. A Fetch of the log names none, so it counts if its client looks like a member that reads the
+//! topic. Ownership does not decide: a client may keep a response that it got in the middle of a rebalance.
+
+use super::pacer::{Demand, Grant, Moment};
+use super::{FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
+use crate::cursor::SliceOffset;
+use crate::elastic::Elastic;
+use crate::group::model::{GroupView, Model, TopicPartition};
+use crate::group::state::{MemberState, Sharing};
+use crate::group::step::Step;
+use crate::group::{Caller, Topics};
+
+impl Elastic {
+    /// Returns whether a client looks like a member of a group with a rate limit.
+    pub(crate) fn may_be_paced(&self, model: &Model, caller: &Caller) -> bool {
+        let mut members = model.rate_limits().flat_map(|(group, _)| group.members());
+        members.any(|state| self.clients.is_like(&state.member, caller))
+    }
+
+    /// Applies the rate limits of all groups to the verdicts on one Fetch.
+    pub(crate) fn pace(
+        &mut self,
+        model: &Model,
+        step: &Step<'_>,
+        fetch: FetchAttempt<'_>,
+        verdicts: &mut [FetchVerdict],
+    ) {
+        if verdicts.is_empty() {
+            return;
+        }
+        for (group, limit) in model.rate_limits() {
+            let alike = Vec::from_iter(
+                group
+                    .members()
+                    .filter(|state| self.clients.is_like(&state.member, fetch.caller)),
+            );
+            let own = verdicts
+                .iter_mut()
+                .filter(|verdict| verdict.room() > 0)
+                .filter_map(|verdict| {
+                    let mut demand = match &verdict.slice {
+                        Some(SliceFetch::Read(read)) => {
+                            slice_demand(group, step.topics, verdict.request.key, read)?
+                        }
+                        _ => self.log_demand(group, step.topics, &alike, verdict)?,
+                    };
+                    demand.records = demand.records.min(verdict.room() as u64);
+                    Some((verdict, demand))
+                });
+            let (own, demands): (Vec<_>, Vec<_>) = own.unzip();
+            if demands.is_empty() {
+                continue;
+            }
+            let now = Moment {
+                real_ms: fetch.real_ms,
+                group_ms: step.now.mono_ms,
+            };
+            let pacer = self.delivery.pacers.entry(group.id.to_owned()).or_default();
+            let grants = pacer.grant(limit, fetch.caller.connection, &demands, now);
+            for (verdict, grant) in own.into_iter().zip(grants) {
+                match grant {
+                    Grant::Records(0) => {}
+                    Grant::Records(records) => verdict.count_up_to(records, Limiter::Rate),
+                    Grant::AwaitsTurn(retry_ms) => {
+                        verdict.withhold(fetch.caller, Limiter::Rate);
+                        verdict.retry_ms = Some(retry_ms);
+                    }
+                    Grant::AwaitsCommit(retry_ms) => {
+                        verdict.withhold(fetch.caller, Limiter::Prefetch);
+                        verdict.retry_ms = Some(retry_ms);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the demand of a read of the log; `None` unless one of the members that are `alike` its client reads the topic.
+    fn log_demand<'a>(
+        &self,
+        group: GroupView<'a>,
+        topics: &dyn Topics,
+        alike: &[&MemberState],
+        verdict: &FetchVerdict,
+    ) -> Option<Demand<'a>> {
+        let tp = verdict.request.key;
+        let topic = topics.by_id(tp.0)?;
+        if !alike.iter().any(|state| state.reads(topic)) {
+            return None;
+        }
+        let from = verdict.position()?;
+        let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
+        let committed = self.ownership.positions(group).lowest(tp);
+        Some(Demand {
+            tp,
+            member_id: group
+                .owners(tp)
+                .and_then(|owners| owners.first())
+                .map_or("", String::as_str),
+            from,
+            committed: committed.and_then(SliceOffset::from_wire),
+            slices: Vec::new(),
+            records: if log.contains(&from.offset()) {
+                log.end.abs_diff(from.offset())
+            } else {
+                0
+            },
+            starting_sharers: 0,
+        })
+    }
+}
+
+/// Returns the demand of a read of a slice; `None` if that is another group's.
+fn slice_demand<'a>(
+    group: GroupView<'a>,
+    topics: &dyn Topics,
+    tp: TopicPartition,
+    read: &SliceRead,
+) -> Option<Demand<'a>> {
+    let plan = &read.plan;
+    let chain = group
+        .split_cursor(tp)
+        .filter(|_| read.group == group.id)?
+        .chain(plan.chain)?;
+    let has_started =
+        |(id, sharing): (&String, &Sharing)| *sharing == Sharing::Holds && group.held_chain(tp, id).is_some();
+    let starting = group
+        .sharers(tp)
+        .filter(|sharers| !sharers.iter().all(has_started));
+    let left = topics.log_end(tp.0, tp.1).saturating_sub(plan.scan_from);
+    Some(Demand {
+        tp,
+        member_id: chain.member(),
+        from: SliceOffset::new(Some(plan.slice), plan.from)?,
+        committed: SliceOffset::new(Some(chain.position().slice), chain.position().offset),
+        slices: chain.slices().iter().map(|slice| slice.id).collect(),
+        records: u64::try_from(left).unwrap_or(0),
+        starting_sharers: starting.map_or(0, |sharers| sharers.len() as u64),
+    })
+}

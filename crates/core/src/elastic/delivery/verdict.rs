@@ -1,0 +1,141 @@
+//! How much one partition of a Fetch gets, and why no more.
+
+use super::SliceFetch;
+use crate::cursor::SliceOffset;
+use crate::elastic::clients::recognise;
+use crate::elastic::dead_letters::SearchLimit;
+use crate::elastic::steering::{PartitionRequest, Screening};
+use crate::group::Caller;
+use crate::group::model::client::ClientFacts;
+
+/// Why a reader gets no more records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Limiter {
+    /// The position is not the reader's, or it is not known yet which member reads.
+    Position,
+    /// The member's commits have to catch up before it revokes.
+    Draining,
+    /// Co-partitioned topics may be split before these records.
+    Lull,
+    /// A group with a dead-letter topic searches for a failing record.
+    FailingRecord,
+    /// The member is to get through the response soon.
+    SlowStart,
+    /// The member's flow control window.
+    Window,
+    /// The broker searches for a record that takes longer than the group waits.
+    SlowRecord,
+    /// The group's commits are not known to cross gaps yet.
+    Gaps,
+    /// A drill holds the slice back.
+    Drill,
+    /// `elastic.rate.records.per.second`.
+    Rate,
+    /// `elastic.rate.ahead.ms`: the member has to commit first.
+    Prefetch,
+    /// A quota delays the client's next request, or the reads of a node.
+    Quota,
+}
+
+/// One look at a whole Fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchAttempt<'a> {
+    /// The client.
+    pub caller: &'a Caller,
+    /// The partitions that exist, each with its index in the request.
+    pub partitions: &'a [(usize, PartitionRequest)],
+    /// Whether it sets `fetch.min.bytes`, and so has asked for large responses.
+    pub wants_large_responses: bool,
+    /// Monotonic milliseconds that also pass while the time of groups stands.
+    pub real_ms: u64,
+}
+
+/// What one partition of a Fetch gets.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FetchVerdict {
+    /// Its index in the request.
+    pub index: usize,
+    /// What was asked for.
+    pub request: PartitionRequest,
+    /// Where to read, if at all.
+    pub screening: Screening,
+    /// The slice there; `None` for a read of the log.
+    pub slice: Option<SliceFetch>,
+    /// The most records, beside the bounds of `slice`.
+    pub records_max: Option<usize>,
+    /// Whether the response must keep to that whatever its batches are, and its records must be reported.
+    pub is_counted: bool,
+    /// Why it gets no more; `None` if only the log and the request bound it.
+    pub limiter: Option<Limiter>,
+    /// When time alone may change the verdict, on the clock of [`FetchAttempt::real_ms`].
+    pub retry_ms: Option<u64>,
+    /// Is applied last, since a later partition of the request can tighten it.
+    pub(crate) search: SearchLimit,
+}
+
+impl FetchVerdict {
+    pub(crate) fn new(index: usize, request: PartitionRequest) -> Self {
+        Self {
+            index,
+            request,
+            screening: Screening::Serve,
+            slice: None,
+            records_max: None,
+            is_counted: false,
+            limiter: None,
+            retry_ms: None,
+            search: SearchLimit::All,
+        }
+    }
+
+    /// Returns the offset at which a member would read; `None` if it gets nothing, or the reader is no member.
+    pub(crate) fn position(&self) -> Option<SliceOffset> {
+        match self.screening {
+            Screening::Serve | Screening::FirstRecord => SliceOffset::from_wire(self.request.offset),
+            Screening::Redirect(at) => Some(at),
+            Screening::Withhold { .. } | Screening::WholeLog(_) | Screening::Reject => None,
+        }
+    }
+
+    /// Returns the most records that the limiters so far allow; 0 if there is no read left to limit.
+    pub(crate) fn room(&self) -> usize {
+        let of_source = match (&self.slice, self.screening) {
+            (Some(SliceFetch::Read(read)), _) => read.records_max,
+            (None, Screening::Serve) => usize::MAX,
+            _ => 0,
+        };
+        of_source.min(self.records_max.unwrap_or(usize::MAX))
+    }
+
+    /// Allows at most so many records, and has them reported.
+    pub(crate) fn count_up_to(&mut self, records: u64, limiter: Limiter) {
+        let records = usize::try_from(records).unwrap_or(usize::MAX);
+        if records < self.room() {
+            self.limiter = Some(limiter);
+        }
+        self.records_max = Some(records.min(self.records_max.unwrap_or(records)));
+        self.is_counted = true;
+    }
+
+    /// Makes the Fetch wait as if there were no records.
+    pub(crate) fn withhold(&mut self, caller: &Caller, limiter: Limiter) {
+        self.limiter = Some(limiter);
+        self.records_max = None;
+        self.is_counted = false;
+        if let Some(SliceFetch::Read(mut read)) = self.slice.take() {
+            read.records_max = 0;
+            self.slice = Some(SliceFetch::Full(read));
+            return;
+        }
+        let facts = ClientFacts {
+            software: caller.software.clone(),
+            ..ClientFacts::default()
+        };
+        let shows_end = recognise(&facts, &caller.client_id, Some(&[]))
+            .habits()
+            .needs_end_when_empty;
+        self.screening = Screening::Withhold { shows_end };
+    }
+}
