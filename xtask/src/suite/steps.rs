@@ -304,6 +304,8 @@ pub(super) const STEPS: &[Step] = &[
         }
         simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;
+        simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
+        simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
         simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })
     .runs(&[SIMULATOR])
@@ -318,6 +320,7 @@ pub(super) const STEPS: &[Step] = &[
             depth.pick("200", "1000"),
         ])?;
         let seeds = depth.pick("60", "2000");
+        simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
         simulate(&["--share", "--upstream", "--seeds", seeds])?;
         simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
         for seed in LATE_HINDRANCES {

@@ -363,3 +363,26 @@ fn groups_go_by_the_narrowest_elastic_setting_as_soon_as_it_is_made() {
     assert_eq!(set(billing(), least, "30"), (30, 200));
     assert_eq!(set(billing(), interval, "300"), (30, 300));
 }
+
+#[test]
+fn ordering_keys_are_checked_against_compaction_and_other_groups() {
+    let mut node = with_topic();
+    let accepts = |node: &mut Node, group: &str, value: &str| {
+        let changes = [change("elastic.order.by", AlterOp::Set, value)];
+        alter(node, &Resource::Group(group.to_owned()), &changes).is_ok()
+    };
+    assert!(!accepts(&mut node, "a", "value:id"));
+    for group in ["a", "b", "c", "d"] {
+        assert!(accepts(&mut node, group, &format!("orders=header:{group}")));
+    }
+    assert!(!accepts(&mut node, "e", "orders=header:e"));
+    assert!(accepts(&mut node, "e", "orders=header:d"));
+    alter(
+        &mut node,
+        &topic("orders"),
+        &[change("cleanup.policy", AlterOp::Set, "compact")],
+    )
+    .unwrap();
+    assert!(!accepts(&mut node, "a", "orders=value:/id"));
+    assert!(accepts(&mut node, "a", "orders=key:/id"));
+}

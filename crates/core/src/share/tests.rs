@@ -372,3 +372,18 @@ fn durations_are_those_of_iso_8601() {
         [None; 7]
     );
 }
+
+#[test]
+fn a_group_that_moves_to_a_shard_with_another_ordering_key_resumes_at_its_start() {
+    let mut source = World::new(&[ORDERED, ("elastic.order.by", "header:a")], [1, 2]);
+    assert_eq!(source.fetch(0), [(0, 1)]);
+    assert_eq!(source.fetch(1), [(1, 1)]);
+    source.acknowledge_all(1, [(1, 1)].into_iter()).unwrap();
+    let parcel = source.node.parcel(&[].into(), &["g".to_owned()].into());
+    for (key, resume) in [("header:a", 2), ("header:b", 0)] {
+        let mut target = World::new(&[ORDERED, ("elastic.order.by", key)], [1, 2]);
+        target.node.apply(&Command::Replace(Box::new(parcel.clone())));
+        let partition = &target.node.shares().groups["g"].partitions[&KEY];
+        assert_eq!(partition.progress.slot_resume(2), resume, "{key}");
+    }
+}

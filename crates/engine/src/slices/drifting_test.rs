@@ -1,6 +1,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use anabranch_core::ordering::{SlotScheme, slot_of};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Access;
@@ -381,4 +382,41 @@ fn any_changed_byte_of_a_chunk_is_noticed() {
         assert!(sections.read(&*file, &SlotSet::all()).is_err(), "byte {at}");
         file.write_at(&[*byte], at).unwrap();
     }
+}
+
+#[test]
+fn groups_with_different_ordering_keys_share_one_cache_and_spill() {
+    let mut fake = Fake::new();
+    for batch in 0..200 {
+        let keys = Vec::from_iter(
+            (batch * 40..batch * 40 + 40).map(|offset| format!("[{},{}]", offset % 97, offset % 89)),
+        );
+        fake.push(
+            Compression::None,
+            1_000,
+            &Vec::from_iter(keys.iter().map(String::as_str)),
+        );
+    }
+    let cache = cache_on(&Arc::new(SimDisk::new(1)), PLENTY);
+    let mut members = Vec::new();
+    for (key, ids) in [("key:/0", 97_i64), ("key:/1", 89)] {
+        for mut member in crew(3) {
+            member.sieve = member
+                .sieve
+                .with_scheme(SlotScheme::Ordered(key.parse().unwrap()));
+            member.fetch(&mut fake, &cache);
+            members.push((member, ids));
+        }
+    }
+    members.swap(1, 3);
+    for (member, ids) in &mut members {
+        while member.fetch(&mut fake, &cache) {}
+        let slot = |offset: Offset| slot_of(Some((offset % *ids).to_string().as_bytes()));
+        let expected = (0..fake.end()).filter(|offset| member.sieve.keeps(slot(*offset), *offset));
+        assert!(member.got.iter().map(|(offset, _)| *offset).eq(expected));
+    }
+    assert!(cache.spill_usage().read > 4 << 20);
+    assert_eq!(cache.logs(), [LOG]);
+    cache.forget(LOG);
+    assert_eq!((cache.bytes(), cache.spill_usage().held), (0, 0));
 }

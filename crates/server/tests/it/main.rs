@@ -30,6 +30,7 @@ mod http_topics;
 mod like_kafka;
 mod losses;
 mod metrics;
+mod ordering_keys;
 mod other_codec;
 mod peer;
 mod produce_fetch;

@@ -38,6 +38,7 @@ mod moves;
 mod no_order;
 mod number_space;
 mod numbering;
+mod ordering_keys;
 mod outside_readers;
 mod partition_end;
 mod placements;

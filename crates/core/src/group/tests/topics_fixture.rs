@@ -30,6 +30,8 @@ pub(crate) struct TestTopics {
     pub(crate) declared: Vec<TopicId>,
     /// Whether those have `none` instead.
     pub(crate) needs_no_order: bool,
+    /// `elastic.order.by` of all groups.
+    pub(crate) order_by: &'static str,
     made: u8,
 }
 
@@ -118,6 +120,9 @@ impl Topics for TestTopics {
             true => crate::elastic::RecordOrder::Key,
             false => crate::elastic::RecordOrder::Auto,
         }
+    }
+    fn ordering_key(&self, _: &str, topic: TopicId) -> Option<crate::ordering::OrderingKey> {
+        crate::ordering::OrderBy::find(self.order_by, self.by_id(topic)?.name)
     }
     fn splits_transactional(&self, _: &str) -> Option<bool> {
         self.splits_transactional

@@ -128,3 +128,29 @@ async fn a_dead_letter_topic_cannot_become_unfit() {
         assert_eq!(response.responses[0].error_code, InvalidConfig.code(), "{name}");
     }
 }
+
+#[tokio::test]
+async fn an_ordering_key_decides_which_records_wait_for_a_retry() {
+    on_both(async |address| {
+        let configs = [
+            ORDERED,
+            ("elastic.order.by", "value:/0"),
+            ("elastic.share.retry.backoff.ms", "900000"),
+        ];
+        // These two lack the field.
+        let mut admin = prepare(address, "ab", &configs).await;
+        let mut batch = BatchBuilder::new();
+        for (key, value) in [(b"a", b"[1]"), (b"b", b"[1]"), (b"a", b"[2]")] {
+            batch.append(-1, Some(key), Some(value), &[]);
+        }
+        admin.produce("t", 0, batch.finish().unwrap()).await;
+        let mut member = Consumer::join(address, "1").await;
+        for offset in [0, 2, 4] {
+            assert_eq!(member.take(1).await, [(offset, 1)]);
+            member.acknowledge(&[(offset, offset, &[RELEASE])]).await;
+        }
+        let rejected = configure(&mut admin, "elastic.order.by", "key").await;
+        assert_eq!(rejected, InvalidConfig.code());
+    })
+    .await;
+}
