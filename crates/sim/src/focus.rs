@@ -6,6 +6,7 @@
 use clap::ValueEnum;
 
 use crate::broker::Settings;
+use crate::declaration::ORDER;
 use crate::faults::Faults;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
@@ -39,6 +40,8 @@ pub enum Focus {
     Uncommitted,
     /// Members commit a map with the last offset that they have processed in each partition.
     OffsetMap,
+    /// Members of a declared group pause all partitions and retry a batch, while their store is down.
+    Outage,
 }
 
 /// Keeps the draw of a focus apart from others that start at the same state.
@@ -81,13 +84,16 @@ impl Focus {
 
     /// Returns whether it is about a rule of the cursor, which needs releases and fences.
     pub fn is_on_cursor(self) -> bool {
-        self.is_narrow() && self != Self::Pauses
+        self.is_narrow() && !matches!(self, Self::Pauses | Self::Outage)
     }
 
     /// Narrows the broker's settings.
     pub(crate) fn arrange(self, rng: &mut Rng, broker: &mut Settings) {
         broker.focus = Some(self);
-        if self == Self::Pauses {
+        if self == Self::Outage {
+            set(broker, &[(ORDER, "key")]);
+        }
+        if matches!(self, Self::Pauses | Self::Outage) {
             // The records of some seconds, so that the pause is evident by then.
             let records = rng.between(150, 600).to_string();
             set(
@@ -102,7 +108,7 @@ impl Focus {
             // `group split` heeds neither a noted end offset nor a pause.
             broker
                 .operator_ms_max
-                .take_if(|_| matches!(self, Self::Job | Self::Pauses));
+                .take_if(|_| matches!(self, Self::Job | Self::Pauses | Self::Outage));
             return;
         }
         let evidence = match self {

@@ -158,8 +158,6 @@ impl Process {
                 ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
             } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
-            } else if ctx.oracle.strangers.is_order_declared {
-                ctx.oracle.exemptions.note(Exemption::PauseUnderDeclaration);
             } else {
                 let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
                 let detail = format!("{key:?} is revoked from {member}: {news:?}");

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::outage::Outage;
 use super::settings::Setting;
 
 /// The broker's default for `elastic.merge.delay.ms`.
@@ -193,6 +194,7 @@ pub(super) struct Application {
     /// Further settings of the elastic twin's group, or of both brokers.
     pub(super) settings: Vec<Setting>,
     pub(super) retention: Option<Retention>,
+    pub(super) outage: Option<Outage>,
     pub(super) offset_reset: OffsetReset,
     pub(super) library: Library,
     pub(super) protocol: Protocol,
@@ -427,6 +429,9 @@ impl fmt::Display for Application {
         writeln!(out, "    work: {}, slowness {:.1?}", self.cost, self.slowness)?;
         for slowdown in &self.slowdowns {
             writeln!(out, "    work: {slowdown:.1?}")?;
+        }
+        if let Some(outage) = self.outage {
+            writeln!(out, "    work: {outage:.1?}")?;
         }
         for setting in &self.settings {
             writeln!(out, "    setting: {setting}")?;

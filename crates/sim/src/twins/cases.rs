@@ -7,6 +7,7 @@ use super::application::{
 use super::history::{History, percentile};
 use super::input::{Record, arrived_by};
 use super::oracles::{HelpRule, Oracle};
+use super::outage;
 use super::settings::{STANDING, Setting};
 use super::time::{micros, seconds};
 
@@ -98,6 +99,10 @@ pub(super) const ALL: [Case; 22] = [
         help_rule: HelpRule::AnyLength,
         ..case("standing_java", |seed| java(standing(seed)))
     },
+    Case {
+        seeds: outage::VARIANTS,
+        ..case("store_outage", outage::application)
+    },
 ];
 
 /// Returns librdkafka consumers with default settings. Each burst is an incident; without bursts, each stream is.
@@ -115,6 +120,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         merge_delay_s: None,
         settings: Vec::new(),
         retention: None,
+        outage: None,
         offset_reset: OffsetReset::Latest,
         library: Library::Librdkafka,
         protocol: Protocol::Eager("range"),
@@ -146,7 +152,7 @@ fn java(application: Application) -> Application {
     }
 }
 
-fn steady(partitions: i32, for_s: f64, rate: f64, record_s: f64) -> Stream {
+pub(super) fn steady(partitions: i32, for_s: f64, rate: f64, record_s: f64) -> Stream {
     Stream {
         from_s: 0.0,
         arrivals: Arrivals::steady(for_s, rate),
@@ -157,7 +163,7 @@ fn steady(partitions: i32, for_s: f64, rate: f64, record_s: f64) -> Stream {
 }
 
 /// Returns a burst into the first partition.
-fn burst(from_s: f64, records: usize, record_s: f64) -> Stream {
+pub(super) fn burst(from_s: f64, records: usize, record_s: f64) -> Stream {
     Stream {
         from_s,
         arrivals: Arrivals::Burst(records),

@@ -19,6 +19,7 @@ mod ideal;
 mod input;
 mod member;
 mod oracles;
+mod outage;
 mod run;
 mod settings;
 mod summary;

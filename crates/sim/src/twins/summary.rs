@@ -207,6 +207,7 @@ impl Summary {
             Oracle::Untouched,
             Oracle::NeverSlower,
             Oracle::FewMoves,
+            Oracle::Outage,
             Oracle::NoLoss,
             Oracle::KeyOrder,
         ];

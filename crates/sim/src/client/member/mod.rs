@@ -269,6 +269,7 @@ pub struct Member {
     /// Until when it does not heartbeat, and until when it does not read, milliseconds since the start of the run.
     deaf_until_ms: u64,
     rests_until_ms: u64,
+    outage_until_ms: u64,
     /// The offset from which it has last sought back.
     retries_below: i64,
     /// Whims are over.
@@ -317,6 +318,7 @@ impl Member {
             lingers: false,
             deaf_until_ms: 0,
             rests_until_ms: 0,
+            outage_until_ms: 0,
             retries_below: 0,
             settled: false,
         }

@@ -31,7 +31,7 @@ pub(super) fn assign(rng: &mut Rng, focus: Focus, scene: Scene<'_>, members: &mu
 /// Returns whether a library can have the habits of a focus.
 fn fits(focus: Focus, library: &Library) -> bool {
     match focus {
-        Focus::Pauses | Focus::Uncommitted | Focus::OffsetMap => true,
+        Focus::Pauses | Focus::Outage | Focus::Uncommitted | Focus::OffsetMap => true,
         Focus::Replay => library.seeks,
         // The broker cannot tell a job's lookup from the one that these libraries make at every assignment.
         Focus::Job => !library.checks_start,
@@ -50,6 +50,9 @@ fn run_application(rng: &mut Rng, focus: Focus, habits: &mut Habits) {
     if focus == Focus::Pauses {
         habits.work_us = rng.between(500, 3_000);
         habits.obsess(Whim::Pause, rng.between(1_000, 3_000));
+    } else if focus == Focus::Outage {
+        habits.work_us = rng.between(500, 3_000);
+        habits.obsess(Whim::Outage, rng.between(1_000, 3_000));
     } else if focus == Focus::Uncommitted {
         habits.application = Application::DefersCommits;
         habits.reset_policy = ResetPolicy::Latest;
@@ -110,6 +113,7 @@ fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
         }
         Focus::Deletions
         | Focus::Pauses
+        | Focus::Outage
         | Focus::Replay
         | Focus::Job
         | Focus::Uncommitted

@@ -62,7 +62,12 @@ impl Member {
         let now_ms = ctx.world.elapsed_ms();
         match whim {
             Whim::Resend => self.resend(ctx),
-            Whim::Pause => self.pause(ctx),
+            Whim::Pause => {
+                if let Some(tp) = self.some_partition(ctx) {
+                    self.pause(ctx, tp);
+                }
+            }
+            Whim::Outage => self.begin_outage(ctx),
             Whim::RewindByCommit => self.rewind_by_commit(ctx),
             Whim::Double | Whim::Insist => {}
             Whim::HandBack if self.owned.is_empty() => {}
@@ -87,10 +92,21 @@ impl Member {
         ctx.world.rng.pick(&owned).copied()
     }
 
-    fn pause(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(tp) = self.some_partition(ctx) else {
-            return;
-        };
+    /// Returns whether its store is down, so that each retry of its batch fails.
+    pub(super) fn has_outage(&self, ctx: &Ctx<'_>) -> bool {
+        ctx.world.elapsed_ms() < self.outage_until_ms && !self.settled
+    }
+
+    /// Pauses all partitions. The store is back when the first pause ends.
+    fn begin_outage(&mut self, ctx: &mut Ctx<'_>) {
+        for tp in Vec::from_iter(self.owned.keys().copied()) {
+            self.pause(ctx, tp);
+        }
+        let ends_ms = self.owned.values().filter_map(|part| part.paused_until_ms);
+        self.outage_until_ms = ends_ms.min().unwrap_or(0);
+    }
+
+    fn pause(&mut self, ctx: &mut Ctx<'_>, tp: Tp) {
         let now_ms = ctx.world.elapsed_ms();
         if let Some(part) = self
             .owned

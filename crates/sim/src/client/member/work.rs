@@ -106,7 +106,7 @@ impl Member {
     /// Takes the next record in hand; those that take no time are done at once.
     pub(super) fn work(&mut self, ctx: &mut Ctx<'_>) {
         // While it joins again, it does nothing with what it keeps.
-        while !self.working && !self.waits && self.kept.is_empty() {
+        while !self.working && !self.waits && self.kept.is_empty() && !self.has_outage(ctx) {
             if self.taken == 0 && (self.rests(ctx) || self.lingers(ctx) || !self.take_batch(ctx)) {
                 return;
             }

@@ -363,6 +363,7 @@ impl Draw {
             merge_delay_s,
             settings: Vec::new(),
             retention: None,
+            outage: None,
             offset_reset: OffsetReset::Latest,
             library,
             protocol: self.protocol(library),

@@ -81,6 +81,8 @@ pub(super) struct Member {
     fetcher: Fetcher,
     thread: Thread,
     tasks: VecDeque<Task>,
+    /// The rest of a batch that has met an outage. All partitions are paused until a retry succeeds.
+    failed: VecDeque<Task>,
     /// The records that a sink has collected, and when it writes them at the latest.
     batch: Vec<Buffered>,
     batch_due: Micros,
@@ -116,6 +118,7 @@ impl Member {
             fetcher: Fetcher::new(index, caller(2 * index + 2)),
             thread: Thread::Stopped,
             tasks: VecDeque::new(),
+            failed: VecDeque::new(),
             batch: Vec::new(),
             batch_due: ORIGIN,
             uncommitted: 0,
@@ -164,7 +167,9 @@ impl Member {
             }
             self.membership.advance(world, &self.fetcher);
             self.look_up_positions(world);
-            self.fetcher.send(world)?;
+            if self.failed.is_empty() {
+                self.fetcher.send(world)?;
+            }
         }
         Ok(())
     }
@@ -205,6 +210,11 @@ impl Member {
             if !self.tasks.is_empty() {
                 return Ok(());
             }
+        }
+        if let Some(outage) = application.outage.filter(|_| !self.failed.is_empty()) {
+            self.tasks.push_back(Task::Work(outage.backoff_s));
+            self.tasks.append(&mut self.failed);
+            return Ok(());
         }
         // Java's KIP-848 consumer reads the positions for its auto-commit after the poll has moved them.
         let commits_ahead = application.is_java_kip848();
@@ -322,6 +332,10 @@ impl Member {
             Task::Leave => {
                 self.membership.leave(world);
                 self.stop(world);
+            }
+            Task::Process(buffered) if application.outage.is_some_and(|outage| outage.includes(now)) => {
+                self.failed.push_back(Task::Process(buffered));
+                self.failed.append(&mut self.tasks);
             }
             Task::Process(buffered) => ends = self.process(world, buffered, slowness),
             Task::Commit => {

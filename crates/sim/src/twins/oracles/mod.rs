@@ -58,6 +58,7 @@ pub(super) enum Oracle {
     Even,
     Together,
     Retention,
+    Outage,
     NoLoss,
     KeyOrder,
 }
@@ -88,6 +89,8 @@ pub(super) struct Figures {
     pub(super) p99_wait_s: f64,
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
+    /// `None` without an outage.
+    pub(super) revocations_in_outage: Option<usize>,
     pub(super) last_revocation_s: Option<f64>,
     pub(super) repeats: u64,
     pub(super) moves: Moves,
@@ -156,7 +159,7 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::Untouched,
         Self::NeverSlower,
         Self::Help,
@@ -166,6 +169,7 @@ impl Oracle {
         Self::Even,
         Self::Together,
         Self::Retention,
+        Self::Outage,
         Self::NoLoss,
         Self::KeyOrder,
     ];
@@ -181,6 +185,7 @@ impl Oracle {
             Self::Even => "stays even",
             Self::Together => "together",
             Self::Retention => "retention",
+            Self::Outage => "outage",
             Self::NoLoss => "no loss",
             Self::KeyOrder => "key order",
         }
@@ -191,7 +196,7 @@ impl Oracle {
         match self {
             Self::Untouched | Self::NeverSlower | Self::Settles | Self::Retention => 99,
             Self::Help | Self::Together => 95,
-            Self::Ends | Self::FewMoves | Self::Even | Self::NoLoss | Self::KeyOrder => 100,
+            Self::Ends | Self::FewMoves | Self::Even | Self::Outage | Self::NoLoss | Self::KeyOrder => 100,
         }
     }
 }
@@ -209,6 +214,7 @@ impl Figures {
             p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
             longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
             revocations: history.revocations.len(),
+            revocations_in_outage: application.outage.map(|outage| outage.revocations(history)),
             last_revocation_s: history.revocations.last().map(|it| seconds(it.at)),
             repeats: history.repeats,
             moves: Moves::of(history),
@@ -303,6 +309,7 @@ impl Comparison {
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
             Oracle::Together => matches!(self.drift, Drift::Repeats(_)),
+            Oracle::Outage => self.off.revocations_in_outage == Some(0),
             Oracle::Retention => self.races_retention && !self.off.has_deleted_commit,
             Oracle::NeverSlower | Oracle::FewMoves | Oracle::NoLoss | Oracle::KeyOrder => true,
         }
@@ -327,6 +334,12 @@ impl Comparison {
             Oracle::Together => self.drift.violation(),
             Oracle::Retention => (elastic.expired > 0)
                 .then(|| format!("{} records are lost, and none with the mode off", elastic.expired)),
+            Oracle::Outage => {
+                let revocations = elastic.revocations_in_outage.filter(|count| *count > 0)?;
+                Some(format!(
+                    "the broker causes {revocations} revocations while the store is down"
+                ))
+            }
             Oracle::NoLoss => (off.unprocessed + elastic.unprocessed > 0).then(|| {
                 format!(
                     "{} records are never processed, and {} with the mode off",
