@@ -26,6 +26,7 @@ mod deleted_records;
 mod drill;
 mod history;
 mod moves;
+mod pauses;
 mod planning;
 mod requests;
 mod restore;

@@ -4,6 +4,7 @@ use anabranch_wire::slot::SLOTS;
 
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
+use crate::elastic::inference::Inference;
 use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
@@ -252,8 +253,11 @@ impl Coordinator {
         let pays =
             moves.any(|one| one.from.is_some() && self.eligibility(step.topics, group, one.of.topic).is_ok());
         // Members of the consumer protocol revoke everything when they are taken.
-        let may_revoke =
-            snapshot.unrevocable.is_empty() || view.members().all(|state| state.member.is_classic());
+        // Their latest signs seldom fall into one round, so in a declared group it is enough that none has gone silent.
+        let is_silent = |id: &String| self.has_gone_silent(step.now, step.topics, group, id);
+        let may_revoke = snapshot.unrevocable.is_empty()
+            || view.members().all(|state| state.member.is_classic())
+            || (Inference::of(view, step.topics).is_none() && !snapshot.members.keys().any(is_silent));
         if let Some(passed) = self
             .model_mut()
             .passed_mut(group)

@@ -2,6 +2,7 @@
 
 use super::Coordinator;
 use super::custody::Uncounted;
+use super::pauses::Initiator;
 use crate::group::elastic::{DrillAction, DrillReport};
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};
@@ -49,7 +50,7 @@ impl Coordinator {
             });
             for decision in decisions {
                 self.inner.parts_mut().1.control.exempt(group, &decision.change);
-                self.apply_decision(&mut step, group, decision, &Uncounted);
+                self.apply_decision(Initiator::Operator, &mut step, group, decision, &Uncounted);
             }
         }
         let (model, elastic) = self.inner.parts_mut();

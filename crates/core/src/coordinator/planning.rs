@@ -7,9 +7,11 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
+use super::pauses::Initiator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
 use crate::elastic::inference::{Inference, exclusion, split_mode};
+use crate::elastic::pauses::PauseGuard;
 use crate::elastic::{
     self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, WhyNot, Workload,
 };
@@ -216,7 +218,8 @@ impl Coordinator {
         (order, dry_run): (Order, bool),
     ) -> (Option<Ordered>, Effects) {
         let mut step = Step::new(now, topics);
-        let Some(snapshot) = self.snapshot(&mut step, group, counts) else {
+        let initiator = Initiator::of(order);
+        let Some(snapshot) = self.snapshot_for(initiator, &mut step, group, counts) else {
             return (None, step.effects);
         };
         if self.brakes(group).is_suspended {
@@ -227,9 +230,10 @@ impl Coordinator {
             order.plan(group, (&elastic.control, &elastic.ownership), snapshot, is_drill)
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
+            self.inner.parts_mut().1.postponed.forget_group(group);
             for decision in &result.decisions {
                 self.inner.parts_mut().1.control.exempt(group, &decision.change);
-                self.apply_decision(&mut step, group, decision.clone(), counts);
+                self.apply_decision(initiator, &mut step, group, decision.clone(), counts);
             }
         }
         (Some(result), step.effects)
@@ -324,12 +328,8 @@ impl Coordinator {
             self.inner.parts_mut().1.delivery.slow_start.forget_group(group);
             return BTreeSet::new();
         }
-        self.change(step, group, |elastic, group| {
-            let parts = (&elastic.clients, &elastic.ownership, &elastic.steering);
-            let interval_ms = group.topics().elastic_group(group.id).interval_ms;
-            let silent = Inference::of(group.view(), group.topics()).map_or_else(Vec::new, |inference| {
-                inference.silent_receivers(parts, group.now().mono_ms, interval_ms)
-            });
+        self.change_for(Initiator::Planner, step, group, |elastic, group| {
+            let silent = PauseGuard::of(elastic, group).map_or_else(Vec::new, PauseGuard::silent_receivers);
             elastic.ownership.release_ids(group, &elastic.clients);
             elastic.ownership.set_silent_receivers(group.id, &silent);
             elastic.ownership.repair(group)
@@ -338,6 +338,7 @@ impl Coordinator {
             elastic.clients.note_absences(group.view(), group.now().mono_ms);
             elastic.delivery.review(group, &mut elastic.ownership);
             elastic.ownership.settle_handovers(group);
+            elastic.age_starts(group);
             let parts = (&elastic.clients, &elastic.ownership);
             elastic.control.siblings.lulls.review(group, parts);
         });
@@ -374,7 +375,7 @@ impl Coordinator {
         let is_moving = !plan.decisions.is_empty() || !plan.uncounted.is_empty();
         let control = &mut self.inner.parts_mut().1.control;
         for decision in control.admit(group, &snapshot, plan.decisions) {
-            self.apply_decision(step, group, decision, counts);
+            self.apply_decision(Initiator::Planner, step, group, decision, counts);
         }
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
@@ -409,6 +410,16 @@ impl Coordinator {
         group: &str,
         counts: &dyn Counts,
     ) -> Option<Snapshot> {
+        self.snapshot_for(Initiator::Planner, step, group, counts)
+    }
+
+    fn snapshot_for(
+        &mut self,
+        initiator: Initiator,
+        step: &mut Step<'_>,
+        group: &str,
+        counts: &dyn Counts,
+    ) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             // While a client leads, a topic that is created or grows does not raise the group epoch.
@@ -428,6 +439,10 @@ impl Coordinator {
                     topic.excluded.get_or_insert_with(|| obstacle.clone());
                 }
             }
+            if let Some(guard) = PauseGuard::of(elastic, group).filter(|_| initiator == Initiator::Planner) {
+                elastic.postponed.describe(group.view(), &mut snapshot);
+                guard.annotate(&mut snapshot);
+            }
             if let Some(inference) = Inference::of(group.view(), group.topics()) {
                 inference.annotate(
                     (&elastic.clients, &elastic.ownership, &elastic.steering),
@@ -441,6 +456,7 @@ impl Coordinator {
     /// Logs a decision, starts its moves, and tracks its handover.
     pub(super) fn apply_decision(
         &mut self,
+        initiator: Initiator,
         step: &mut Step<'_>,
         group: &str,
         decision: Decision,
@@ -450,13 +466,17 @@ impl Coordinator {
         let number = self
             .inner
             .with_hooks(step, group, |_, group| Control::record_decision(group, decision));
-        self.change(step, group, |elastic, group| {
+        self.change_for(initiator, step, group, |elastic, group| {
             elastic
                 .ownership
                 .note_first_records(group, &change, |tp, scheme| {
                     counts.first_records_by_scheme(tp, scheme)
                 });
-            elastic.control.apply(group, &mut elastic.ownership, &change)
+            let mut rebalance = elastic.control.apply(group, &mut elastic.ownership, &change);
+            if initiator == Initiator::Operator {
+                rebalance |= elastic.interrupt_receivers(group, &change);
+            }
+            rebalance
         });
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic.ownership.track_handover(group, number, &change);

@@ -29,6 +29,7 @@ impl Hooks for Elastic {
         match event {
             Event::Joined { caller, member_id } => {
                 self.clients.member_joined(group, caller, member_id);
+                self.postponed.told(group.id, member_id);
                 self.steering.started(caller);
                 self.steering.rejoined(group.view(), member_id);
             }
@@ -108,6 +109,7 @@ impl Hooks for Elastic {
         } else if differs_from_kafka {
             starts::keep_starts(group);
         }
+        self.postponed.assigned(group.id);
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
@@ -153,7 +155,15 @@ impl Hooks for Elastic {
                 self.ownership.renew_chains(group, member_id, member_id, before);
             }
         }
-        super::ownership::finish_yields(group, member_id)
+        let rebalance = super::ownership::finish_yields(group, member_id);
+        if rebalance == Rebalance::Needed {
+            self.postponed.continued(group.id);
+        }
+        rebalance
+    }
+
+    fn postpones_assignment(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) -> bool {
+        self.postpone(group, member_id)
     }
 
     fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {

@@ -11,6 +11,7 @@
 //! | `delivery` | flow control, slow records | how much a Fetch may return |
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
+//! | `pauses` | the members that have not heard of a move | which members are left alone because they may have paused |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
@@ -40,6 +41,7 @@ pub(crate) mod inference;
 pub mod names;
 pub(crate) mod ownership;
 mod partition_map;
+pub(crate) mod pauses;
 mod planner;
 pub mod programs;
 mod sibling_view;
@@ -68,6 +70,7 @@ pub(crate) struct Elastic {
     pub(crate) delivery: Delivery,
     pub(crate) steering: Steering,
     pub(crate) starts: starts::StartLookups,
+    pub(crate) postponed: pauses::Postponed,
     pub(crate) control: Control,
     pub(crate) dead_letters: dead_letters::DeadLetters,
     pub(crate) drills: drill::Drills,
@@ -80,6 +83,7 @@ impl Elastic {
         self.delivery.forget_group(group);
         self.steering.forget_group(group);
         self.starts.forget_group(group);
+        self.postponed.forget_group(group);
         self.control.forget_group(group);
     }
 

@@ -189,12 +189,12 @@ pub const PROGRAMS: &[Program] = &[
         )
     },
     Program {
-        settings: "`asyncAcks` work with 3.3.14, where a handover can repeat a few records",
+        settings: "use a record listener, or throw `BatchListenerFailedException` for every failure of a batch listener, and leave `seekAfterError` on; `asyncAcks` work with 3.3.14, where a handover can repeat a few records",
         run_version: Some("3.3.4, 3.3.14 and 4.2.0"),
         ..row(
             "Spring Kafka",
-            Safety::Safe,
-            "its listeners work, but asynchronous acknowledgements stall in 3.3.4",
+            Safety::Conditional,
+            "its error handler retries a failed batch even after a revocation, which breaks key order, and behind `CommonDelegatingErrorHandler` 3.3.14 then loses records; asynchronous acknowledgements stall in 3.3.4",
         )
     },
     Program {

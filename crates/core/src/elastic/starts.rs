@@ -14,11 +14,14 @@
 //!
 //! A committed offset below the log start counts as none. ListOffsets names no member, so another client with the owner's
 //! client id and address may get the earlier end meanwhile. It then reads more records, never fewer.
+//! `ageing` moves the start of a partition that is read and never committed.
+
+mod ageing;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::clients::{Clients, is_same_client};
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Live};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Member, StartsChange};
 use crate::group::{Caller, Connection, GroupChange, Topics};
@@ -32,6 +35,7 @@ pub(super) const KEEP_MARGIN_MS: i64 = 60_000;
 #[derive(Debug, Default)]
 pub(crate) struct StartLookups {
     expected: BTreeMap<TopicPartition, Vec<Lookup>>,
+    ageing: ageing::Ageing,
     /// Set while the broker removes members that will join again.
     pub(crate) is_evicting: bool,
 }
@@ -100,10 +104,30 @@ pub(super) fn record(group: &mut GroupEdit<'_, '_>, mut change: StartsChange) {
     }
 }
 
+/// Stores the log start where it has passed some slices of a partition, and not all. If that split ends at its lowest
+/// offset, `latest` must not skip the backlog of the others.
+fn store_overtaken_slices(group: &mut GroupEdit<'_, '_>) {
+    let view = group.view();
+    let Some(state) = view.state.filter(|_| view.members().next().is_some()) else {
+        return;
+    };
+    let overtaken = view.split_cursors().filter_map(|(tp, split)| {
+        let log_start = group.topics().log_start(tp.0, tp.1);
+        let resume = split.resume(&Live::default());
+        (resume.lowest()? < log_start && log_start <= resume.highest()?).then_some((tp, Some(log_start)))
+    });
+    let change = StartsChange {
+        offsets: overtaken.collect(),
+        kept_until_ms: state.starts.kept_until_ms,
+    };
+    record(group, change);
+}
+
 /// Keeps the starts of a group through a rebalance that Kafka would not have had.
 ///
 /// A group without any commit is left alone: one that never commits would read everything since its start again.
 pub(crate) fn keep_starts(group: &mut GroupEdit<'_, '_>) {
+    store_overtaken_slices(group);
     let view = group.view();
     let timeout_ms = view
         .members()
@@ -154,13 +178,8 @@ impl StartLookups {
                 change.offsets.insert(tp, None);
                 continue;
             }
-            // A deleted offset may be that of the slowest slice, or of an owner that had fetched beyond it.
-            let known = state
-                .starts
-                .offsets
-                .get(&tp)
-                .copied()
-                .or((committed >= 0).then_some(committed));
+            self.ageing.forget_partition(view.id, tp);
+            let known = state.starts.offsets.get(&tp).copied();
             match known.filter(|_| view.keeps_starts(group.now())) {
                 Some(start) => self.expect(view, tp, start, group.now(), false),
                 None => {
@@ -275,6 +294,7 @@ impl StartLookups {
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
+        self.ageing.forget_group(group);
         self.expected.retain(|_, lookups| {
             lookups.retain(|lookup| lookup.group != group);
             !lookups.is_empty()

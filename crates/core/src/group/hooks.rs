@@ -75,6 +75,11 @@ pub(crate) trait Hooks {
         false
     }
 
+    /// Returns whether a member whose assignment has to change keeps it until a later heartbeat. Otherwise it is told now.
+    fn postpones_assignment(&mut self, _group: &GroupEdit<'_, '_>, _member_id: &str) -> bool {
+        false
+    }
+
     /// Returns whether a classic member that has joined and not synced stays beyond its session timeout.
     fn awaits_sync(&self, _group: GroupView<'_>, _member_id: &str) -> bool {
         false

@@ -35,7 +35,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(super) const ALL: [Case; 22] = [
+pub(super) const ALL: [Case; 23] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),

@@ -205,6 +205,14 @@ impl Estimator {
         self.commits.summary()
     }
 
+    /// Returns the usual milliseconds between two of the member's commits, or those of its latest poll if that took longer.
+    pub(super) fn step_ms(&self) -> u64 {
+        let interval_ms = self.commits().interval_ms;
+        interval_ms
+            .unwrap_or(COMMIT_INTERVAL_ASSUMED_MS)
+            .max(self.poll_ms)
+    }
+
     /// Returns since when the member has had delivered records of a slice, and committed none.
     pub(super) fn uncommitted_since_ms(&self) -> Option<u64> {
         self.commits.uncommitted_since_ms()

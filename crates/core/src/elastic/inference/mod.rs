@@ -11,8 +11,8 @@
 //! | members join records across topics | the range assignor | `sibling_gate`, `lulls`, `lull` |
 //! | commits cannot cross gaps | commits that stand at a gap | `gap_stalls`, `gap_marks` |
 //! | members cannot use slice offsets | a split in which all stop at once | `stalled_split` |
-//! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `pauses` |
-//! | a member has finished records beyond its commit | the commit's metadata | `pauses` |
+//! | a member would seek, or stops at an end offset | its Fetch and ListOffsets requests | `positions` |
+//! | a member has finished records beyond its commit | the commit's metadata | `positions` |
 //!
 //! `clients::admission` takes an [`Inference`] too, to reject libraries that are untested but not known to
 //! break, and programs that lose records at a revocation with their default settings.
@@ -23,7 +23,7 @@ mod gap_stalls;
 mod lull;
 mod lulls;
 mod partition_state;
-mod pauses;
+mod positions;
 mod sibling_gate;
 mod stalled_split;
 

@@ -54,6 +54,7 @@ mod layout;
 mod load;
 mod log;
 mod merge;
+mod paused;
 mod plan;
 mod relevance;
 mod settings;
@@ -85,6 +86,7 @@ pub use load::{
     ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,
 };
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
+pub(super) use paused::{MAY_HAVE_PAUSED, PAUSED_OTHER};
 pub use plan::{Plan, Uncounted, plan};
 pub use settings::{
     Adaptive, CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,

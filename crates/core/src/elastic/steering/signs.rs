@@ -17,6 +17,8 @@ pub(in crate::elastic) struct Signs {
     pub(in crate::elastic) is_left_out: bool,
     /// When it last committed a higher offset, in monotonic milliseconds.
     pub(in crate::elastic) advanced_ms: Option<u64>,
+    /// When its latest Fetch arrived, or until when it may wait.
+    pub(in crate::elastic) fetched_ms: Option<u64>,
     /// Until when its latest Fetch of a slice waits or is throttled.
     pub(in crate::elastic) slice_fetched_ms: u64,
     /// No client has fetched at the offset that it was told to start from.
@@ -52,6 +54,7 @@ impl Steering {
             advanced_ms: progress.and_then(|progress| progress.advanced_ms),
             slice_fetched_ms: progress.map_or(0, |progress| progress.slice_fetched_ms),
             has_unused_start: progress.is_some_and(|progress| progress.unused_start.is_some()),
+            fetched_ms: None,
             waits_at: None,
             fetched_at: None,
         };
@@ -74,6 +77,11 @@ impl Steering {
             if latest_ms < Some(request.arrived_ms) {
                 latest_ms = Some(request.arrived_ms);
                 signs.fetched_at = chain.is_none().then_some(request.offset);
+                signs.fetched_ms = Some(if waits {
+                    request.until_ms
+                } else {
+                    request.arrived_ms
+                });
                 signs.waits_at = signs.fetched_at.filter(|_| waits);
                 signs.is_left_out = reader.fetched_ms > request.arrived_ms;
                 signs.is_drained = match chain {

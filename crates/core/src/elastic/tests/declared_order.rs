@@ -26,15 +26,11 @@ fn use_queues(world: &mut World) {
 
 #[test]
 fn a_refusal_by_a_guess_ends_with_the_command_that_lifts_it_while_members_run() {
-    let signs: [fn(&mut World); 5] = [
+    let signs: [fn(&mut World); 4] = [
         compact,
         use_queues,
         |world| _ = world.bench.topics.create("g-counts-changelog", 1),
         |world| world.look_up("a", OffsetLookup::End(20_000)),
-        |world| {
-            world.paused.push("a");
-            world.bench.pass(5_000);
-        },
     ];
     for (nth, show) in signs.into_iter().enumerate() {
         let mut world = World::revoking(&["a", "b"], 20_000);

@@ -342,3 +342,35 @@ fn an_owner_is_not_interrupted_until_it_has_committed_the_deleted_records_that_i
     world.live(1);
     assert_eq!(world.kinds(), ["split"]);
 }
+
+#[test]
+fn an_owner_whose_commit_is_deleted_is_helped() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.bench.topics.start = 500;
+    world.live(3);
+    assert_eq!(world.kinds(), ["split"]);
+}
+
+#[test]
+fn the_overtaken_owner_of_an_unsplit_partition_is_told_the_true_end_after_a_short_response() {
+    let mut world = World::revoking(&["a", "b"], 900).by_number(5_000);
+    let caller = super::steering::fetcher("a");
+    world.live(1);
+    for offset in [100, 101] {
+        world.fetch_at("a", offset);
+        let request = crate::group::PartitionRequest {
+            key: world.key(),
+            offset,
+            arrived_ms: world.bench.now.mono_ms,
+            until_ms: world.bench.now.mono_ms,
+        };
+        let bench = &mut world.bench;
+        let limit = bench
+            .coordinator
+            .response_limit(bench.now, &bench.topics, &caller, request);
+        assert!(limit.is_some());
+        bench.pass(1_000);
+        bench.topics.start = 500;
+    }
+    assert_eq!(world.list_end(&caller), 900);
+}

@@ -349,3 +349,20 @@ fn a_member_that_checks_its_position_finds_it_below_the_end_although_its_chain_h
         .numbering(&fetcher, (group.bench.topics.id("t"), 0));
     assert!(numbering.unwrap().last(BACKLOG) >= sarama.position);
 }
+
+#[test]
+fn an_owner_that_stops_after_a_decision_rejoins_only_when_it_fetches_again() {
+    for protocol in ["range", "cooperative-sticky"] {
+        let mut group = Consumers::with_backlog(protocol, 1, &[0]);
+        group.add(&[protocol]);
+        group.run();
+        group.plan();
+        assert!(!group.is_led());
+        let generation = group.all[0].joined.generation_id;
+        group.bench.pass(8_000);
+        (0..40).for_each(|_| group.run());
+        assert_eq!(group.all[0].joined.generation_id, generation, "{protocol}");
+        group.live(3);
+        assert_eq!(group.slice_readers(), 2, "{protocol}");
+    }
+}

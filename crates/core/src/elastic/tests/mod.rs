@@ -39,6 +39,7 @@ mod no_order;
 mod number_space;
 mod numbering;
 mod ordering_keys;
+mod outages;
 mod outside_readers;
 mod partition_end;
 mod placements;

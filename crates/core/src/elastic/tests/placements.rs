@@ -41,6 +41,7 @@ impl World {
     fn let_pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.bench.pass(1_000);
+            self.poll();
             let (now, topics) = (self.bench.now, self.bench.topics.clone());
             let (_, effects) = self.bench.coordinator.plan(now, &topics, &Uncounted);
             self.bench.take(effects);
@@ -199,4 +200,18 @@ fn no_partition_is_revoked_from_a_collector_until_its_group_is_declared() {
     world.bench.topics.declared = vec![world.key().0];
     world.let_pass(4);
     assert_eq!(world.placed(), 1);
+}
+
+#[test]
+fn no_partition_moves_from_or_to_a_member_that_has_paused() {
+    for member in ["a", "b"] {
+        let mut world = World::of_partitions(&["a", "b"], &[10_000, 10_000, 10, 0]);
+        world.paused.push(member);
+        world.bench.pass(3_000);
+        world.let_pass(10);
+        assert_eq!(world.placed(), 0, "{member}");
+        world.paused.clear();
+        world.let_pass(2);
+        assert_eq!(world.placed(), 1, "{member}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::moves::World;
 use super::steering::fetcher;
-use crate::group::tests::fixture::Bench;
+use crate::group::tests::fixture::{Bench, modern};
 use crate::group::{Caller, GroupChange, OffsetLookup};
 use crate::ids::Offset;
 use crate::limits::START_LOOKUP_MS;
@@ -136,12 +136,12 @@ fn a_rebalance_that_kafka_has_too_begins_at_the_end() {
 }
 
 #[test]
-fn a_committed_offset_that_is_deleted_leads_to_the_log_start() {
+fn a_committed_offset_that_is_deleted_is_no_start() {
     let mut world = World::new(&["a"]);
     world.revoke_all();
     world.bench.topics.start = 500;
     world.revoke_all();
-    assert_eq!(world.list_end(&fetcher("a")), 500);
+    assert_eq!(world.list_end(&fetcher("a")), 1_000);
 }
 
 #[test]
@@ -161,4 +161,51 @@ fn no_start_is_stored_beside_an_older_node() {
     world.revoke_all();
     world.bench.topics.ends.insert(world.key(), 1_009);
     assert_eq!(world.list_end(&fetcher("a")), 1_005);
+}
+
+#[test]
+fn a_start_follows_an_owner_that_has_long_fetched_past_it_and_has_no_older_work() {
+    for (seconds, fetches, backlog, start) in [
+        (70, true, 0, 1_005),
+        (50, true, 0, 1_000),
+        (70, false, 0, 1_000),
+        (70, true, 5, 1_000),
+    ] {
+        let mut world = quiet();
+        world.bench.topics.ends.insert((world.key().0, 1), backlog);
+        // The planner does not watch a lone member.
+        let joined = world.bench.consumer(&modern("b", &["other"])).unwrap();
+        world.members.insert("b", joined);
+        for second in 0..seconds {
+            if fetches || second == 0 {
+                world.fetch_at("a", 1_005);
+            }
+            world.live(1);
+        }
+        world.bench.topics.ends.insert(world.key(), 1_009);
+        world.revoke_all();
+        assert_eq!(
+            world.list_end(&fetcher("a")),
+            start,
+            "{seconds} {fetches} {backlog}"
+        );
+    }
+}
+
+#[test]
+fn a_split_that_ends_at_a_deleted_offset_resumes_at_the_log_start_unless_all_slices_were_overtaken() {
+    for (log_start, begins_at) in [(1_000, 1_000), (15_000, 20_000)] {
+        let mut world = super::steering::at_work();
+        world.bench.topics.start = log_start;
+        let bench = &mut world.bench;
+        let effects = bench
+            .coordinator
+            .mark_transactional(bench.now, &bench.topics, "g");
+        bench.take(effects);
+        world.live(2);
+        assert!(world.is_plain());
+        let owner = world.sole_owner();
+        world.ask_offset(&owner);
+        assert_eq!(world.list_end(&fetcher(&owner)), begins_at);
+    }
 }

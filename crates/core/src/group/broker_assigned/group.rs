@@ -429,7 +429,7 @@ fn hash_topics(topics: &[Topic], shared: &BTreeMap<(TopicId, i32), Sharers>) -> 
 
 impl MemberState {
     /// Whether the member holds exactly what it shall, as far as anybody has told.
-    pub(in crate::group) fn is_reconciled(&self) -> bool {
+    pub(crate) fn is_reconciled(&self) -> bool {
         self.current.revoking.is_empty() && same_partitions(&self.current.assigned, &self.target)
     }
 }

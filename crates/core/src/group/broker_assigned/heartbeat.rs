@@ -153,11 +153,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         if self.put_member(step, group, member) || !modern {
             self.next_epoch(step, group, true);
         }
-        if let Some(held_ms) = self.held_ms(step.now.mono_ms, &id, request) {
-            self.restart_session(step.now.mono_ms, group, &id);
-            let mut answer = self.answer(step.topics, (group, &id), false, request)?;
-            answer.heartbeat_interval_ms = self.interval_ms(step.topics, (group, &id), held_ms);
-            return Ok(answer);
+        if let Some(answer) = self.answer_unchanged(step, &id, request, repeats) {
+            return answer;
         }
         let owned = request.owned.as_ref().map(|owned| to_partitions(owned));
         self.reconcile(step, group, &id, owned.as_ref(), subscription_changed);
@@ -315,7 +312,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// The answer names the assignment if the member asks for it by a full request, or if it has changed.
-    fn answer(
+    pub(super) fn answer(
         &self,
         topics: &dyn Topics,
         (group, id): (&str, &str),

@@ -11,11 +11,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::group::api::ConsumerHeartbeat;
+use crate::Refused;
+use crate::group::api::{ConsumerHeartbeat, ConsumerHeartbeatAnswer};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
 use crate::group::model::client::ClientSoftware;
 use crate::group::state::{MemberState, Progress};
+use crate::group::step::Step;
 
 /// How long a member is held, in milliseconds.
 pub(super) const HOLD_MS: u64 = 200;
@@ -76,8 +78,30 @@ impl Holds {
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
+    /// Responds to a recorded heartbeat whose member is held, or whose move is postponed. Returns `None` if the member is
+    /// reconciled now. With `repeats` it may have missed its present assignment.
+    pub(super) fn answer_unchanged(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &str,
+        request: &ConsumerHeartbeat,
+        repeats: bool,
+    ) -> Option<Result<ConsumerHeartbeatAnswer, Refused>> {
+        let group = request.group_id.as_str();
+        let held_ms = self.held_ms(step.now.mono_ms, id, request);
+        if held_ms.is_none() && (request.member_epoch == 0 || !self.is_postponed(step, group, id)) {
+            return None;
+        }
+        self.restart_session(step.now.mono_ms, group, id);
+        let mut answer = self.answer(step.topics, (group, id), repeats && held_ms.is_none(), request);
+        if let (Ok(answer), Some(held_ms)) = (&mut answer, held_ms) {
+            answer.heartbeat_interval_ms = self.interval_ms(step.topics, (group, id), held_ms);
+        }
+        Some(answer)
+    }
+
     /// Returns [`Holds::remaining_ms`] for a member whose heartbeat has been recorded.
-    pub(super) fn held_ms(&mut self, now_ms: u64, id: &str, request: &ConsumerHeartbeat) -> Option<i32> {
+    fn held_ms(&mut self, now_ms: u64, id: &str, request: &ConsumerHeartbeat) -> Option<i32> {
         let consumer = self.model.groups().get(&request.group_id)?.consumer()?;
         let state = consumer.members.get(id)?;
         self.holds.remaining_ms(now_ms, consumer.epoch, state, request)

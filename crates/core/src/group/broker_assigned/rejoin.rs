@@ -2,6 +2,7 @@
 
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
+use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
@@ -10,6 +11,14 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back.
     pub(super) fn blocks_rebalance(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
         self.must_rejoin(group, member_id) || self.delays_hand_back(topics, group, member_id)
+    }
+
+    /// Returns whether the heartbeat of a member of either protocol leaves a change of its assignment for later.
+    pub(super) fn is_postponed(&mut self, step: &mut Step<'_>, group: &str, member_id: &str) -> bool {
+        self.must_rejoin(group, member_id)
+            && self.with_hooks(step, group, |hooks, group| {
+                hooks.postpones_assignment(group, member_id)
+            })
     }
 
     /// Returns whether a silent member has until its deadline for SyncGroup.

@@ -117,7 +117,23 @@ impl<H: Host> Forwarder<H> {
             owned: request.topic_partitions.as_deref().map(sorted),
         };
         let (group, id, mut passage) = (&request.group_id, &request.member_id, self.passage());
-        let (caller, epoch, is_withheld) = (&self.caller, response.member_epoch, passage.is_draining);
+        let caller = &self.caller;
+        let epoch = response.member_epoch;
+        // An outage may have begun since the planner asked for the group. Unless it ends soon, the takeover fails.
+        let is_spared = || {
+            passage.requests.is_empty()
+                && !passage.overridden.contains(id)
+                && self.shard.host.with(|core| {
+                    let node = core.node();
+                    node.groups().has_gone_silent(
+                        core.group_clock.now(core.now),
+                        &node.partitions(),
+                        group,
+                        id,
+                    )
+                })
+        };
+        let is_withheld = passage.is_draining && !is_spared();
         observe(
             &self.shard,
             group,

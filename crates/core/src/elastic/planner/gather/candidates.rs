@@ -354,6 +354,7 @@ impl<'a> Gather<'a> {
                     Some((_, member)) if matches!(member.state, MemberState::Away | MemberState::Leaving) => {
                         continue;
                     }
+                    Some((id, _)) if self.snapshot.may_have_paused(id, place) => continue,
                     // It will be split, and moving it first would only delay that.
                     Some((_, member))
                         if self.will_be_split(*topic, view, member) && reading.remaining / 5 * 4 > even =>
@@ -432,7 +433,7 @@ impl<'a> Gather<'a> {
                 },
                 items: self.load(id).1.min(items_max),
                 needy: needy.contains(id),
-                takes: member.takes(),
+                takes: member.takes() && !self.snapshot.may_have_paused_any(id),
             })
             .collect();
         all.sort_by(|a, b| (a.records, a.items, &a.id).cmp(&(b.records, b.items, &b.id)));

@@ -1,0 +1,84 @@
+//! Members of a declared group that pause and retry while their store is down.
+
+use super::moves::World;
+use super::steering::{at_work, log_offset};
+use crate::elastic::Mode;
+use crate::group::Order;
+
+/// Returns a group whose owner "a" has fetched up to offset 2,000 and paused. A backlog has grown since.
+fn paused() -> World {
+    let mut world = World::revoking(&["a", "b"], 2_000).by_number(5_000);
+    world.declare();
+    world.fetch_at("a", 2_000);
+    world.paused.push("a");
+    world.live(3);
+    world.bench.topics.ends.insert(world.key(), 20_000);
+    world.live(60);
+    world
+}
+
+/// Returns a group whose owner "a" has paused between the decision to split and its next heartbeat.
+fn paused_after_decision() -> World {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.declare();
+    world.second_of(&[]);
+    assert_eq!(world.kinds(), ["split"]);
+    world.paused.push("a");
+    world.bench.pass(8_000);
+    world.live(60);
+    world
+}
+
+/// Checks that "a" keeps its partition until it fetches, commits, or an operator asks for the split.
+fn assert_left_alone(outage: fn() -> World) {
+    let ends: [fn(&mut World); 3] = [
+        |world| world.paused.clear(),
+        |world| world.commit("a", log_offset(200)),
+        |world| _ = world.request(Order::Split(world.key())),
+    ];
+    for (nth, end) in ends.into_iter().enumerate() {
+        let mut world = outage();
+        assert!(world.is_plain());
+        assert_eq!(world.assigned_at("a"), World::new(&["a"]).assigned_at("a"));
+        end(&mut world);
+        world.live(2);
+        assert!(!world.is_plain(), "end {nth}");
+    }
+}
+
+#[test]
+fn nothing_is_decided_about_a_member_that_waits() {
+    assert_left_alone(paused);
+}
+
+#[test]
+fn a_member_that_waits_is_not_told_of_an_earlier_decision() {
+    assert_left_alone(paused_after_decision);
+}
+
+#[test]
+fn a_join_is_not_held_up_by_a_member_that_waits() {
+    let mut world = paused_after_decision();
+    world.join("c");
+    world.calm();
+    assert!(!world.is_plain());
+}
+
+#[test]
+fn an_operator_merges_the_slices_of_members_that_wait() {
+    let commands: [fn(&mut World); 2] = [
+        |world| _ = world.request(Order::Merge(world.key())),
+        |world| world.bench.topics.elastic.mode = Mode::Off,
+    ];
+    for command in commands {
+        let mut world = at_work();
+        world.declare();
+        world.paused = vec!["a", "b"];
+        world.live(60);
+        assert_eq!(world.kinds(), ["split"]);
+        command(&mut world);
+        world.live(5);
+        let owner = world.sole_owner();
+        assert!(world.is_plain() || world.slots(&owner).is_all());
+    }
+}
