@@ -53,6 +53,32 @@ tests:
               description: "`anabranch group explain busy` says why nothing was split for them."
               runbook_url: docs/operate/alerts.md
 
+  - name: a group nears the retention, which is then raised
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_retention_used_ratio{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "0.7x10 0.9x10 0.4x10"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AnabranchGroupNearRetention
+        exp_alerts: []
+      - eval_time: 18m
+        alertname: AnabranchGroupNearRetention
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: anabranch
+              instance: a:9099
+              consumergroup: g
+              topic: t
+            exp_annotations:
+              summary: "Group g is near the retention of t"
+              description: "Its oldest unprocessed records may soon be deleted. `anabranch group explain g` names the partition, and the setting to raise."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 26m
+        alertname: AnabranchGroupNearRetention
+        exp_alerts: []
+
   - name: a first loss, and another one later
     interval: 1m
     input_series:

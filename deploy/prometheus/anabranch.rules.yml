@@ -96,6 +96,17 @@ groups:
           description: "Records wait there, and the group has members, or they keep restarting. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
           runbook_url: docs/operate/alerts.md
 
+      # A scrape lacks the series while the batch at a new committed offset is being read.
+      - alert: AnabranchGroupNearRetention
+        expr: max_over_time(anabranch_group_retention_used_ratio[2m]) > 0.8
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is near the retention of {{ $labels.topic }}"
+          description: "Its oldest unprocessed records may soon be deleted. `anabranch group explain {{ $labels.consumergroup }}` names the partition, and the setting to raise."
+          runbook_url: docs/operate/alerts.md
+
       # The series begins with the first loss, which is no increase.
       - alert: AnabranchGroupLostRecords
         expr: increase(anabranch_group_lost_records_total[1h]) > 0 or (increase(anabranch_group_lost_records_total[1h]) unless increase(anabranch_group_lost_records_total[1h] offset 1h))

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::bottleneck::Bottleneck;
 use super::cluster::{Addressed, Cluster, Custody, Requester};
+use super::retention::RetentionLimits;
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
@@ -110,6 +111,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Returns what has recently kept the readers of a log waiting for another cluster.
     fn bottleneck(&self, _log: LogId) -> Option<Bottleneck> {
+        None
+    }
+
+    /// Returns the retention of a topic in the cluster that stores it; `None` if the broker's own settings apply.
+    fn retention(&self, _topic: TopicId) -> Option<RetentionLimits> {
         None
     }
 

@@ -29,6 +29,7 @@ mod lock;
 mod losses;
 mod process;
 mod reference;
+mod retention;
 mod row;
 mod scrape;
 mod security;
@@ -65,7 +66,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 14] = [
+const ROWS: [&[Row]; 15] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -78,6 +79,7 @@ const ROWS: [&[Row]; 14] = [
     share_groups::ROWS,
     dead_letters::ROWS,
     losses::ROWS,
+    retention::ROWS,
     transactions::ROWS,
     shard::ROWS,
 ];
@@ -167,6 +169,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(share_groups::families(broker));
     families.extend(dead_letters::families(broker));
     families.extend(losses::families(broker));
+    families.extend(retention::families(broker, scrape, outlook));
     families.extend_from_slice(&scrape.transactions);
     families
 }

@@ -13,7 +13,7 @@ use crate::upstream;
 /// Returns a member at offset 100 of 1,100 records, of which the last 900 have one key.
 pub(crate) async fn behind_a_hot_key(server: &impl Endpoint) -> Member {
     let mut client = Client::connect(server.endpoint()).await;
-    client.create_topic("t", 1, &[]).await;
+    client.create_topic("t", 1, &[("retention.ms", "-1")]).await;
     let mut hot = BatchBuilder::new();
     for time_ms in 200..1_100 {
         hot.append(time_ms, Some(b"tenant-big"), Some(b"v"), &[]);

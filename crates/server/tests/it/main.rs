@@ -35,6 +35,7 @@ mod other_codec;
 mod peer;
 mod produce_fetch;
 mod promql;
+mod retention_warning;
 mod security;
 mod settings;
 mod share;

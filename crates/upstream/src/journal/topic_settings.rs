@@ -83,7 +83,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    pub(super) fn of(configs: &Configs) -> Self {
+    pub(crate) fn of(configs: &Configs) -> Self {
         let limit = |key: &str| configs.get(key)?.parse::<u64>().ok();
         Self {
             time: limit(RETENTION_MS).map(Duration::from_millis),

@@ -12,7 +12,7 @@ use anabranch_core::config::Values;
 use anabranch_core::group::Kind;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::log::{Log, ObservedBounds};
-use anabranch_core::meta::{Command, Resource, Topic};
+use anabranch_core::meta::{Command, Topic};
 use anabranch_core::node::Node;
 use anabranch_engine::Update;
 use anabranch_engine::journal::Appender;
@@ -26,6 +26,7 @@ use super::adoption::{self, News};
 use super::topic_usage::TopicUsage;
 use super::{Host, Locked, RESERVED_PREFIX, Shard};
 use crate::cluster::metadata_request;
+use crate::journal::Retention;
 use crate::logs::{self, Logs};
 use crate::topics::LeaderReport;
 use crate::{Failure, lock, topics};
@@ -53,6 +54,7 @@ pub(super) struct Directory {
     deleted_at: Mutex<BTreeMap<TopicId, Instant>>,
     doubted: Notify,
     usage: Mutex<TopicUsage>,
+    pub(super) retention: Mutex<BTreeMap<TopicId, Retention>>,
 }
 
 /// Adds a topic's partitions from index `first` on to the upstream logs.
@@ -453,28 +455,7 @@ async fn look_at_topics(shard: &Shard<impl Host>, is_sweep: bool) -> Result<(), 
             .collect()
     };
     shard.update(|update| deleted.into_iter().for_each(|id| delete(shard, update, id)));
-    look_at_policies(shard, &Vec::from_iter(adopted.into_keys())).await
-}
-
-/// Follows the `cleanup.policy` of these topics.
-async fn look_at_policies(shard: &Shard<impl Host>, names: &[String]) -> Result<(), Failure> {
-    let policies = topics::configs(&shard.settings.cluster, names, &[POLICY]).await?;
-    shard.update(|update| {
-        for (name, found) in policies {
-            let (Ok(found), Some(topic)) = (found, update.node().topic_by_name(&name)) else {
-                continue;
-            };
-            let mut configs = topic.configs.clone();
-            configs.extend(found);
-            if configs != topic.configs {
-                update.run(vec![Command::SetConfigs {
-                    resource: Resource::Topic(name),
-                    configs,
-                }]);
-            }
-        }
-    });
-    Ok(())
+    super::topic_settings::refresh(shard, &Vec::from_iter(adopted.into_keys())).await
 }
 
 /// Drops what is cached of compacted topics. A cached value must not outlive the tombstone that deletes it.

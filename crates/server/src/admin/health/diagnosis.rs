@@ -388,7 +388,7 @@ pub(in crate::admin) fn plural(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
-fn duration(ms: u64) -> String {
+pub(super) fn duration(ms: u64) -> String {
     match ms / 1_000 {
         seconds @ ..120 => format!("{} s", seconds.max(1)),
         seconds @ ..7_200 => format!("{} min", seconds / 60),

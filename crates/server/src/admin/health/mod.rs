@@ -9,6 +9,7 @@ mod diagnosis;
 mod failing_records;
 mod hot_keys;
 mod ordering;
+mod retention;
 mod share_groups;
 
 use std::collections::BTreeMap;
@@ -165,6 +166,7 @@ pub(super) async fn take(
             health.stalls.clear();
         }
     });
+    retention::describe(&mut health, &broker, &visible, &in_kafka).await?;
     Ok(health)
 }
 

@@ -64,6 +64,7 @@ pub(super) async fn examine(
     let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
     Health {
         lost_records: 0,
+        retention_warning: None,
         custody: None,
         custody_text: None,
         summary: format!("Share group {} {predicate}.", group.id),

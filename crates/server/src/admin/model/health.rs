@@ -26,6 +26,9 @@ pub struct Health {
     /// An estimate of the records of split partitions that deletions have cost the group since this process began to serve it.
     #[serde(default)]
     pub lost_records: u64,
+    /// The last sentence of `summary`, if a consumer group has used 80 % of a topic's retention; else absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_warning: Option<String>,
     /// Up to 20 records at which the group does not advance, the longest wait first.
     pub stalls: Vec<Stall>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
 use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Scan, Source};
 use anabranch_engine::produce::Appended;
@@ -30,6 +30,7 @@ use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
 use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
 use crate::broker::bottleneck::Bottleneck;
 use crate::broker::cluster::{Addressed, Cluster, Custody, Requester};
+use crate::broker::retention::RetentionLimits;
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
@@ -77,6 +78,14 @@ impl Backend for Shard {
         Some(match self.logs.throttle(log)? {
             Throttle::Quota => Bottleneck::KafkaQuota,
             Throttle::Rate => Bottleneck::ReadRate,
+        })
+    }
+
+    fn retention(&self, topic: TopicId) -> Option<RetentionLimits> {
+        let found = self.retention_in_kafka(topic);
+        Some(RetentionLimits {
+            time: found.time,
+            bytes: found.bytes,
         })
     }
 
