@@ -14,13 +14,15 @@ use std::io;
 
 use anabranch_core::slots::SlotSet;
 use anabranch_store::DiskFile;
-use anabranch_wire::batch::{BatchHeader, Compression, HEADER_LEN, IndexedBatch, join_records};
+use anabranch_wire::batch::{BatchHeader, Encoding, HEADER_LEN, IndexedBatch, join_records};
 use anabranch_wire::slot::{SLOTS, SlotRule};
 
 /// A batch of at most this many records has its header in their entries.
 const FEW_RECORDS: usize = 8;
 /// Set in the length of a record whose header follows.
 const HAS_HEADER: u32 = 1 << 31;
+/// A batch header here is followed by a byte, which is 1 if the batch has raw snappy.
+const MARKED_HEADER_LEN: usize = HEADER_LEN + 1;
 const WORD: usize = size_of::<u32>();
 
 /// Where the sections of a chunk lie.
@@ -37,9 +39,9 @@ pub(super) fn encode(batches: &[&IndexedBatch], rule: SlotRule, position: u64) -
     let mut sizes = vec![0; 1 + SLOTS];
     for batch in batches {
         let own_header = if batch.len() <= FEW_RECORDS {
-            HEADER_LEN
+            MARKED_HEADER_LEN
         } else {
-            sizes[0] += WORD + HEADER_LEN;
+            sizes[0] += WORD + MARKED_HEADER_LEN;
             0
         };
         for (slot, raw) in batch.raw_records(rule) {
@@ -60,7 +62,7 @@ pub(super) fn encode(batches: &[&IndexedBatch], rule: SlotRule, position: u64) -
     };
     let mut number = 0_u32;
     for batch in batches {
-        let header = &batch.stored()[..HEADER_LEN];
+        let header = &marked_header(batch);
         let has_few = batch.len() <= FEW_RECORDS;
         if !has_few {
             put(0, &number.to_le_bytes());
@@ -86,6 +88,13 @@ pub(super) fn encode(batches: &[&IndexedBatch], rule: SlotRule, position: u64) -
     (bytes, Sections { position, edges })
 }
 
+fn marked_header(batch: &IndexedBatch) -> [u8; MARKED_HEADER_LEN] {
+    let mut marked = [0; MARKED_HEADER_LEN];
+    marked[..HEADER_LEN].copy_from_slice(&batch.stored()[..HEADER_LEN]);
+    marked[HEADER_LEN] = u8::from(Encoding::of(batch.header(), batch.stored()) == Encoding::RawSnappy);
+    marked
+}
+
 fn checksum(position: u64, entries: &[u8]) -> u32 {
     crc32c::crc32c_append(position as u32, entries)
 }
@@ -103,7 +112,7 @@ pub(super) struct SlotRecords {
     /// Uncompressed batches, in log order.
     pub(super) batches: Vec<u8>,
     /// The compression that each of them has in the log.
-    pub(super) codecs: Vec<Compression>,
+    pub(super) codecs: Vec<Encoding>,
     pub(super) read_bytes: usize,
 }
 
@@ -147,7 +156,10 @@ impl Sections {
         let mut codecs = Vec::new();
         for batch in entries.chunk_by(|one, next| one.header == next.header) {
             let header = BatchHeader::peek(batch[0].header).map_err(|_| damaged())?;
-            codecs.push(header.compression().map_err(|_| damaged())?);
+            codecs.push(match batch[0].header[HEADER_LEN] {
+                0 => Encoding::Standard(header.compression().map_err(|_| damaged())?),
+                _ => Encoding::RawSnappy,
+            });
             join_records(&header, batch.iter().map(|entry| entry.raw), &mut batches);
         }
         Ok(SlotRecords {
@@ -171,7 +183,7 @@ fn parse<'a>(sections: &[(usize, &'a [u8])]) -> Option<Vec<Entry<'a>>> {
         while !rest.is_empty() {
             let number = word(&mut rest)?;
             if section == 0 {
-                headers.push((number, rest.split_off(..HEADER_LEN)?));
+                headers.push((number, rest.split_off(..MARKED_HEADER_LEN)?));
                 continue;
             }
             let length = word(&mut rest)?;
@@ -179,7 +191,7 @@ fn parse<'a>(sections: &[(usize, &'a [u8])]) -> Option<Vec<Entry<'a>>> {
                 let after = headers.partition_point(|(first, _)| *first <= number);
                 headers.get(after.checked_sub(1)?)?.1
             } else {
-                rest.split_off(..HEADER_LEN)?
+                rest.split_off(..MARKED_HEADER_LEN)?
             };
             let raw = rest.split_off(..(length & !HAS_HEADER) as usize)?;
             entries.push(Entry { number, header, raw });

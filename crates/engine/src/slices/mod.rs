@@ -63,6 +63,9 @@ pub use tally::Tally;
 #[path = "tests/fake.rs"]
 mod fake;
 #[cfg(test)]
+#[path = "tests/framing.rs"]
+mod framing_test;
+#[cfg(test)]
 #[path = "tests/keyless.rs"]
 mod keyless_test;
 #[cfg(test)]

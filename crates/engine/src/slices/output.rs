@@ -1,15 +1,15 @@
 //! The batches of a response to a filtered read.
 //!
-//! Records leave in the codec that their batch has in the log, so a client that can read the log can read them.
+//! Records leave in the codec and framing that their batch has in the log, so a client that can read the log can read them.
 
-use anabranch_wire::batch::{Compression, Gather, merge_and_compress};
+use anabranch_wire::batch::{Encoding, Gather, merge_and_encode};
 use bytes::Bytes;
 
 /// Collects batches, and compresses each run of them that has one codec.
 pub(super) struct Output {
     pieces: Vec<Bytes>,
     run: Gather,
-    codec: Compression,
+    codec: Encoding,
     new_run: fn() -> Gather,
 }
 
@@ -24,13 +24,13 @@ impl Output {
         Self {
             pieces: Vec::new(),
             run: new_run(),
-            codec: Compression::None,
+            codec: Encoding::NONE,
             new_run,
         }
     }
 
     /// Returns the place for a batch that is to be compressed with `codec`, or with none to leave as it is.
-    pub(super) fn run(&mut self, codec: Compression) -> &mut Gather {
+    pub(super) fn run(&mut self, codec: Encoding) -> &mut Gather {
         if codec != self.codec {
             self.end_run();
             self.codec = codec;
@@ -41,11 +41,11 @@ impl Output {
     fn end_run(&mut self) {
         let run = std::mem::replace(&mut self.run, (self.new_run)()).into_pieces();
         match &run[..] {
-            _ if self.codec == Compression::None => self.pieces.extend(run),
-            [only] => self.pieces.push(merge_and_compress(only, self.codec).into()),
+            _ if self.codec == Encoding::NONE => self.pieces.extend(run),
+            [only] => self.pieces.push(merge_and_encode(only, self.codec).into()),
             all => self
                 .pieces
-                .push(merge_and_compress(&all.concat(), self.codec).into()),
+                .push(merge_and_encode(&all.concat(), self.codec).into()),
         }
     }
 

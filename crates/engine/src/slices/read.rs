@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::SLICE_ANSWER_BYTES_MAX;
 use anabranch_core::sieve::Sieve;
-use anabranch_wire::batch::{Compression, IndexedBatch, Room, share_batch};
+use anabranch_wire::batch::{Encoding, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
 use bytes::Bytes;
 
@@ -188,7 +188,7 @@ impl<'a> Answer<'a> {
         offset >= self.query.from && offset < self.end && self.query.sieve.keeps(slot, offset)
     }
 
-    fn select(&mut self, index: &IndexedBatch, codec: Compression) {
+    fn select(&mut self, index: &IndexedBatch, codec: Encoding) {
         let room = Room {
             upto: self.end,
             bytes_max: self.limits.bytes_max.saturating_sub(self.bytes),
@@ -200,8 +200,9 @@ impl<'a> Answer<'a> {
         let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
         self.next = selection.next();
         if selection.records() > 0 {
-            let is_as_stored = selection.is_whole() && index.header().compression() == Ok(codec);
-            let out = self.out.run(if is_as_stored { Compression::None } else { codec });
+            let is_as_stored =
+                selection.is_whole() && index.header().compression() == Ok(codec.compression());
+            let out = self.out.run(if is_as_stored { Encoding::NONE } else { codec });
             if self.bytes == 0 && !selection.is_whole() {
                 // As many bytes for each offset as in this batch.
                 let header = index.header();
@@ -233,7 +234,7 @@ impl<'a> Answer<'a> {
             self.next = Some(offset);
             return;
         }
-        share_batch(&batch.stored, self.query.id_bits, self.out.run(Compression::None));
+        share_batch(&batch.stored, self.query.id_bits, self.out.run(Encoding::NONE));
         self.bytes += batch.stored.len();
         self.records.push((offset, slot));
         self.last_end = batch.header.next_offset();

@@ -11,7 +11,7 @@ use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::ordering::OrderingKey;
 use anabranch_wire::batch::{
-    BatchError, BatchHeader, BatchIter, Compression, DecompressLimits, HEADER_LEN, IndexedBatch,
+    BatchError, BatchHeader, BatchIter, Compression, DecompressLimits, Encoding, HEADER_LEN, IndexedBatch,
     index_records, index_records_by,
 };
 use bytes::Bytes;
@@ -44,7 +44,7 @@ pub(super) struct Opened {
     pub(super) stored: Bytes,
     pub(super) content: Content,
     /// The compression that its records have in the log. A batch from the spill has none itself.
-    pub(super) codec: Compression,
+    pub(super) codec: Encoding,
 }
 
 impl Opened {
@@ -65,9 +65,9 @@ impl Opened {
         };
         Self {
             header,
+            codec: Encoding::of(&header, &stored),
             stored,
             content,
-            codec: header.compression().unwrap_or_default(),
         }
     }
 
@@ -83,7 +83,7 @@ impl Opened {
                 header,
                 stored,
                 content: Content::Control,
-                codec: Compression::None,
+                codec: Encoding::NONE,
             },
             false => Self::new(header, stored, key),
         }
@@ -134,7 +134,7 @@ impl Stretch {
     }
 
     /// Does [`Self::open`] for batches from the spill, which have `codecs` in the log.
-    pub(super) fn open_excerpt(&self, codecs: &[Compression], cost: &mut Cost) -> (&[Opened], usize) {
+    pub(super) fn open_excerpt(&self, codecs: &[Encoding], cost: &mut Cost) -> (&[Opened], usize) {
         let mut codecs = codecs.iter().copied();
         let mut memory_bytes = 0;
         let batches = self.batches.get_or_init(|| {

@@ -2,7 +2,7 @@
 //!
 //! What Kafka's clients write and read, and so what we accept and produce:
 //! - gzip: one or several members one after the other.
-//! - snappy: raw, or in the framing of the Java library (`snappy.rs`); we write the latter.
+//! - snappy: raw, or in the framing of the Java library (`snappy.rs`); [`compress`] writes the latter.
 //! - lz4: the frame format; we write independent blocks of 64 KiB without content checksum (KIP-57).
 //! - zstd: one or several frames, windows up to [`ZSTD_WINDOW_LOG_MAX`].
 //!

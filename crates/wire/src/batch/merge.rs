@@ -3,7 +3,8 @@
 //! A few records compress badly, so consecutive batches are merged first where no consumer can tell: each record keeps
 //! its offset, timestamp, leader epoch, producer and sequence number.
 
-use super::compress::{Compression, compress};
+use super::compress::Compression;
+use super::encoding::Encoding;
 use super::header::{BatchHeader, BatchIter, HEADER_LEN, LENGTH_END, seal};
 use super::varint::{self, Cursor};
 
@@ -20,7 +21,12 @@ const GZIP_LEVEL: i32 = 2;
 /// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `codec`. Batches that would not
 /// shrink or do not parse are returned as they are, so the result is never longer.
 pub fn merge_and_compress(batches: &[u8], codec: Compression) -> Vec<u8> {
-    let mut encoder = Encoder { codec, zstd: None };
+    merge_and_encode(batches, Encoding::Standard(codec))
+}
+
+/// Merges and compresses batches as [`merge_and_compress`] does, with a choice of the framing.
+pub fn merge_and_encode(batches: &[u8], encoding: Encoding) -> Vec<u8> {
+    let mut encoder = Encoder { encoding, zstd: None };
     let mut out = Vec::new();
     let mut done = 0;
     let mut headers = BatchIter::new(batches).map_while(Result::ok).peekable();
@@ -88,7 +94,7 @@ fn merge(run: &[u8]) -> Option<(BatchHeader, Vec<u8>)> {
 }
 
 struct Encoder {
-    codec: Compression,
+    encoding: Encoding,
     /// Kept between runs, since its tables cost more than a short run does.
     zstd: Option<zstd::bulk::Compressor<'static>>,
 }
@@ -100,16 +106,16 @@ impl Encoder {
             return None;
         }
         let (mut header, records) = merge(run)?;
-        let body = if self.codec == Compression::Zstd {
+        let body = if self.encoding.compression() == Compression::Zstd {
             if self.zstd.is_none() {
                 self.zstd = zstd::bulk::Compressor::new(ZSTD_LEVEL).ok();
             }
             self.zstd.as_mut()?.compress(&records).ok()?
         } else {
-            compress(self.codec, Some(GZIP_LEVEL), &records).ok()?
+            self.encoding.compress(Some(GZIP_LEVEL), &records).ok()?
         };
         header.batch_length = i32::try_from(HEADER_LEN - LENGTH_END + body.len()).ok()?;
-        header.attributes |= i16::from(self.codec.id());
+        header.attributes |= i16::from(self.encoding.compression().id());
         let mut raw = [0; HEADER_LEN];
         header.write_to(&mut raw);
         let mut batch = [&raw, body.as_slice()].concat();

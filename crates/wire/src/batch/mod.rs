@@ -49,6 +49,7 @@ pub mod retain;
 pub mod sift;
 pub mod validate;
 
+mod encoding;
 mod snappy;
 mod varint;
 
@@ -58,10 +59,11 @@ mod differential_test;
 pub use build::{BatchBuilder, HeaderField, commit_marker, end_marker};
 pub use check::{ProduceLimits, check_produced, check_records};
 pub use compress::{Compression, DecompressLimits};
+pub use encoding::Encoding;
 pub use error::BatchError;
 pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time, set_max_timestamp};
 pub use index::{IndexedBatch, index_records, index_records_by};
-pub use merge::merge_and_compress;
+pub use merge::{merge_and_compress, merge_and_encode};
 pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
 pub use regroup::join_records;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::compress::{Compression, DecompressLimits, compress};
+use super::compress::{Compression, DecompressLimits};
+use super::encoding::Encoding;
 use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN, LENGTH_END, seal};
 use super::records::records;
@@ -22,16 +23,17 @@ pub fn recompress(
     limits: &DecompressLimits,
 ) -> Result<Bytes, BatchError> {
     let set = records(batch, limits)?;
-    assemble(*set.header(), set.body(), codec, level)
+    assemble(*set.header(), set.body(), Encoding::Standard(codec), level)
 }
 
 /// Makes a batch of a header and uncompressed records, with its length, compression and checksum set.
 pub(super) fn assemble(
     mut header: BatchHeader,
     records: &[u8],
-    codec: Compression,
+    encoding: Encoding,
     level: Option<i32>,
 ) -> Result<Bytes, BatchError> {
+    let codec = encoding.compression();
     let body = match codec {
         // In one call, so that the encoder sizes its tables by the input.
         Compression::Zstd => {
@@ -43,7 +45,7 @@ pub(super) fn assemble(
                 reason: error.to_string(),
             })?
         }
-        _ => compress(codec, level, records)?,
+        _ => encoding.compress(level, records)?,
     };
     let length = HEADER_LEN - LENGTH_END + body.len();
     header.batch_length = i32::try_from(length).map_err(|_| BatchError::BuildTooLarge)?;

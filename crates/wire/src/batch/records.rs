@@ -12,6 +12,7 @@
 use std::borrow::Cow;
 
 use super::compress::{self, Compression, DecompressLimits};
+use super::encoding::Encoding;
 use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN};
 use super::varint::Cursor;
@@ -35,7 +36,11 @@ pub fn records<'a>(batch: &'a [u8], limits: &DecompressLimits) -> Result<RecordS
     };
     let room = body.len() / RECORD_LEN_MIN;
     if usize::try_from(header.record_count).is_ok_and(|count| count <= room) {
-        Ok(RecordSet { header, body })
+        Ok(RecordSet {
+            header,
+            encoding: Encoding::of(&header, batch),
+            body,
+        })
     } else {
         Err(BatchError::RecordCountImpossible {
             record_count: header.record_count,
@@ -48,6 +53,7 @@ pub fn records<'a>(batch: &'a [u8], limits: &DecompressLimits) -> Result<RecordS
 #[derive(Clone, Debug)]
 pub struct RecordSet<'a> {
     header: BatchHeader,
+    pub(super) encoding: Encoding,
     body: Cow<'a, [u8]>,
 }
 

@@ -21,7 +21,7 @@ pub enum Retained {
     Nothing,
 }
 
-/// Keeps the records for which `keep` returns true, in the batch's own compression.
+/// Keeps the records for which `keep` returns true, in the batch's own compression and framing.
 ///
 /// # Errors
 /// A record that does not parse, or [`BatchError::Compress`].
@@ -44,7 +44,7 @@ pub fn retain_records(
     Ok(match header.record_count {
         0 => Retained::Nothing,
         count if count == set.header().record_count => Retained::All,
-        _ => Retained::Some(assemble(header, &body, header.compression()?, None)?),
+        _ => Retained::Some(assemble(header, &body, set.encoding, None)?),
     })
 }
 

@@ -22,9 +22,13 @@ const BLOCK_BYTES: usize = 32 * 1024;
 /// that declares more is refused before its size is reserved.
 const EXPANSION_MAX: usize = 22;
 
+pub(super) fn is_framed(data: &[u8]) -> bool {
+    data.starts_with(&MAGIC)
+}
+
 pub(super) fn decompress(data: &[u8], cap: usize) -> Result<Vec<u8>, Stop> {
     let mut out = Vec::new();
-    if !data.starts_with(&MAGIC) {
+    if !is_framed(data) {
         block(data, cap, &mut out)?;
         return Ok(out);
     }
