@@ -14,7 +14,7 @@ use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
 /// They are tried on fixed shards.
-const UPSTREAM: [Mutant; 11] = [
+const UPSTREAM: [Mutant; 12] = [
     Mutant::GapUnread,
     Mutant::NoLease,
     Mutant::LeaseNotAwaited,
@@ -26,6 +26,7 @@ const UPSTREAM: [Mutant; 11] = [
     Mutant::UncleanCache,
     Mutant::TakenUnrevoked,
     Mutant::ReleasedUnrevoked,
+    Mutant::MemberTakenForTool,
 ];
 
 /// They are tried in the default layout.

@@ -63,6 +63,8 @@ pub enum Mutant {
     ServedWhileLeaving,
     /// A shard reports an arrival before its journal has it.
     ArrivalNotDurable,
+    /// Every commit without an epoch is a tool's.
+    MemberTakenForTool,
 }
 
 /// Time and tasks. The default is tokio's.

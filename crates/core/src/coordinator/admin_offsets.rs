@@ -5,7 +5,7 @@ use crate::cursor::{IdUse, Pieces, Plain, SliceOffset};
 use crate::group::hooks::{Hooks, Rebalance};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::step::Step;
-use crate::group::{Effects, NotSkipped, Topics};
+use crate::group::{Caller, Effects, NotSkipped, Topics};
 use crate::ids::{Now, Offset};
 
 impl Coordinator {
@@ -56,6 +56,12 @@ impl Coordinator {
         self.elastic()
             .ownership
             .reset_target(self.model().view(group), topics, key, value)
+    }
+
+    /// Returns whether a commit is that of a present or former member, by its member id or its connection. The slice offsets
+    /// of such a commit must not go through [`Self::offset_of_tool`].
+    pub fn is_from_member(&self, caller: &Caller, group: &str, member_id: &str) -> bool {
+        self.inner.is_from_member(caller, group, member_id)
     }
 
     /// Returns the offset that is meant by one that a tool commits to a group without members.

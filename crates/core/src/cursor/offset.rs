@@ -73,6 +73,11 @@ impl SliceOffset {
         (at.offset <= log_end.saturating_add(1 << 32)).then_some(at.offset)
     }
 
+    /// Returns whether a number from the wire has a slice id.
+    pub fn has_slice(value: i64) -> bool {
+        value >= Self::OFFSET_END
+    }
+
     /// The number for the client.
     pub fn to_wire(self) -> i64 {
         let id = self.slice.map_or(0, SliceId::get);

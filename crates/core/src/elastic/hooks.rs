@@ -195,6 +195,10 @@ impl Hooks for Elastic {
         }
     }
 
+    fn has_carried_member(&self, caller: &Caller, group: &str) -> bool {
+        self.clients.bound(caller.connection, group).next().is_some()
+    }
+
     fn offset_of_tool(&self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, sent: i64) -> i64 {
         // Kafka's tool looks a time up, and commits its offset. Taking another commit for that one only repeats records.
         if group.view().is_split(tp) && self.steering.was_found_by_time(tp, sent) {

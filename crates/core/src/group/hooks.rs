@@ -90,7 +90,12 @@ pub(crate) trait Hooks {
         configured_ms
     }
 
-    /// Returns the offset that is meant by one that is committed to a group without members.
+    /// Returns whether a member of a group has used the caller's connection, also one that is gone since.
+    fn has_carried_member(&self, _caller: &Caller, _group: &str) -> bool {
+        false
+    }
+
+    /// Returns the offset that is meant by one that a tool commits to a group without members.
     fn offset_of_tool(&self, _group: &mut GroupEdit<'_, '_>, _tp: TopicPartition, sent: i64) -> i64 {
         sent
     }

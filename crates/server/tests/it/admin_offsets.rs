@@ -148,3 +148,35 @@ async fn the_http_api_takes_slice_offsets() {
     assert_eq!(reset(logged).await.1["error"]["code"], "slice-offset");
     assert_eq!(reset(wire(at.slice(), 1)).await.1["steps"][0]["new_offset"], 1);
 }
+
+#[tokio::test]
+async fn a_former_members_slice_offset_never_becomes_the_offset_of_the_partition() {
+    let server = TestServer::start().await;
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    let mut found = Vec::new();
+    for address in [server.address(), node.endpoint()] {
+        let [(slow, slow_at), (mut fast, fast_at)] = divided_unevenly(&address).await;
+        leave(slow).await;
+        fast.client.call(1, &request::leave(&fast.joined)).await;
+        let mut other = Client::connect(address).await;
+        other.create_topic("u", 1, &[]).await;
+        // The first would end the split, and the second meets an unsplit partition.
+        for offset in [slow_at.to_wire(), wire(fast_at.slice(), 900)] {
+            let nameless = request::commit("g", 0, offset);
+            let mut named = nameless.clone();
+            named.member_id.clone_from(&fast.joined.member_id);
+            named.topics.extend(request::commit("g", 0, 0).topics);
+            named.topics[1].name = "u".to_owned();
+            let mut topics = other.call(7, &named).await.topics;
+            topics.extend(fast.client.call(7, &nameless).await.topics);
+            topics.sort_by_key(|topic| topic.name.clone());
+            let errors = Vec::from_iter(topics.iter().map(|topic| topic.partitions[0].error_code));
+            let stored = other.call(7, &request::offset()).await;
+            found.push((errors, stored.topics[0].partitions[0].committed_offset));
+            other.call(7, &request::commit("g", 0, 0)).await;
+        }
+    }
+    let unknown = anabranch_wire::ErrorCode::UnknownMemberId.code();
+    assert_eq!(found, vec![(vec![unknown, unknown, 0], 0); 4]);
+}

@@ -2,7 +2,7 @@
 //!
 //! It speaks either group protocol, one request at a time. After a few records it commits the offset of the record
 //! that it will process next, so it can revoke at any heartbeat. After an assignment it commits its last slice offset
-//! once more, as an application with a map of offsets does.
+//! once more, as an application with a map of offsets does. It also commits that without an epoch when it is fenced, as Java does.
 
 mod classic;
 
@@ -44,6 +44,8 @@ struct Membership {
     stage: classic::Stage,
     /// Its last ConsumerGroupHeartbeat has succeeded, so the next leaves the subscription out.
     is_known: bool,
+    /// It has just heard that it is no member.
+    is_fenced: bool,
     next_heartbeat_ms: u64,
     position: Position,
     fetched: VecDeque<(i64, RecordId)>,
@@ -106,6 +108,13 @@ impl Membership {
         leftover: &mut Option<i64>,
     ) -> Option<Request> {
         let protocol = ctx.oracle.moves.protocol;
+        if std::mem::take(&mut self.is_fenced)
+            && !self.id.is_empty()
+            && let Some(offset) = *leftover
+        {
+            ctx.saw(Sight::CommitWithoutEpoch);
+            return Some(self.commit(-1, offset));
+        }
         if !ctx.oracle.moves.is_visiting {
             self.fetched.clear();
             self.position = Position::Unassigned;
@@ -125,7 +134,7 @@ impl Membership {
         }
         let is_unsplit = matches!(self.position, Position::At(offset) if slice_of(offset).is_none());
         if let Some(offset) = leftover.take_if(|_| is_unsplit) {
-            return Some(self.commit(offset));
+            return Some(self.commit(self.epoch, offset));
         }
         Some(match self.position {
             Position::Unassigned => return None,
@@ -154,12 +163,12 @@ impl Membership {
                 }
                 let offset = self.fetched.front().map_or(end, |next| next.0);
                 *leftover = slice_of(offset).map(|_| offset);
-                self.commit(offset)
+                self.commit(self.epoch, offset)
             }
         })
     }
 
-    fn commit(&self, offset: i64) -> Request {
+    fn commit(&self, epoch: i32, offset: i64) -> Request {
         let partition = CommitPartition {
             partition: PARTITION.1,
             offset,
@@ -169,7 +178,7 @@ impl Membership {
         Request::OffsetCommit(OffsetCommit {
             version: 10,
             group_id: GROUP.to_owned(),
-            generation_or_epoch: self.epoch,
+            generation_or_epoch: epoch,
             member_id: self.id.clone(),
             instance_id: None,
             retention_ms: -1,
@@ -240,6 +249,7 @@ impl Client for Visitor {
             Some(Answer::Refused(FencedMemberEpoch | GroupIdNotFound | UnknownMemberId)) => {
                 *member = Membership {
                     id: std::mem::take(&mut member.id),
+                    is_fenced: true,
                     ..Membership::default()
                 };
             }
@@ -266,6 +276,8 @@ impl Client for Visitor {
             },
             Some(Answer::Offset { offset }) => member.position = Position::At(offset),
             Some(Answer::Fetched(all)) => member.take_records(ctx, &all[0], sent_ms),
+            // The commit of a fenced member may fail in any way. The offset in Kafka is what counts.
+            Some(Answer::Committed(_)) if member.position == Position::Unassigned => {}
             Some(Answer::Committed(topics)) => {
                 for (_, error) in topics.iter().flat_map(|(_, partitions)| partitions) {
                     ctx.oracle.judge(check_map_commit(&member.id, *error));

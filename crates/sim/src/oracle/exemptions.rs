@@ -42,6 +42,7 @@ exemptions! {
     IdleInFirstSession(0.0, 2.8): "a look for idle members was left out: a member was silent since a takeover in upstream mode",
     UnseenLoss(0.0, 1.4): "a group skipped a record in upstream mode: it replaced a lost one that the owner could not know of",
     ReadAfterLoss(0.0, 1.7): "a member read beside a direct consumer until its next heartbeat: Kafka had lost records",
+    ReadAfterForce(0.0, 5.0): "a member read beside a direct consumer until its next heartbeat: an operator had forced the release",
     PauseCancelled(0.1, 0.4): "a paused member had to revoke its slice: the group was marked",
     PauseAfterSwitchOff(0.1, 0.4): "a paused member had to revoke its slice: the operator had set `elastic.mode=off`",
     PauseUnderCap(0.3, 0.6): "a paused member had to revoke its slice: the operator had lowered `elastic.slices.max`",

@@ -92,6 +92,8 @@ pub struct Moves {
     pub reads_until_ms: BTreeMap<usize, u64>,
     /// The losses of records that have not excused a second reader yet.
     unused_losses: u32,
+    /// Whether an operator has forced a release that has not excused a second reader yet.
+    pub is_forced: bool,
     /// Until when the last of them excuses readers, in milliseconds.
     excused_until_ms: u64,
     log: Vec<RecordId>,
@@ -184,7 +186,7 @@ impl Moves {
 
 impl Oracles {
     /// Checks that no member at a node may process records while the direct consumer does. After Kafka has lost records
-    /// the node removes the members, which hear of that at their next heartbeat.
+    /// or a forced release, the node removes the members, which hear of that at their next heartbeat.
     pub fn read_directly(&mut self, now_ms: u64) {
         let (mut readers, after_ms) = (
             self.moves.reads_until_ms.iter(),
@@ -195,13 +197,17 @@ impl Oracles {
         };
         let detail =
             format!("client {client} reads until {until_ms} ms, and the direct consumer at {now_ms} ms");
-        if self.moves.unused_losses == 0 {
+        let exemption = if std::mem::take(&mut self.moves.is_forced) {
+            Exemption::ReadAfterForce
+        } else if self.moves.unused_losses > 0 {
+            self.moves.unused_losses -= 1;
+            Exemption::ReadAfterLoss
+        } else {
             return self.judge(Err(Violation::new(ONE_READER, detail)));
-        }
-        self.moves.unused_losses -= 1;
+        };
         // The response to an earlier heartbeat may still be under way.
         self.moves.excused_until_ms = now_ms + HEARTBEAT_MS;
-        self.exemptions.note(Exemption::ReadAfterLoss);
+        self.exemptions.note(exemption);
     }
 
     /// Checks an offset that a placeholder has committed in Kafka.

@@ -2,14 +2,16 @@
 //!
 //! A partition of a held group that has no cursor here has Kafka's offset.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anabranch_core::cursor::{Cursor, SliceOffset};
-use anabranch_core::group::InheritedOffsets;
+use anabranch_core::group::{Caller, Effects, InheritedOffsets};
 use anabranch_core::ids::Lsn;
 use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::group_lock::{self, Entered};
@@ -19,6 +21,7 @@ use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 use crate::description::Description;
 use crate::directory::Item;
+use crate::kafka::Mutant;
 use crate::placeholder::{self, Partitions};
 
 const GIVEN_BACK_INTERVAL: Duration = Duration::from_secs(15);
@@ -89,6 +92,83 @@ async fn check_held_nowhere(shard: &Shard<impl Host>, group: &str) -> Result<(),
     }
 }
 
+/// Handles a commit without an epoch, for a group that is [entered](group_lock::enter) and not held. As in the coordinator,
+/// the slice offsets of a tool are translated, and those of a removed member are rejected. The rest is [`commit_in_kafka`].
+pub async fn commit_without_epoch(
+    shard: &Shard<impl Host>,
+    caller: &Caller,
+    versions: RangeInclusive<i16>,
+    mut request: OffsetCommitRequest,
+) -> Result<(OffsetCommitResponse, Lsn), Failure> {
+    let is_member = shard.read(|node| {
+        node.groups()
+            .is_from_member(caller, &request.group_id, &request.member_id)
+    });
+    let rejected = if is_member && !shard.runtime.breaks(Mutant::MemberTakenForTool) {
+        reject_slice_offsets(&mut request)
+    } else {
+        Vec::new()
+    };
+    translate(shard, &mut request);
+    let (mut response, after) = if request.topics.is_empty() {
+        (OffsetCommitResponse::default(), Lsn(0))
+    } else {
+        commit_in_kafka(shard, versions, &request).await?
+    };
+    let places = response.topics.iter().enumerate();
+    let places = BTreeMap::from_iter(places.map(|(at, topic)| (topic.name.clone(), at)));
+    for topic in rejected {
+        match places.get(&topic.name) {
+            Some(at) => response.topics[*at].partitions.extend(topic.partitions),
+            None => response.topics.push(topic),
+        }
+    }
+    Ok((response, after))
+}
+
+/// Takes the slice offsets out of a commit, and returns their part of the response.
+fn reject_slice_offsets(request: &mut OffsetCommitRequest) -> Vec<OffsetCommitResponseTopic> {
+    let mut rejected = Vec::new();
+    for topic in &mut request.topics {
+        let taken = topic
+            .partitions
+            .extract_if(.., |one| SliceOffset::has_slice(one.committed_offset));
+        let partitions = Vec::from_iter(taken.map(|one| OffsetCommitResponsePartition {
+            partition_index: one.partition_index,
+            error_code: ErrorCode::UnknownMemberId.code(),
+        }));
+        if !partitions.is_empty() {
+            rejected.push(OffsetCommitResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions,
+            });
+        }
+    }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
+    rejected
+}
+
+/// Replaces each offset by the one that a tool means. A slice offset that would lose records stays.
+fn translate(shard: &Shard<impl Host>, request: &mut OffsetCommitRequest) {
+    for topic in &mut request.topics {
+        for one in &mut topic.partitions {
+            shard.host.with(|core| {
+                core.group(|groups, topics, now| {
+                    let Some(found) = topics.by_name(&topic.name) else {
+                        return Effects::default();
+                    };
+                    let key = (found.id, one.partition_index);
+                    let (offset, effects) =
+                        groups.offset_of_tool(now, topics, &request.group_id, key, one.committed_offset);
+                    one.committed_offset = offset;
+                    effects
+                })
+            });
+        }
+    }
+}
+
 /// Forwards a tool's commit for a group that is [entered](group_lock::enter) and not held, and ends the splits that
 /// it replaces. Returns Kafka's response, and the entry that it waits for.
 pub async fn commit_in_kafka(
@@ -98,9 +178,7 @@ pub async fn commit_in_kafka(
 ) -> Result<(OffsetCommitResponse, Lsn), Failure> {
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     // Kafka would store the offset of a slice, and a consumer would then reset its position.
-    if partitions
-        .any(|one| SliceOffset::from_wire(one.committed_offset).is_some_and(|at| at.slice().is_some()))
-    {
+    if partitions.any(|one| SliceOffset::has_slice(one.committed_offset)) {
         return Err(Failure::Rejected(ErrorCode::InvalidRequest));
     }
     let (cluster, target) = (&shard.settings.cluster, Target::Group(&request.group_id));
@@ -140,7 +218,10 @@ pub(super) fn drop_outdated(shard: &Shard<impl Host>, group: &str, upstream: &In
             return true;
         }
         let lowest = cursor.outside_view(None).offset;
-        let is_intact = found.is_some_and(|found| mark.is_intact(found.offset, &found.metadata, lowest));
+        // A slice offset is from a member that has reached Kafka directly. Only the split knows where the group stands.
+        let is_intact = found.is_some_and(|found| {
+            SliceOffset::has_slice(found.offset) || mark.is_intact(found.offset, &found.metadata, lowest)
+        });
         if !is_intact {
             let offset = found.map_or(-1, |found| found.offset);
             tracing::info!(

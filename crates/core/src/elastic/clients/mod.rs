@@ -371,7 +371,11 @@ impl Clients {
     }
 
     /// Iterates over the ids of a group's members that are bound to a connection.
-    fn bound<'a>(&'a self, connection: Connection, group: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn bound<'a>(
+        &'a self,
+        connection: Connection,
+        group: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
         let state = self.connections.get(&connection).into_iter();
         state
             .flat_map(|state| &state.bound)

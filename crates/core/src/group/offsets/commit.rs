@@ -7,12 +7,14 @@
 //!   generation, so that one is good, too, as long as nobody else holds the partition;
 //! - a client leads: a member at the group's generation, except between the join phase and the leader's plan.
 //!
-//! Whoever was expelled is unknown, and its late commit changes nothing.
+//! Whoever was expelled is unknown, and its late commit changes nothing. But a group without members takes that
+//! commit if it has no epoch, as Java's has after its member was fenced. Its slice offsets are rejected even then: they
+//! say nothing of the other slices.
 
 use anabranch_wire::ErrorCode;
 
 use super::find;
-use crate::cursor::{Cursor, Fault, Plain};
+use crate::cursor::{Cursor, Fault, Plain, SliceOffset};
 use crate::group::api::{Caller, CommitAnswer, CommitPartition, OffsetCommit, TopicRef};
 use crate::group::client_assigned::Phase;
 use crate::group::coordinator::GroupCoordinator;
@@ -73,6 +75,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             group_has_members: self.has_members(&request.group_id) && !is_reset,
             is_transactional: false,
         };
+        let is_former_member = !committer.group_has_members
+            && self.is_from_member(caller, &request.group_id, &request.member_id);
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
         let mut answer = Vec::with_capacity(request.topics.len().min(64));
         for (topic, partitions) in &request.topics {
@@ -81,6 +85,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             let mut reset = Vec::new();
             for partition in partitions {
                 let mut error = self.check_partition(found, topic, partition);
+                if error.is_ok() && is_former_member && SliceOffset::has_slice(partition.offset) {
+                    error = ErrorCode::UnknownMemberId;
+                }
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
                     let mut plain = to_plain(now, request, partition);
@@ -123,6 +130,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.settle_new_readers(&mut step);
         (answer, step.effects)
+    }
+
+    /// Returns whether a commit is that of a present or former member. Some clients forget their member id with their epoch.
+    pub(crate) fn is_from_member(&self, caller: &Caller, group: &str, member_id: &str) -> bool {
+        !member_id.is_empty() || self.hooks.has_carried_member(caller, group)
     }
 
     /// Gives a group without members an unsplit cursor at `offset`.

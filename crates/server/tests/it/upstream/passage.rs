@@ -267,6 +267,8 @@ async fn a_forced_release_waits_for_no_member_and_resumes_at_the_slowest_slice()
     assert!(response.contains(&repeats), "{response}");
     until(async || members_in(&kafka).await.is_empty()).await;
     assert_eq!(heartbeat(&mut fast).await, ErrorCode::UnknownMemberId);
+    let without_epoch = request::commit("g", 0, at.to_wire() - at.offset() + next);
+    fast.client.call(7, &without_epoch).await;
     // Until it hears of that, a member gets neither records nor an error that would reset its position.
     let late = fast.client.fetch("t", 0, at.to_wire(), 0).await;
     let harmless = [ErrorCode::None, ErrorCode::NotLeaderOrFollower].map(ErrorCode::code);

@@ -259,6 +259,11 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
         let adopted = topics::adopt(shard, &unknown_in(shard, sync)).await;
         adopted.or(Err(ErrorCode::CoordinatorNotAvailable))?;
     }
+    if let Request::OffsetCommit(commit) = &request
+        && commit.generation_or_epoch < 0
+    {
+        return commit_without_epoch(shard, &caller, commit).await;
+    }
     if let Some(version) = forwarded_version(shard, &request) {
         if let Request::Join(join) = &request
             && join.member_id.is_empty()
@@ -286,9 +291,6 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
     }
     match request {
         Request::OffsetFetch(request) => look_up(shard, &caller, &request).await,
-        Request::OffsetCommit(request) if request.generation_or_epoch < 0 => {
-            commit_as_tool(shard, &request).await
-        }
         Request::ListOffsets { tp, .. } => {
             let log = lock(&shard.host.process).log_of(tp)?;
             let bounds = shard.logs.refresh(&[log]).await.remove(&log).and_then(Result::ok);
@@ -351,8 +353,12 @@ async fn look_up(
     Ok(Prepared::Respond(Answer::Offsets(found), Lsn(0)))
 }
 
-/// Handles a commit of the administrator, which names one partition.
-async fn commit_as_tool(shard: &Shard<Handle>, request: &OffsetCommit) -> Result<Prepared, ErrorCode> {
+/// Handles a commit of the administrator or of a fenced member, which names one partition.
+async fn commit_without_epoch(
+    shard: &Shard<Handle>,
+    caller: &Caller,
+    request: &OffsetCommit,
+) -> Result<Prepared, ErrorCode> {
     let entered = group_lock::enter(shard, &request.group_id).await?;
     if entered.is_held() {
         return Ok(Prepared::Pass(Some(entered)));
@@ -360,6 +366,7 @@ async fn commit_as_tool(shard: &Shard<Handle>, request: &OffsetCommit) -> Result
     let (topic, one) = (&request.topics[0].0, &request.topics[0].1[0]);
     let forwarded = OffsetCommitRequest {
         group_id: request.group_id.clone(),
+        member_id: request.member_id.clone(),
         topics: vec![OffsetCommitRequestTopic {
             name: name_of(shard, topic).ok_or(ErrorCode::UnknownTopicId)?,
             partitions: vec![OffsetCommitRequestPartition {
@@ -371,7 +378,7 @@ async fn commit_as_tool(shard: &Shard<Handle>, request: &OffsetCommit) -> Result
         }],
         ..Default::default()
     };
-    let committed: Result<_, Failure> = offsets::commit_in_kafka(shard, 9..=9, &forwarded).await;
+    let committed: Result<_, Failure> = offsets::commit_without_epoch(shard, caller, 9..=9, forwarded).await;
     Ok(committed.map_or(Prepared::InDoubt, |(response, after)| {
         let error = error_code(response.topics[0].partitions[0].error_code);
         Prepared::Respond(

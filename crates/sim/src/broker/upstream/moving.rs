@@ -205,7 +205,7 @@ impl Cluster {
         );
     }
 
-    /// Lets an operator enable or release the group, or ask for a split.
+    /// Lets an operator enable or release the group, force its release, or ask for a split.
     fn operate_movers(&mut self, ctx: &mut Ctx<'_>) {
         let Some(owner) = self
             .coordinator(GROUP)
@@ -253,7 +253,21 @@ impl Cluster {
             });
             spread::publish_later(&shard);
         }
-        if state == "passed" && ctx.world.rng.percent(5) {
+        // Only members of the consumer protocol leave Kafka's group empty, so that it takes a commit without an epoch.
+        let force_percent = match self.upstream.protocol {
+            Protocol::Consumer => 25,
+            _ => 3,
+        };
+        if state == "merging" && ctx.world.rng.percent(force_percent) {
+            ctx.world
+                .trace(format_args!("** the release of {GROUP} is forced"));
+            ctx.saw(Sight::ReleaseForced);
+            ctx.oracle.moves.is_forced = true;
+            let link = shard.host.link.clone();
+            link.spawn(Box::pin(async move {
+                drop(stay.run(Box::pin(release::force(&shard, GROUP))).await);
+            }));
+        } else if state == "passed" && ctx.world.rng.percent(5) {
             let link = shard.host.link.clone();
             link.spawn(Box::pin(async move {
                 drop(stay.run(Box::pin(group_lock::take_over(&shard, GROUP))).await);

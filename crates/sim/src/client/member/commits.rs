@@ -97,6 +97,16 @@ impl Member {
         }
     }
 
+    /// Commits the positions in its slices once it is fenced. Java forgets its epoch before it gives its partitions up.
+    pub(super) fn commit_without_epoch(&mut self, ctx: &mut Ctx<'_>) {
+        for (tp, offset) in Vec::from_iter(self.owned.iter().map(|(tp, part)| (*tp, part.done))) {
+            if slice_of(offset).is_some() && self.pipeline.is_none() && !self.defers_commits(ctx, tp) {
+                ctx.saw(Sight::CommitWithoutEpoch);
+                self.send_commit(ctx, -1, vec![(tp, offset)], Then::Nothing);
+            }
+        }
+    }
+
     pub(super) fn commit_request(&self, epoch: i32, offsets: &[(Tp, i64)]) -> OffsetCommit {
         let topic = |((id, partition), offset): &(Tp, i64)| {
             let partition = CommitPartition {

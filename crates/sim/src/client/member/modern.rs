@@ -107,6 +107,7 @@ impl Member {
             }
             Some(Answer::Refused(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)) => {
                 ctx.saw(Sight::EpochFenced);
+                self.commit_without_epoch(ctx);
                 self.expelled(ctx);
                 self.seat.wake_in(ctx, 50, JOIN);
             }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Connection;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::offset_commit::{
@@ -13,7 +14,6 @@ use anabranch_wire::msg::offset_commit::{
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 use tokio::sync::{oneshot, watch};
 
-use super::commits::is_slice_offset;
 use super::{Forwarder, UNAVAILABLE};
 use crate::lock;
 use crate::shard::{Host, Shard};
@@ -46,7 +46,7 @@ fn merge(batch: &[Waiting]) -> OffsetCommitRequest {
         for one in topic
             .partitions
             .iter()
-            .filter(|one| !is_slice_offset(one.committed_offset))
+            .filter(|one| !SliceOffset::has_slice(one.committed_offset))
         {
             latest
                 .entry(&topic.name)
@@ -89,7 +89,7 @@ fn respond(batch: Vec<Waiting>, result: &Result<OffsetCommitResponse, ErrorCode>
             partitions: Vec::from_iter(topic.partitions.iter().map(|one| OffsetCommitResponsePartition {
                 partition_index: one.partition_index,
                 error_code: match codes.get(&(topic.name.as_str(), one.partition_index)) {
-                    _ if is_slice_offset(one.committed_offset) => of_leftovers,
+                    _ if SliceOffset::has_slice(one.committed_offset) => of_leftovers,
                     code => *code.unwrap_or(&otherwise),
                 },
             })),

@@ -20,10 +20,6 @@ use crate::shard::group_lock::{self, Lock};
 use crate::shard::{Host, Shard, truncation};
 use crate::{Failure, lock};
 
-pub(super) fn is_slice_offset(offset: i64) -> bool {
-    SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some())
-}
-
 /// Returns the leader epoch to commit with an offset, since a node's clients see none. Rejects a slice offset: Kafka
 /// would store it, and a consumer would then reset its position.
 fn leader_epoch(
@@ -32,7 +28,7 @@ fn leader_epoch(
     (topic, index): (&str, i32),
     offset: i64,
 ) -> Result<i32, ErrorCode> {
-    if is_slice_offset(offset) {
+    if SliceOffset::has_slice(offset) {
         return Err(ErrorCode::InvalidRequest);
     }
     let log = node.topic_by_name(topic).and_then(|topic| topic.log(index));

@@ -33,8 +33,8 @@ pub(super) fn commit_resources(request: &OffsetCommitRequest) -> Vec<Resource> {
 pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let missing = topics::missing(&shard, request.topics.iter().map(|topic| topic.name.as_str()));
-    let is_member = request.generation_id_or_member_epoch >= 0;
-    if is_member
+    let has_epoch = request.generation_id_or_member_epoch >= 0;
+    if has_epoch
         && missing.is_empty()
         && let Some(entered) = shard.locks.try_enter(&request.group_id)
         && entered.is_held()
@@ -49,7 +49,7 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
                 Ok(()) => return api::offsets::commit(call.call(), request),
                 Err(_) => UNAVAILABLE,
             },
-            Ok(entered) if is_member => {
+            Ok(entered) if has_epoch => {
                 let (response, to) = (
                     forwarder(&shard, &mut call, entered).commit(request),
                     call.call().reply_to(),
@@ -58,9 +58,9 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
                 return Ok(Pending::Later(Box::pin(reply)));
             }
             Ok(_entered) => {
-                let request = api::slice_offsets::in_commit(&broker, request.clone());
-                match offsets::commit_in_kafka(&shard, versions::<OffsetCommitRequest>(&call), &request).await
-                {
+                let caller = api::groups::caller(&call.call());
+                let versions = versions::<OffsetCommitRequest>(&call);
+                match offsets::commit_without_epoch(&shard, &caller, versions, request.clone()).await {
                     Ok((response, after)) => return call.call().after(&response, after),
                     Err(failure) => failure.code_or(UNAVAILABLE),
                 }

@@ -274,7 +274,7 @@ impl Groups {
                     .trace(format_args!("kafka: {id} commits {commit:?}: {tp:?}"));
                 if let Ok(tp) = tp {
                     let key = (id.clone(), tp);
-                    if generation < 0 {
+                    if generation < 0 && request.member_id.is_empty() {
                         ctx.oracle.reset_in_kafka(&key);
                     } else {
                         ctx.oracle.mirrored(&key, logs.resume_at(tp, &commit));
