@@ -100,6 +100,18 @@ impl Coordinator {
         step.effects
     }
 
+    /// Shortens the first sessions after a recovery, which has added `grace_ms` to them, so that they end at the monotonic
+    /// time `until_ms`. Each member keeps at least its own session timeout.
+    pub fn limit_session_grace(&mut self, group: &str, grace_ms: u64, until_ms: u64) {
+        self.inner.limit_session_grace(group, grace_ms, until_ms);
+    }
+
+    /// Returns whether a member has missed heartbeats, or has sent none since its group was recovered. A move would begin
+    /// its session again.
+    pub fn awaits_member(&self, now: Now, group: &str) -> bool {
+        self.inner.awaits_member(now, group)
+    }
+
     /// Takes `grace_ms` off the first session after a recovery, for the members of a group that have been silent since
     /// and have the client id and address of a caller that joins as a new member.
     ///

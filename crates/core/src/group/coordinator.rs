@@ -197,9 +197,29 @@ impl<H: Hooks> GroupCoordinator<H> {
         for member in self.members(now, group) {
             if member.client_id == caller.client_id && member.client_host == caller.host {
                 let session = TimerKey::new(group, &member.member_id, TimerKind::Session);
-                self.timers.shorten_recovered(session, grace_ms);
+                self.timers.shorten_recovered(session, 0, grace_ms);
             }
         }
+    }
+
+    /// Ends the sessions of the members that have been silent since the recovery at `until_ms`, as far as their grace allows.
+    pub(crate) fn limit_session_grace(&mut self, group: &str, grace_ms: u64, until_ms: u64) {
+        for session in Vec::from_iter(self.timers.recovered_sessions(group).cloned()) {
+            self.timers.shorten_recovered(session, until_ms, grace_ms);
+        }
+    }
+
+    /// Returns whether a member has been silent since the recovery, or for longer than between two heartbeats. Kafka advises
+    /// a third of the session for that time at most.
+    pub(crate) fn awaits_member(&self, now: Now, group: &str) -> bool {
+        self.timers.recovered_sessions(group).next().is_some()
+            || self.model.view(group).members().any(|state| {
+                let session_ms = self.session_timeout_ms(group, &state.member);
+                let left_ms_min = session_ms.saturating_sub(SILENCE_MS_MIN.max(session_ms / 3));
+                let key = TimerKey::new(group, &state.member.member_id, TimerKind::Session);
+                let ends_ms = self.timers.get(&key);
+                ends_ms.is_some_and(|ends_ms| ends_ms.saturating_sub(now.mono_ms) < left_ms_min)
+            })
     }
 
     /// Topics were created, deleted or grew: subscriptions are looked at anew. Call it after every such change.
@@ -286,6 +306,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             || !reached::GROUPS_MAX.when(groups >= self.settings.groups_max)
     }
 }
+
+/// No shorter silence counts as a missed heartbeat, in milliseconds.
+const SILENCE_MS_MIN: u64 = 10_000;
 
 /// Notices that are remembered as given; more are forgotten, and may come again.
 const NOTICES_REMEMBERED_MAX: usize = 1_024;

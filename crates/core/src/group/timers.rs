@@ -49,8 +49,8 @@ impl TimerKey {
 pub(crate) struct Timers {
     at: BTreeMap<TimerKey, u64>,
     queue: BTreeSet<(u64, TimerKey)>,
-    /// The deadlines that a recovery has set, and that have not moved since.
-    recovered: BTreeSet<TimerKey>,
+    /// The deadlines that a recovery has set, as it set them. One that is set again is no longer among them.
+    recovered: BTreeMap<TimerKey, u64>,
 }
 
 impl Timers {
@@ -83,14 +83,27 @@ impl Timers {
 
     /// Notes that all present deadlines of some groups were set by a recovery.
     pub(crate) fn note_recovered(&mut self, concerns: &dyn Fn(&str) -> bool) {
-        self.recovered
-            .extend(self.at.keys().filter(|key| concerns(&key.group)).cloned());
+        self.recovered.extend(
+            self.at
+                .iter()
+                .filter(|(key, _)| concerns(&key.group))
+                .map(|(key, at_ms)| (key.clone(), *at_ms)),
+        );
     }
 
-    /// Brings a deadline forward, if it has not moved since the recovery.
-    pub(crate) fn shorten_recovered(&mut self, key: TimerKey, by_ms: u64) {
-        if let Some(at_ms) = self.get(&key).filter(|_| self.recovered.contains(&key)) {
-            self.set(key, at_ms.saturating_sub(by_ms));
+    /// Iterates over the sessions of a group that have not been renewed since the recovery.
+    pub(crate) fn recovered_sessions<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a TimerKey> {
+        let from = TimerKey::new(group, "", TimerKind::Session);
+        let keys = self.recovered.range(from..).map(|(key, _)| key);
+        keys.take_while(move |key| key.group == group)
+            .filter(|key| key.kind == TimerKind::Session)
+    }
+
+    /// Brings a recovered deadline forward to `to_ms`, but to at most `by_ms_max` before the one that the recovery set.
+    pub(crate) fn shorten_recovered(&mut self, key: TimerKey, to_ms: u64, by_ms_max: u64) {
+        if let Some(&first_ms) = self.recovered.get(&key) {
+            self.set_if_sooner(key.clone(), first_ms.saturating_sub(by_ms_max).max(to_ms));
+            self.recovered.insert(key, first_ms);
         }
     }
 

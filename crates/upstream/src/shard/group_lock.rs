@@ -411,6 +411,9 @@ pub(super) async fn resume(shard: &Shard<impl Host>, concerns: impl Fn(&str) -> 
         let lock = shard.locks.of(&group);
         *lock.is_held.write().await = true;
         crate::lock(&lock.notes).session_grace_ms = grace_ms;
+        if grace_ms > 0 {
+            super::session_grace::limit(shard, &group, grace_ms);
+        }
         shard.spawn_for(
             &group,
             Mirror::new(shard, &group, &lock).run(State::Unconfirmed(Some(checking.clone()))),

@@ -2,7 +2,7 @@
 //!
 //! | file | what it owns |
 //! |---|---|
-//! | `role` | the way from standby to owner and back |
+//! | `role`, `session_grace` | the way from standby to owner and back; the first sessions after a takeover |
 //! | [`spread`] | a shard on every node, between which topics and groups move |
 //! | `lease` | the journal's writes, snapshots, and the lease that they renew |
 //! | [`data_format`] | the format of a new deployment; finalizing an upgrade |
@@ -26,6 +26,7 @@ pub mod offsets;
 pub mod passage;
 pub mod release;
 mod role;
+mod session_grace;
 mod share_locks;
 mod share_mirror;
 pub mod shares;

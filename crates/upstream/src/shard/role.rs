@@ -22,15 +22,15 @@ use tokio::time::Instant;
 use super::split_bounds::Unreported;
 use super::spread::{self, Seat};
 use super::{
-    FIRST_WRITE, Host, Settings, Shard, ShardState, data_format, group_lock, lease, offsets, share_locks,
-    topics,
+    FIRST_WRITE, Host, Settings, Shard, ShardState, data_format, group_lock, lease, offsets, session_grace,
+    share_locks, topics,
 };
 use crate::Failure;
 use crate::directory::Profile;
 use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
 use crate::logs::{Logs, Sizes};
-use crate::nodes::View;
+use crate::nodes::{self, View};
 
 /// The pause after a failed attempt to take over.
 pub(super) const RETRY: Duration = Duration::from_millis(250);
@@ -43,10 +43,6 @@ const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// How long it waits for the requests if no other node waits for its shard.
 const LAST_DRAIN_TIME: Duration = Duration::from_secs(8);
-
-/// Added to the members' first sessions if the former owner may be frozen. Clients need up to 70 s to leave it.
-/// It ends early for a member whose client joins again as a new member.
-pub(super) const FROZEN_OWNER_GRACE_MS: u64 = 45_000;
 
 /// After a start without state, members of a lost journal may fetch slices for so long.
 const LOST_JOURNAL_TIME: Duration = Duration::from_secs(300);
@@ -111,6 +107,8 @@ struct Supervisor<'a, D> {
     lost_at: Option<Instant>,
     read_at: Instant,
     has_followed: bool,
+    /// The other node that the view last showed as the owner.
+    former_owner: Option<nodes::Node>,
 }
 
 /// Runs a shard until `stop` is true.
@@ -152,6 +150,7 @@ pub(super) async fn supervise(
         lost_at: None,
         read_at: runtime.now(),
         has_followed: false,
+        former_owner: None,
     };
     loop {
         let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
@@ -219,6 +218,12 @@ impl<D: Driver> Supervisor<'_, D> {
                 .map_err(Error::Unusable)?;
         }
         let Settings { index, node_id, .. } = self.settings;
+        if let Some(owner) = self.view.borrow().placement.owner(index)
+            && owner.id != node_id
+            && !is_seated
+        {
+            self.former_owner = Some(owner.clone());
+        }
         let assigned = self.view.wait_for(|view| {
             view.confirmed_at > self.lost_at
                 && (is_seated || view.placement.owner(index).is_some_and(|one| one.id == node_id))
@@ -238,8 +243,11 @@ impl<D: Driver> Supervisor<'_, D> {
     async fn claim(&mut self, mut follower: Follower) -> Next<D> {
         follower.await_release().await;
         let before = follower.contents();
-        let may_be_frozen = before.is_leased && before.claimant != Some(self.settings.node_id);
-        let grace_ms = if may_be_frozen { FROZEN_OWNER_GRACE_MS } else { 0 };
+        let grace_ms = if before.claimant == Some(self.settings.node_id) {
+            0
+        } else {
+            session_grace::after(&self.runtime, before, self.former_owner.as_ref()).await
+        };
         let view = self.view.borrow().clone();
         let format = match self.seat {
             Some(_) => before.data_format(),

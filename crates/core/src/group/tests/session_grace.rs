@@ -39,3 +39,39 @@ fn a_silent_member_whose_client_joins_again_has_only_its_own_session_timeout() {
     assert_eq!(members_left(|caller| caller.client_id.push('2'))[1].len(), 2);
     assert_eq!(members_left(|caller| caller.host.push('2'))[1].len(), 2);
 }
+
+#[test]
+fn a_limit_shortens_the_grace_and_never_the_members_own_session() {
+    for (limit_ms, ends_ms) in [(10_000, 45_000), (70_000, 70_000), (200_000, 90_000)] {
+        let mut bench = Bench::new(&[("t", 2)]);
+        bench.consumer(&modern("silent", &["t"])).unwrap();
+        let mono_ms = bench.now.mono_ms + GRACE_MS;
+        bench.coordinator.restart_sessions(Now { mono_ms, ..bench.now });
+        for _ in 0..2 {
+            bench
+                .coordinator
+                .limit_session_grace("g", GRACE_MS, bench.now.mono_ms + limit_ms);
+        }
+        for (ms, is_member) in [(ends_ms - 1, true), (1, false)] {
+            bench.pass(ms);
+            assert_eq!(
+                bench.coordinator.is_member("g", "silent"),
+                is_member,
+                "{limit_ms}"
+            );
+            assert_eq!(bench.coordinator.awaits_member(bench.now, "g"), is_member);
+        }
+    }
+}
+
+#[test]
+fn a_member_is_awaited_from_a_third_of_its_session_until_its_next_heartbeat() {
+    let mut bench = Bench::new(&[("t", 2)]);
+    let joined = bench.consumer(&modern("a", &["t"])).unwrap();
+    for (ms, is_awaited) in [(15_000, false), (1, true)] {
+        bench.pass(ms);
+        assert_eq!(bench.coordinator.awaits_member(bench.now, "g"), is_awaited);
+    }
+    bench.consumer(&alive("a", joined.member_epoch, None)).unwrap();
+    assert!(!bench.coordinator.awaits_member(bench.now, "g"));
+}

@@ -70,10 +70,9 @@ impl Departures {
         let is_agreed = is_willing && receivers.iter().all(|shard| table.announced(*shard).is_some());
         if moves.is_empty() && is_agreed && now >= self.balanced_at + BALANCE_INTERVAL {
             self.balanced_at = now;
-            let is_stalling = |id: &String| shard.read(|node| node.groups().is_stalling(id));
             let is_calm = |bundle: &Bundle| {
                 let mut groups = bundle.groups.iter();
-                groups.all(|id| shard.locks.is_calm(id) && !is_stalling(id))
+                groups.all(|id| shard.locks.is_calm(id) && !awaits_timeout(shard, id))
             };
             let is_in_use = |bundle: &Bundle| traffic.is_recent(now, &bundle.topics) && is_calm(bundle);
             moves = self.balance(now, &table, (&receivers, own), is_in_use);
@@ -127,6 +126,15 @@ impl Departures {
         }
         moves
     }
+}
+
+/// Returns whether a group waits for the end of a stall or of a silent member's session. A move would begin both again.
+fn awaits_timeout(shard: &Shard<impl Host>, group: &str) -> bool {
+    shard.host.with(|core| {
+        let now = core.group_clock.now(core.now);
+        let groups = core.node().groups();
+        groups.is_stalling(group) || groups.awaits_member(now, group)
+    })
 }
 
 /// Carries moves out. Share groups go last, since their members must finish their records first.

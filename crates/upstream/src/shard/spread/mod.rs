@@ -50,7 +50,7 @@ pub(super) use tenure::Seat;
 pub use tenure::{Location, Tenure};
 pub(super) use upkeep::start;
 
-use super::role::{self, FROZEN_OWNER_GRACE_MS, PATIENCE, RETRY};
+use super::role::{self, PATIENCE, RETRY};
 use super::{Driver, Settings, data_format, replay};
 use crate::directory::table::{Bundle, Change, Phase, ShardEntry, Table, Transfer};
 use crate::directory::{self, Directory, rules};
@@ -287,6 +287,7 @@ async fn found(directory: &Directory) -> Result<(), String> {
         journal.retire().await.map(|()| journal.contents().clone())
     };
     let journal = persist(settings, retire).await?;
+    let grace_ms = super::session_grace::after(&directory.runtime, &journal, None).await;
     let changes = {
         let state = replay(settings, Options::default(), &journal)?;
         let node = state.node();
@@ -300,7 +301,7 @@ async fn found(directory: &Directory) -> Result<(), String> {
             Transfer {
                 to: 0,
                 bundle,
-                grace_ms: grace_ms(&journal),
+                grace_ms,
                 parcel,
             },
         );
@@ -333,14 +334,6 @@ async fn found(directory: &Directory) -> Result<(), String> {
         })
         .await;
     Ok(())
-}
-
-fn grace_ms(journal: &Contents) -> u64 {
-    if journal.is_leased {
-        FROZEN_OWNER_GRACE_MS
-    } else {
-        0
-    }
 }
 
 /// Waits until Kafka confirms this node's view again.

@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use anabranch_core::node::{Node, Options};
 
-use super::{Seat, close, confirm_view, grace_ms};
+use super::{Seat, close, confirm_view};
 use crate::directory::rules::{self, Live};
 use crate::directory::table::{Change, Phase, ShardEntry, Table, Transfer};
 use crate::directory::{Directory, Item, POLL_MS, load, standing};
 use crate::journal::{Error, Kind};
 use crate::kafka::unless;
-use crate::shard::replay;
+use crate::nodes;
 use crate::shard::role::{PATIENCE, RETRY};
+use crate::shard::{replay, session_grace};
 
 /// Stands by for the shards that the rules give this one.
 pub(super) async fn run(
@@ -83,10 +84,20 @@ async fn await_closing(directory: &Directory, shard: u16) -> ShardEntry {
     }
 }
 
+/// Returns the node of a shard; `None` if it is gone.
+fn node_of(directory: &Directory, shard: u16) -> Option<nodes::Node> {
+    let id = directory.table().shards.get(&shard)?.node;
+    let view = directory.view.borrow();
+    view.placement.nodes.iter().find(|node| node.id == id).cloned()
+}
+
 async fn take_over(directory: &Directory, shard: u16) -> Result<(), Error> {
     let mut journal = directory.journal(shard).await?;
+    // The view has a node's addresses only while it lives.
+    let mut former = None;
     let following = async {
         loop {
+            former = node_of(directory, shard).or(former.take());
             if let Err(error) = journal.read(POLL_MS).await {
                 return error;
             }
@@ -98,10 +109,11 @@ async fn take_over(directory: &Directory, shard: u16) -> Result<(), Error> {
         error = following => return Err(error),
     };
     journal.await_release().await;
+    let former = former.filter(|node| node.id == entry.node);
+    let grace_ms = session_grace::after(&directory.runtime, journal.contents(), former.as_ref()).await;
     let mut writer = journal.claim(directory.settings.node_id).await?;
     let state =
         replay(&directory.settings, Options::default(), journal.contents()).map_err(Error::Unusable)?;
-    let grace_ms = grace_ms(journal.contents());
     // The shard's next owner need not wait for a lease.
     writer.append(Kind::Release, bytes::Bytes::new()).await?;
     let decide = move |table: &Table| match table.shards.get(&shard) == Some(&entry) {
