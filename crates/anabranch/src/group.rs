@@ -16,6 +16,7 @@ mod list;
 mod redrive;
 mod release;
 mod reset;
+mod rewind;
 mod shares;
 mod signs;
 mod status;

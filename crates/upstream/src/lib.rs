@@ -25,6 +25,7 @@ mod member;
 pub mod nodes;
 pub mod placeholder;
 pub mod shard;
+pub mod slice_commits;
 pub mod topics;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -7,6 +7,7 @@
 
 mod advice;
 mod obstacles;
+mod slice_commits;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -96,6 +97,7 @@ fn rate(text: &str) -> Result<f64, &'static str> {
 struct Report {
     watched_ms: u128,
     sampled_bytes: u64,
+    slice_offsets: slice_commits::SliceCommits,
     sample_budget_bytes: u64,
     /// Those that gain come first, each kind by falling lag.
     groups: Vec<Advice>,
@@ -219,13 +221,16 @@ fn advise(
     let report = Report {
         watched_ms: Duration::from_secs_f64(history.seconds()).as_millis(),
         sampled_bytes: samples.bytes,
+        slice_offsets: watched.slice_commits.clone(),
         sample_budget_bytes: options.sample_bytes,
         groups,
         check_in_code: CHECKLIST.map(|item| item.violation).to_vec(),
     };
     match format {
         Format::Json => output::print_json(&report)?,
-        Format::Text => output::print(&text::report(&report, !named.is_empty()))?,
+        Format::Text => {
+            output::print(&(text::report(&report, !named.is_empty()) + &report.slice_offsets.text()))?
+        }
     }
     if !advisor.is_anabranch
         && let Some(why) = admin.node_obstacle()?

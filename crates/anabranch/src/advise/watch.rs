@@ -28,6 +28,7 @@ pub(super) struct WatchedGroup {
 pub(super) struct Watched {
     pub(super) history: History,
     pub(super) groups: Vec<WatchedGroup>,
+    pub(super) slice_commits: super::slice_commits::SliceCommits,
 }
 
 pub(super) fn partition(at: TopicPartition) -> Partition {
@@ -182,6 +183,7 @@ impl Watched {
             match committed.next() {
                 Some((_, Ok(offsets))) => {
                     for one in offsets {
+                        self.slice_commits.note(&group.description.group, &one);
                         let commits = group.history.commits.entry(partition(one.at));
                         commits.or_default().record(round, one.offset);
                     }

@@ -22,6 +22,8 @@ const STALL_INTERVAL: Duration = Duration::from_secs(3);
 
 const FALL_WARNING: &str = "offsets will fall from slice offsets to log offsets: restart members that compare offsets, and check stores that use them as versions";
 
+const SWITCH_WARNING: &str = "Stop its consumers before their address leads to Kafka. One that keeps running can store a slice offset there, and the group then skips its backlog: those records are lost.";
+
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The group. Its members should be running, so that they can merge its slices.
@@ -36,6 +38,15 @@ pub(super) struct Args {
     /// Do not wait for the slices to merge: remove the members, which then resume in Kafka at the slowest slice. Says first how many records will be delivered again.
     #[arg(long, conflicts_with = "upstream")]
     force: bool,
+    /// With all nodes down and the group stopped: also set its offsets in Kafka back to its lowest positions in the state topic. That brings back records that it has skipped since.
+    #[arg(long, requires = "upstream", conflicts_with = "force")]
+    rewind: bool,
+    /// The upstream.name whose state topic --rewind reads [default: the one that has the group].
+    #[arg(long, value_name = "NAME", requires = "rewind", conflicts_with = "force")]
+    deployment: Option<String>,
+    /// Only print what --rewind would set and repeat.
+    #[arg(long, requires = "rewind", conflicts_with = "force")]
+    dry_run: bool,
 }
 
 pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: Format) -> Outcome {
@@ -43,6 +54,10 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     if let Some(kafka) = &args.upstream {
         let connection = connection.at(kafka.clone());
         Admin::connect(&connection)?;
+        if args.rewind {
+            let rewind = connection.rewind_group(group, args.deployment.as_deref(), args.dry_run)?;
+            return super::rewind::print(group, &rewind, args.dry_run, format);
+        }
         return print_unlocked(group, &connection.unlock_group(group)?, format);
     }
     let admin = url.connect_broker(false).map_err(|failure| match failure.exit {
@@ -228,7 +243,7 @@ fn progress(custody: &Custody) -> String {
     }
 }
 
-fn print_lines(lines: &[String]) -> Outcome {
+pub(super) fn print_lines(lines: &[String]) -> Outcome {
     lines
         .iter()
         .try_for_each(|line| output::print(&output::line(line)))
@@ -281,6 +296,7 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
             "repeated_records": repeats.map(|all| all.iter().map(|one| one.records).sum::<u64>()),
             "repeats": Vec::from_iter(rows),
             "repeats_unknown": unlocked.repeats.as_ref().err(),
+            "slice_offsets": unlocked.slice_commits,
         }));
     }
     let mut lines = vec![match &unlocked.placeholder {
@@ -288,7 +304,9 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
         None => format!("Group {group} has no placeholder. Kafka coordinates it."),
     }];
     match &unlocked.repeats {
-        Ok(repeats) if repeats.is_empty() => lines.push("No committed record is repeated.".to_owned()),
+        Ok(repeats) if repeats.is_empty() && unlocked.slice_commits.is_empty() => {
+            lines.push("No committed record is repeated.".to_owned())
+        }
         Ok(repeats) => lines.extend(repeats.iter().map(|one| {
             format!(
                 "{}-{} resumes at offset {}: about {} committed records below offset {} will be repeated.",
@@ -300,5 +318,16 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
         )),
     }
     lines.push("Records that its members had processed and not committed are delivered again.".to_owned());
+    lines.extend(
+        unlocked
+            .slice_commits
+            .iter()
+            .map(|one| format!("Warning: {one}.")),
+    );
+    lines.push(SWITCH_WARNING.to_owned());
+    lines.push(format!(
+        "If that has happened, stop them and run `anabranch group release {} --upstream HOST:PORT --rewind` before a node starts.",
+        output::argument(group)
+    ));
     print_lines(&lines)
 }

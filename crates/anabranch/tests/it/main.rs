@@ -26,6 +26,8 @@ mod groups;
 #[cfg(test)]
 mod kafka_configuration;
 #[cfg(test)]
+mod nodes_down;
+#[cfg(test)]
 mod procedures;
 #[cfg(test)]
 mod queues;

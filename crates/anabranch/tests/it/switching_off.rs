@@ -62,7 +62,7 @@ impl Server {
 }
 
 /// Lets members read and commit slowly until a condition holds.
-fn work_until(members: &mut [Member], what: &str, is_reached: impl Fn() -> bool) {
+pub(crate) fn work_until(members: &mut [Member], what: &str, is_reached: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_reached() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");

@@ -9,6 +9,7 @@
 //! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
+//! | [`rewind`] | setting a group's offsets in Kafka back from the journal, while no node runs |
 //! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
 //! | [`topics`], `adoption`, `topic_settings`, `topic_usage` | Kafka's topics in the state; adding many at once; their settings; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
@@ -25,6 +26,7 @@ mod mirrored_offsets;
 pub mod offsets;
 pub mod passage;
 pub mod release;
+pub mod rewind;
 mod role;
 mod session_grace;
 mod share_locks;

@@ -13,6 +13,7 @@ use anabranch_core::cursor::Cursor;
 use anabranch_core::group::history::EventKind;
 use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::node::{Node, Options};
+use anabranch_engine::Recovery;
 
 use super::group_lock::Lock;
 use super::mirror::Mirror;
@@ -23,6 +24,7 @@ use crate::cluster::Cluster;
 use crate::description::{self, Description, is_unsupported, parse_placeholder};
 use crate::journal::{Follower, StateTopic};
 use crate::kafka::Mutant;
+use crate::slice_commits::SliceCommit;
 use crate::{lock, placeholder};
 
 /// Why a group with members of the consumer protocol stays held in front of an older Kafka.
@@ -275,6 +277,8 @@ pub struct Unlocked {
     pub placeholder: Option<String>,
     /// What is delivered again, or why the state topic cannot tell.
     pub repeats: Result<Vec<Repeat>, String>,
+    /// The group's offsets in Kafka that are slice offsets.
+    pub slice_commits: Vec<SliceCommit>,
 }
 
 /// Removes a group's placeholder from Kafka while no node of its deployment runs.
@@ -294,6 +298,7 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
     if found.protocol.is_none() && found.members.is_empty() && offsets.is_empty() {
         return Err(format!("Kafka has no group {group:?}"));
     }
+    let slice_commits = SliceCommit::among(group, &offsets);
     let lock = found
         .placeholder()
         .and_then(|(name, member)| Some((parse_placeholder(name)?, member)));
@@ -308,61 +313,22 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
         return Ok(Unlocked {
             placeholder: None,
             repeats: Ok(Vec::new()),
+            slice_commits,
         });
     };
     if let Some((_, member)) = lock {
-        let nodes = format!("{RESERVED_PREFIX}{deployment}.nodes");
-        // Kafka lists a node that has died until its session ends.
-        let deadline = cluster.runtime.now() + 2 * crate::nodes::SESSION;
-        let unknown =
-            |failure| format!("cannot see whether nodes are running, from the group {nodes}: {failure}");
-        while !Description::of(cluster, &nodes)
-            .await
-            .map_err(unknown)?
-            .members
-            .is_empty()
-        {
-            if cluster.runtime.now() >= deadline {
-                return Err(format!(
-                    "a node of the deployment {deployment:?} is running; name that node with --bootstrap, and no record is repeated"
-                ));
-            }
-            cluster.runtime.wait(crate::nodes::SESSION / 12).await;
-        }
+        require_no_node(
+            cluster,
+            deployment,
+            "name that node with --bootstrap, and no record is repeated",
+        )
+        .await?;
         description::remove(cluster, group, &[member])
             .await
             .map_err(failed)?;
     }
-    let settings = Settings {
-        cluster: Arc::clone(cluster),
-        deployment: deployment.to_owned(),
-        state_topic: format!("{RESERVED_PREFIX}{deployment}.state"),
-        node_id: -1,
-        index,
-        shards: index.saturating_add(1),
-        snapshot_after_bytes: 0,
-    };
     let repeats = async {
-        let unreadable = |error| format!("cannot read the topic {}: {error}", settings.state_topic);
-        let topic = StateTopic::find(cluster, &settings.state_topic, settings.shards)
-            .await
-            .map_err(unreadable)?;
-        let topic = topic.ok_or_else(|| format!("the topic {} does not exist", settings.state_topic))?;
-        let opened = Follower::open(Arc::clone(cluster), topic, index).await;
-        let journal = match opened.map(|journal| journal.contents().clone()) {
-            Ok(journal) if !journal.is_retired => journal,
-            Ok(_) => journal_of(&settings, group).await.map_err(|error| {
-                format!(
-                    "cannot read the topic {}: {error}",
-                    crate::directory::topic_name(deployment)
-                )
-            })?,
-            // A retired journal gets no snapshots, so it expires.
-            Err(error) => journal_of(&settings, group)
-                .await
-                .map_err(|_| unreadable(error))?,
-        };
-        let state = replay(&settings, Options::default(), &journal)?;
+        let state = stored_state(cluster, deployment, index, group).await?;
         let (node, groups) = (state.node(), state.node().groups());
         let keys = groups
             .groups()
@@ -388,5 +354,67 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
     Ok(Unlocked {
         placeholder: lock.and_then(|(_, member)| member.instance.clone()),
         repeats: repeats.await,
+        slice_commits,
     })
+}
+
+/// Fails with this remedy if a node of a deployment runs.
+pub(super) async fn require_no_node(cluster: &Cluster, deployment: &str, remedy: &str) -> Result<(), String> {
+    let nodes = format!("{RESERVED_PREFIX}{deployment}.nodes");
+    // Kafka lists a node that has died until its session ends.
+    let deadline = cluster.runtime.now() + 2 * crate::nodes::SESSION;
+    let unknown =
+        |failure| format!("cannot see whether nodes are running, from the group {nodes}: {failure}");
+    while !Description::of(cluster, &nodes)
+        .await
+        .map_err(unknown)?
+        .members
+        .is_empty()
+    {
+        if cluster.runtime.now() >= deadline {
+            return Err(format!(
+                "a node of the deployment {deployment:?} is running; {remedy}"
+            ));
+        }
+        cluster.runtime.wait(crate::nodes::SESSION / 12).await;
+    }
+    Ok(())
+}
+
+/// Replays the journal of the fixed shard `index`, or the one that the directory gives a group.
+pub(super) async fn stored_state(
+    cluster: &Arc<Cluster>,
+    deployment: &str,
+    index: u16,
+    group: &str,
+) -> Result<Recovery, String> {
+    let settings = Settings {
+        cluster: Arc::clone(cluster),
+        deployment: deployment.to_owned(),
+        state_topic: format!("{RESERVED_PREFIX}{deployment}.state"),
+        node_id: -1,
+        index,
+        shards: index.saturating_add(1),
+        snapshot_after_bytes: 0,
+    };
+    let unreadable = |error| format!("cannot read the topic {}: {error}", settings.state_topic);
+    let topic = StateTopic::find(cluster, &settings.state_topic, settings.shards)
+        .await
+        .map_err(unreadable)?;
+    let topic = topic.ok_or_else(|| format!("the topic {} does not exist", settings.state_topic))?;
+    let opened = Follower::open(Arc::clone(cluster), topic, index).await;
+    let journal = match opened.map(|journal| journal.contents().clone()) {
+        Ok(journal) if !journal.is_retired => journal,
+        Ok(_) => journal_of(&settings, group).await.map_err(|error| {
+            format!(
+                "cannot read the topic {}: {error}",
+                crate::directory::topic_name(deployment)
+            )
+        })?,
+        // A retired journal gets no snapshots, so it expires.
+        Err(error) => journal_of(&settings, group)
+            .await
+            .map_err(|_| unreadable(error))?,
+    };
+    replay(&settings, Options::default(), &journal)
 }

@@ -12,6 +12,7 @@ use anabranch_core::security::Operation;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 use anabranch_upstream::journal::{Error, Follower, Inspection, Retention, StateTopic, TopicSpec};
 use anabranch_upstream::shard::{self, Settings};
+use anabranch_upstream::slice_commits::{self, SliceCommit};
 use anabranch_upstream::{Failure, apis, directory, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{HeartbeatRequest, MetadataRequest, MetadataResponse};
@@ -26,6 +27,9 @@ const SEE_COMMANDS: &str = "have an administrator of Kafka run the commands belo
 
 /// A weekend's outage must not cost the state.
 const RETENTION_ADVISED: Duration = Duration::from_secs(3 * 86_400);
+
+/// How long the offsets of all groups are read at most.
+const SEARCH_TIME: Duration = Duration::from_secs(30);
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +109,7 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
     if upstream.auth == Auth::Relay && mechanisms.any(|one| matches!(one, SaslMechanism::Scram(_))) {
         found.push(scram_writes(options, &described));
     }
+    found.extend(committed_offsets(&cluster).await);
     if !commands.lines.is_empty() {
         found.push(Checked::Commands(commands.lines));
     }
@@ -192,6 +197,28 @@ async fn brokers(cluster: &Cluster, described: &MetadataResponse) -> Vec<Checked
             .into_iter()
             .map(|text| Checked::Warning(text, "ask the provider of Kafka for this request")),
     );
+    found
+}
+
+/// Reports the slice offsets that are stored in Kafka.
+async fn committed_offsets(cluster: &Cluster) -> Vec<Checked> {
+    let mut commits = Vec::new();
+    let searched = tokio::time::timeout(SEARCH_TIME, slice_commits::search(cluster, &mut commits)).await;
+    let mut found = Vec::from_iter(
+        commits
+            .iter()
+            .map(|one| Checked::Warning(one.to_string(), SliceCommit::REMEDY)),
+    );
+    match searched.unwrap_or(Err(Failure::Rejected(ErrorCode::RequestTimedOut))) {
+        Ok(()) if found.is_empty() => found.push(Checked::Good(
+            "no group that the service account sees has a slice offset in Kafka".to_owned(),
+        )),
+        Ok(()) => {}
+        Err(failure) => found.push(Checked::Warning(
+            format!("not all groups were checked for slice offsets in Kafka: {failure}"),
+            "`anabranch advise GROUP` checks one group",
+        )),
+    }
     found
 }
 
