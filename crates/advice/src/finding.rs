@@ -6,7 +6,7 @@ use anabranch_core::elastic::ElasticSettings;
 
 use crate::forecast::{Forecast, HANDOVERS_S};
 use crate::history::Partition;
-use crate::load::{Backlog, GroupLoad, Reader, Standing};
+use crate::load::{BEHIND_S, Backlog, GroupLoad, Reader, Standing};
 use crate::partition_sample::Keys;
 use crate::sample::Samples;
 
@@ -46,6 +46,20 @@ impl Estimate {
         let speedup = self.unsplit_s / (self.split_s + HANDOVERS_S);
         speedup >= SPEEDUP_MIN || (is_key_endless && self.near_speedup >= SPEEDUP_MIN)
     }
+}
+
+/// The seconds until the records that wait behind a hot key are processed.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Relief {
+    /// The partition of the hot key.
+    pub at: Partition,
+    /// The number of members.
+    pub members: u64,
+    /// On Kafka alone.
+    pub unsplit_s: f64,
+    /// With splitting by key.
+    pub split_s: f64,
 }
 
 /// Why the gain is not known.
@@ -93,7 +107,7 @@ pub struct Assessment {
 
 impl Assessment {
     /// Assesses a group under the default settings. `counts` are member counts to estimate beside today's; without any,
-    /// it takes 2, 4 and 8 times as many.
+    /// it takes 2, 4 and 8 times as many. If none of them would keep up, it adds a count that would.
     pub fn of(load: &GroupLoad, samples: &Samples, counts: &[u64]) -> Self {
         let backlogs = load.backlogs();
         let keys = backlogs.iter().map(|one| (one.at.clone(), samples.keys(one)));
@@ -116,6 +130,40 @@ impl Assessment {
     /// Returns the keys of a backlog, if they are known.
     pub fn keys_of(&self, backlog: &Backlog) -> Option<&Keys> {
         self.keys.get(&backlog.at)?.as_ref().ok()
+    }
+
+    /// Returns the seconds in which today's members would catch up on Kafka with the round-robin assignor; `None`
+    /// unless that is clearly faster than with their range assignor.
+    pub fn round_robin_s(&self, load: &GroupLoad) -> Option<f64> {
+        let forecast = Forecast::new(load, ElasticSettings::default().slices_max);
+        let seconds = forecast.round_robin(load.members).filter(|_| self.has_times)?;
+        (forecast.unsplit(load.members) / seconds >= SPEEDUP_MIN).then_some(seconds)
+    }
+
+    /// Returns what a split would do for the keys that wait behind a hot one, with the fewest members that help.
+    /// [`Self::finding`] is about the whole backlog, which the hot key bounds.
+    pub fn relief(&self, load: &GroupLoad) -> Option<Relief> {
+        let rate = load.rate.filter(|_| self.has_times)?;
+        let forecast = Forecast::new(load, ElasticSettings::default().slices_max);
+        let relief = |members: u64, backlog: &Backlog| {
+            let neighbours = self.keys_of(backlog)?.neighbours?;
+            let unsplit_s = neighbours.reached_after / rate;
+            let split_s = forecast.beside_hot_key(members, backlog, neighbours.fraction);
+            let waiting_s = unsplit_s - neighbours.fraction * backlog.records / rate;
+            let gains = waiting_s >= BEHIND_S && unsplit_s / (split_s + HANDOVERS_S) >= SPEEDUP_MIN;
+            gains.then(|| Relief {
+                at: backlog.at.clone(),
+                members,
+                unsplit_s,
+                split_s,
+            })
+        };
+        let mut rows = self.estimates.iter().filter(|row| row.members >= load.members);
+        rows.find_map(|row| {
+            let backlogs = load.behind().flat_map(|reader| &reader.backlogs);
+            let reliefs = backlogs.filter_map(|one| relief(row.members, one));
+            reliefs.max_by(|a, b| a.unsplit_s.total_cmp(&b.unsplit_s))
+        })
     }
 
     fn estimate(&mut self, load: &GroupLoad, largest: &Backlog, named: &[u64]) {
@@ -151,6 +199,13 @@ impl Assessment {
             counts.extend(on_kafka.map(|row| row.members));
         }
         counts.extend(named);
+        if self.has_times && on_kafka.is_none() {
+            counts.extend(enough_members(
+                load,
+                &forecast,
+                counts.last().copied().unwrap_or(today),
+            ));
+        }
         self.estimates = counts.into_iter().map(estimate).collect();
         self.on_kafka = on_kafka;
     }
@@ -167,13 +222,39 @@ impl Assessment {
             Some(_) => row.members == load.members,
             None => row.members >= load.members,
         });
-        match rows.chain(&self.on_kafka).find(|row| row.gains()) {
+        // A partition that gets more than its slices can process at least falls behind more slowly.
+        let at_limit = self.estimates.last().filter(|row| {
+            self.on_kafka.is_none() && row.unordered_s.is_infinite() && row.near_speedup >= SPEEDUP_MIN
+        });
+        match rows.chain(&self.on_kafka).find(|row| row.gains()).or(at_limit) {
             Some(_) if self.keys_of(largest).is_none() => Finding::Unknown(Doubt::Keys),
             Some(row) if row.members == load.members => Finding::Gains(*row),
             Some(row) => Finding::GainsWithMoreMembers(*row),
             None => Finding::NothingToGain,
         }
     }
+}
+
+/// Returns a member count that would keep up with a margin, or else the most that can get a slice. `None` if
+/// `tried` members keep up.
+fn enough_members(load: &GroupLoad, forecast: &Forecast<'_>, tried: u64) -> Option<u64> {
+    let keep_up = |members| forecast.split(members, |_| Vec::new()).is_finite();
+    let partitions: usize = load.readers.iter().map(|reader| reader.backlogs.len()).sum();
+    let most = partitions as u64 * u64::from(ElasticSettings::default().slices_max);
+    if keep_up(tried) || tried >= most {
+        return None;
+    }
+    let mut too_few = tried;
+    let mut enough = most;
+    while enough - too_few > 1 {
+        let middle = too_few.midpoint(enough);
+        if keep_up(middle) {
+            enough = middle;
+        } else {
+            too_few = middle;
+        }
+    }
+    Some(most.min((enough as f64 * SPEEDUP_MIN).ceil() as u64))
 }
 
 /// Returns the index of a member whose progress is not known: an overdue one first, and else the one with most records.

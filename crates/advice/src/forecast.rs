@@ -3,9 +3,12 @@
 //! The members share the work by their speeds, except for what only one of them can do: on Kafka a partition, and with
 //! splitting a slot. Records keep arriving meanwhile. Times are in seconds, and infinite if the lag never ends.
 
+use std::collections::BTreeMap;
+
 use anabranch_core::elastic::{ASSUMED_BUSY, Workload};
 use anabranch_core::limits::HANDOVER_ASSUMED_MS;
 
+use crate::history::Partition;
 use crate::load::{Backlog, GroupLoad, HORIZON_S, Reader, Standing};
 
 /// One handover splits a backlog, and another evens out its end.
@@ -142,12 +145,7 @@ impl<'a> Forecast<'a> {
         let mut longest_s = self.drain_s(all.fold(Work::default(), Work::plus), all_per_s);
         let mut indivisible = Vec::new();
         for reader in self.lagging() {
-            let left = reader.unprocessed() / reader.records().max(1.0);
-            for one in &reader.backlogs {
-                let work = Work {
-                    records: one.records * left,
-                    arrivals_per_s: one.arrivals_per_s,
-                };
+            for (one, work) in by_partition(reader) {
                 longest_s = longest_s.max(self.drain_s(work, rate * holders_max));
                 indivisible.extend(parts(one).into_iter().map(|fraction| work.times(fraction)));
             }
@@ -158,28 +156,109 @@ impl<'a> Forecast<'a> {
             .fold(longest_s, f64::max)
     }
 
-    /// Returns the time without splitting. For other counts than today's it assumes the best assignment.
+    /// Returns the time without splitting. For other counts than today's it follows the range assignor, and assumes
+    /// the best assignment of any other.
     pub(crate) fn unsplit(&self, members: u64) -> f64 {
         if !self.load.is_assigned || members != self.load.members {
-            return self.shared(members, 1.0, |_| vec![1.0]);
+            return self.best_unsplit(members).max(self.by_range(members));
         }
         let time = |reader| self.drain_s(self.work_of(reader), self.rate_of(reader));
         self.lagging().map(time).fold(0.0, f64::max)
     }
 
+    fn best_unsplit(&self, members: u64) -> f64 {
+        self.shared(members, 1.0, |_| vec![1.0])
+    }
+
+    /// Returns the time of the member with the most work, if `owner` numbers the member of each backlog.
+    fn assigned(&self, owner: impl Fn(&Partition) -> Option<u64>) -> f64 {
+        let mut members: BTreeMap<u64, Work> = BTreeMap::new();
+        for (one, work) in self.lagging().flat_map(by_partition) {
+            if let Some(member) = owner(&one.at) {
+                let sum = members.entry(member).or_default();
+                *sum = sum.plus(work);
+            }
+        }
+        members
+            .into_values()
+            .map(|work| self.drain_s(work, self.assumed_rate))
+            .fold(0.0, f64::max)
+    }
+
+    /// Returns the least time that the range assignor allows, or 0 if the group has another.
+    fn by_range(&self, members: u64) -> f64 {
+        self.assigned(|at| {
+            let partitions = *self.load.ranged.as_ref()?.get(&at.topic)?;
+            let index = u64::try_from(at.index).ok()?;
+            // The first members get one partition more.
+            let each = partitions.checked_div(members)?;
+            let of_shorter = index.saturating_sub(partitions % members).checked_div(each);
+            Some((index / (each + 1)).max(of_shorter.unwrap_or(0)))
+        })
+    }
+
+    /// Returns the time without splitting if the partitions of all topics were dealt in turn; `None` unless the
+    /// range assignor deals several topics today.
+    pub(crate) fn round_robin(&self, members: u64) -> Option<f64> {
+        let topics = self.load.ranged.as_ref().filter(|topics| topics.len() > 1)?;
+        let mut firsts = BTreeMap::new();
+        let mut next = 0;
+        for (topic, partitions) in topics {
+            firsts.insert(topic, next);
+            next += partitions;
+        }
+        let dealt_s =
+            self.assigned(|at| (firsts.get(&at.topic)? + u64::try_from(at.index).ok()?).checked_rem(members));
+        Some(dealt_s.max(self.best_unsplit(members)))
+    }
+
+    /// Returns the time in which `members` would finish `fraction` of a backlog beside their other work, while one
+    /// of them has the rest of it.
+    pub(crate) fn beside_hot_key(&self, members: u64, backlog: &Backlog, fraction: f64) -> f64 {
+        let readers = self.load.readers.iter();
+        let busy = |reader: &Reader| {
+            if reader.may_be_behind() || !reader.can_help {
+                1.0
+            } else {
+                self.work_of(reader).arrivals_per_s / self.assumed_rate
+            }
+        };
+        let spare = (members as f64 - readers.map(busy).sum::<f64>()).min(f64::from(self.slices_max) - 1.0);
+        let work = Work {
+            records: backlog.records,
+            arrivals_per_s: backlog.arrivals_per_s,
+        };
+        self.with_handovers(self.drain_s(work.times(fraction), spare * self.assumed_rate))
+    }
+
     /// Returns the time with splitting. `slots` gives the fractions of a backlog that are in its fullest slots.
     pub(crate) fn split(&self, members: u64, slots: impl Fn(&Backlog) -> Vec<f64>) -> f64 {
         let work_s = self.shared(members, f64::from(self.slices_max), slots);
+        self.with_handovers(work_s).min(self.unsplit(members))
+    }
+
+    fn with_handovers(&self, work_s: f64) -> f64 {
         // A member first finishes its poll, which may last until its next commit.
         let polls = self
             .lagging()
             .filter_map(|one| Some(one.pace.interval_s? - one.pace.silent_s));
-        let total_s = match self.load.rate {
+        match self.load.rate {
             Some(_) => polls.fold(work_s, f64::max) + HANDOVERS_S,
             None => work_s,
-        };
-        total_s.min(self.unsplit(members))
+        }
     }
+}
+
+/// Returns the work of a member in each of its partitions.
+fn by_partition(reader: &Reader) -> impl Iterator<Item = (&Backlog, Work)> {
+    let left = reader.unprocessed() / reader.records().max(1.0);
+    reader.backlogs.iter().map(move |one| {
+        let work = Work {
+            records: one.records * left,
+            arrivals_per_s: one.arrivals_per_s,
+        };
+        (one, work)
+    })
 }
 
 /// Deals parts to members, the largest first and each to the member with the least. Returns the work of those with any.

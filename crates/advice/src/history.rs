@@ -98,9 +98,32 @@ pub struct GroupHistory {
     pub commits: BTreeMap<Partition, Series>,
     /// Each member, with the round since which it has had its assignment.
     pub(crate) members: Vec<(Member, usize)>,
+    has_range_assignor: bool,
 }
 
 impl GroupHistory {
+    /// Sets the name of the group's assignor. Without one, forecasts assume the best assignment.
+    pub fn set_assignor(&mut self, name: &str) {
+        self.has_range_assignor = name == "range";
+    }
+
+    /// Returns the partition count of each assigned topic; `None` unless the group has the range assignor, and
+    /// all members have the same subscription.
+    pub(crate) fn ranged_topics(&self) -> Option<BTreeMap<String, u64>> {
+        let members = self.members.iter().map(|(member, _)| member);
+        let subscriptions = members
+            .clone()
+            .map(|member| BTreeSet::from_iter(&member.subscription));
+        if !self.has_range_assignor || BTreeSet::from_iter(subscriptions).len() != 1 {
+            return None;
+        }
+        let mut counts = BTreeMap::new();
+        for at in members.flat_map(|member| &member.partitions) {
+            *counts.entry(at.topic.clone()).or_default() += 1;
+        }
+        Some(counts)
+    }
+
     /// Sets the members as of a round. A member is measured only since its assignment last changed.
     pub fn record_members(&mut self, round: usize, members: Vec<Member>) {
         let before = std::mem::take(&mut self.members).into_iter();

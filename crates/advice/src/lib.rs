@@ -27,7 +27,7 @@ mod schedule;
 mod tests;
 
 pub use arrivals::Burst;
-pub use finding::{Assessment, Doubt, Estimate, Finding, SPEEDUP_MIN};
+pub use finding::{Assessment, Doubt, Estimate, Finding, Relief, SPEEDUP_MIN};
 pub use history::{GroupHistory, History, LogHistory, Member, Partition, Series};
 pub use load::{Backlog, GroupLoad, Reader, Standing};
 pub use partition_sample::{Fetched, KEY_BYTES_MAX, KEY_SCHEMA_HEADER, Keys, SampledKey};

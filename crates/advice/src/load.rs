@@ -11,18 +11,15 @@ use anabranch_core::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS
 
 use crate::arrivals::{Arrivals, Burst};
 use crate::history::{GroupHistory, History, Partition};
-use crate::pace::{Age, CHANGE_S, Pace, Spell, Track, Tracks, WINDOW_OFFSETS};
+use crate::pace::{Age, CHANGE_S, Pace, PassedOver, Spell, Track, Tracks, WINDOW_OFFSETS};
 use crate::sample::Samples;
 use crate::schedule::PATIENCE_S;
 
-const BEHIND_S: f64 = SPLIT_FIRST_WORK_MS as f64 / 1e3;
+pub(crate) const BEHIND_S: f64 = SPLIT_FIRST_WORK_MS as f64 / 1e3;
 pub(crate) const HORIZON_S: f64 = LOAD_HORIZON_MS as f64 / 1e3;
 
 /// What does not show in so many seconds is not waited for: a second burst, or a change of the lag.
 const TREND_S: f64 = HORIZON_S + BEHIND_S;
-
-/// So many uncommitted offsets are usual for any member.
-const USUAL_OFFSETS_MIN: f64 = 20.0;
 
 /// The uncommitted records of a group in one partition.
 #[derive(Debug)]
@@ -55,7 +52,7 @@ pub enum Standing {
     Behind,
     /// Records wait, and it has not committed often enough to show whether it has processed them, or how fast.
     Unmeasured,
-    /// Records wait, and its next commit is long overdue. It is stalled, or commits very rarely.
+    /// Records wait, and its next commit is long overdue, perhaps in one partition only. It is stalled, or commits very rarely.
     Overdue,
     /// Its lag neither grows nor shrinks. It delays records, or is exactly as fast as they arrive.
     FixedDelay,
@@ -77,6 +74,7 @@ pub struct Reader {
     /// Whether it subscribes to a topic with a backlog.
     pub(crate) can_help: bool,
     pub(crate) pace: Pace,
+    passed_over: Option<PassedOver>,
 }
 
 impl Reader {
@@ -117,6 +115,7 @@ impl Reader {
                 .filter(|rate| *rate > 0.0),
             measured_records,
             can_help: true,
+            passed_over: tracks.passed_over(since, pace.usual_offsets()),
             pace,
         }
     }
@@ -144,6 +143,20 @@ impl Reader {
         self.pace.most_offsets.is_some()
     }
 
+    /// Returns a backlog in which it has committed nothing for so many seconds, although it has committed much
+    /// later records of its other partitions.
+    pub fn stalled_backlog(&self) -> Option<(&Backlog, f64)> {
+        let passed = self
+            .passed_over
+            .as_ref()
+            .filter(|one| one.overtaken_s >= BEHIND_S)?;
+        let backlog = self
+            .backlogs
+            .iter()
+            .find(|one| one.at == passed.at && one.records >= 1.0)?;
+        Some((backlog, passed.seconds))
+    }
+
     pub(crate) fn records(&self) -> f64 {
         self.backlogs.iter().map(|one| one.records).sum()
     }
@@ -155,8 +168,7 @@ impl Reader {
 
     /// Returns whether more is uncommitted than two of its commits have ever covered.
     fn has_unusual_lag(&self) -> bool {
-        let usual = 2.0 * self.pace.most_offsets.unwrap_or(0.0);
-        self.lag() as f64 > usual.max(USUAL_OFFSETS_MIN)
+        self.lag() as f64 > self.pace.usual_offsets()
     }
 
     /// Returns whether its latest commit left records that had waited long, or may have.
@@ -199,7 +211,7 @@ impl Reader {
         });
         let is_below_batch = (self.lag() as f64) < batch_offsets;
         let is_unexplained = !is_below_batch && (self.has_unusual_lag() || !self.has_committed());
-        if is_unexplained && pace.silent_s >= patience_s + BEHIND_S {
+        if (is_unexplained && pace.silent_s >= patience_s + BEHIND_S) || self.stalled_backlog().is_some() {
             return Standing::Overdue;
         }
         match (self.rate, &pace.spell) {
@@ -231,6 +243,9 @@ impl Reader {
     fn needs_time(&self, watched_s: f64) -> bool {
         let pace = &self.pace;
         let is_young = watched_s < TREND_S;
+        if let Some(passed) = &self.passed_over {
+            return passed.seconds < TREND_S;
+        }
         pace.silent_s < PATIENCE_S
             && match (self.standing, self.rate) {
                 (Standing::Unmeasured | Standing::Overdue, _) => true,
@@ -287,6 +302,8 @@ pub struct GroupLoad {
     /// Whether an assignment has changed during the watch.
     pub has_rebalanced: bool,
     pub(crate) needs_time: bool,
+    /// The partition count of each topic, if the range assignor deals them all among the same members.
+    pub(crate) ranged: Option<BTreeMap<String, u64>>,
 }
 
 impl GroupLoad {
@@ -315,6 +332,7 @@ impl GroupLoad {
                 holdings.iter().flat_map(|(held, _)| held).copied(),
             ),
             has_rebalanced: members.iter().any(|(_, since)| *since > 0),
+            ranged: group.ranged_topics(),
             ..Self::default()
         };
         for (held, since) in holdings {

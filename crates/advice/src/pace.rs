@@ -25,6 +25,9 @@ pub(crate) const WINDOW_OFFSETS: f64 = 100.0;
 const NEW_SPEED_FACTOR: f64 = 2.5;
 const NEW_SPEED_OFFSETS: f64 = 20.0;
 
+/// So many uncommitted offsets are usual for any member.
+const USUAL_OFFSETS_MIN: f64 = 20.0;
+
 /// The offsets of one partition over time.
 pub(crate) struct Track<'a> {
     pub(crate) at: &'a Partition,
@@ -60,6 +63,15 @@ impl Track<'_> {
             (before, now) if before == now => Some(0),
             (before, now) => now?.checked_sub(before.filter(|offset| *offset >= self.log.start)?),
         }
+    }
+
+    /// Returns the first round from which the committed offset has stood before waiting records until `last`.
+    fn stands_since(&self, since: usize, last: usize) -> Option<usize> {
+        let waiting = self.log.ends.first_round_above(self.uncommitted(last)?.start + 1);
+        let rounds = (since.max(waiting)..=last).rev();
+        rounds
+            .take_while(|round| self.commits.at(*round) == self.commits.at(last))
+            .last()
     }
 
     /// Returns the age that the oldest uncommitted record of a round had in the round before. A commit was made
@@ -99,6 +111,16 @@ pub(crate) struct Spell {
     pub(crate) is_working: bool,
 }
 
+/// A partition whose committed offset stands, while its member commits later records of other partitions.
+#[derive(Clone, Debug)]
+pub(crate) struct PassedOver {
+    pub(crate) at: Partition,
+    /// For how long it has stood before waiting records.
+    pub(crate) seconds: f64,
+    /// How long after the start of that time the member's newest committed record arrived.
+    pub(crate) overtaken_s: f64,
+}
+
 /// The measurement of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
@@ -116,6 +138,13 @@ pub(crate) struct Pace {
     pub(crate) silent_s: f64,
     /// The spell that its latest commit belongs to, if that has two commits.
     pub(crate) spell: Option<Spell>,
+}
+
+impl Pace {
+    /// Returns how many uncommitted offsets are usual for the member: what two of its commits may cover.
+    pub(crate) fn usual_offsets(&self) -> f64 {
+        (2.0 * self.most_offsets.unwrap_or(0.0)).max(USUAL_OFFSETS_MIN)
+    }
 }
 
 /// The offsets of one member over time.
@@ -239,6 +268,38 @@ impl<'a> Tracks<'a> {
             }
         }
         (spell.seconds >= LAG_MIN_S).then_some(spell)
+    }
+
+    /// Returns the partition with more than `usual_offsets` uncommitted that has stood longest, if the member
+    /// passes it over. A member that still works on records as old only takes its partitions in turn.
+    pub(crate) fn passed_over(&self, since: usize, usual_offsets: f64) -> Option<PassedOver> {
+        let times = &self.history.times;
+        let last = self.history.last_round();
+        let standing = self.all.iter().filter_map(|track| {
+            track
+                .uncommitted(last)
+                .filter(|left| (left.end - left.start) as f64 > usual_offsets)?;
+            Some((track.stands_since(since, last)?, track.at))
+        });
+        let (from, at) = standing.min()?;
+        let mut newest = from;
+        for track in self
+            .all
+            .iter()
+            .filter(|track| track.commits.at(from) != track.commits.at(last))
+        {
+            let committed = track.uncommitted(last)?.start;
+            let ends = &track.log.ends;
+            if ends.first_round_above(committed + 1) <= from {
+                return None;
+            }
+            newest = newest.max(ends.first_round_above(committed.saturating_sub(1)).min(last));
+        }
+        (newest > from).then(|| PassedOver {
+            at: at.clone(),
+            seconds: times[last] - times[from],
+            overtaken_s: times[newest] - times[from],
+        })
     }
 
     /// Measures the member, which has had these partitions since a round.

@@ -15,7 +15,7 @@ pub(crate) const STRATA: u64 = 1 << STRATA_BITS;
 const STRATUM_RECORDS_MAX: usize = 64;
 
 /// Fewer records say nothing about a backlog, and a stratum with so many is not read again.
-const RECORDS_MIN: usize = 24;
+pub(crate) const RECORDS_MIN: usize = 24;
 
 /// About so many records are kept of one batch.
 const BATCH_RECORDS_MAX: u32 = 1_024;
@@ -82,6 +82,17 @@ pub struct Keys {
     pub has_aborted: bool,
     /// The fractions of the records that are in the fullest slots, the fullest first.
     pub(crate) full_slots: Vec<f64>,
+    /// `None` unless one slot has most of the records, and other slots have some.
+    pub(crate) neighbours: Option<Neighbours>,
+}
+
+/// The records of a backlog that are not in its fullest slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Neighbours {
+    /// Their fraction of the backlog.
+    pub(crate) fraction: f64,
+    /// The records of the backlog up to the last of them.
+    pub(crate) reached_after: f64,
 }
 
 struct SampledRecord {
@@ -207,7 +218,17 @@ impl PartitionSample {
         let mut hot = Vec::from_iter(repeated.filter(|(_, fraction)| *fraction >= HOT_FRACTION));
         hot.sort_by(|a, b| b.1.total_cmp(&a.1));
         let hottest = hot.into_iter().take(3);
+        let fullest = slots.iter().find(|(_, tally)| tally.records > total / 2.0);
+        let neighbours = fullest.and_then(|(slot, tally)| {
+            let mut sampled = self.by_offset.range(offsets.clone());
+            let (last, _) = sampled.rfind(|(_, record)| record.slot != *slot)?;
+            Some(Neighbours {
+                fraction: 1.0 - tally.records / total,
+                reached_after: self.records_in(&(offsets.start..last + 1)),
+            })
+        });
         Some(Keys {
+            neighbours,
             records: found.len(),
             hot: hottest.map(|(key, fraction)| (key.clone(), fraction)).collect(),
             has_keyless: found.iter().any(|(record, _)| record.key.is_none()),

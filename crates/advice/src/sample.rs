@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::history::Partition;
 use crate::load::{Backlog, GroupLoad};
-use crate::partition_sample::{Fetched, Keys, PartitionSample, STRATA, STRATA_BITS, stratum};
+use crate::partition_sample::{Fetched, Keys, PartitionSample, RECORDS_MIN, STRATA, STRATA_BITS, stratum};
 
 /// The bytes that one Fetch should ask for. A broker returns a larger first batch whole.
 pub const FETCH_BYTES: i32 = 16 << 10;
@@ -45,7 +45,12 @@ fn strata(backlog: &Backlog, pass: u64) -> impl Iterator<Item = Range<u64>> + us
         .checked_sub(WORKED_STRATA)
         .filter(|index| *index < WORKED_STRATA);
     let worked = worked.map(|index| stratum(&backlog.worked, index, WORKED_STRATA));
-    std::iter::once(stratum(&backlog.offsets, index, STRATA)).chain(worked)
+    // The newest records show whether other keys wait behind a flood of one.
+    let end = backlog.offsets.end;
+    let newest = (pass == 2 * WORKED_STRATA).then(|| end - backlog.lag().min(RECORDS_MIN as u64)..end);
+    std::iter::once(stratum(&backlog.offsets, index, STRATA))
+        .chain(worked)
+        .chain(newest)
 }
 
 impl Samples {

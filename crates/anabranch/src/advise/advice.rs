@@ -274,15 +274,25 @@ impl Advisor<'_> {
             Verdict::AlreadyMoved => return vec![format!("anabranch group explain -b NODE {group}")],
             _ => Vec::new(),
         };
-        let more_members = assessment.on_kafka.filter(|_| advice.is_measured).map(|row| {
-            let otherwise = if steps.is_empty() {
-                ""
-            } else {
-                ". If that is not enough:"
-            };
-            format!("# run up to {} members{otherwise}", row.members)
+        let assignor = assessment.round_robin_s(load).map(|_| {
+            "# unless it joins its topics by partition, change partition.assignment.strategy (KIP-848: \
+             group.remote.assignor=uniform)"
+                .to_owned()
         });
-        more_members.into_iter().chain(steps).collect()
+        let more_members = assessment
+            .on_kafka
+            .map(|row| format!("# run up to {} members", row.members));
+        let mut all = Vec::from_iter(
+            assignor
+                .into_iter()
+                .chain(more_members)
+                .filter(|_| advice.is_measured),
+        );
+        if let Some(last) = all.last_mut().filter(|_| !steps.is_empty()) {
+            *last += ". If that is not enough:";
+        }
+        all.extend(steps);
+        all
     }
 
     /// Returns the option for a longer watch than this one, with a space after it. The default may be longer.

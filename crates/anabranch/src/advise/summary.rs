@@ -51,6 +51,24 @@ fn of_finding(load: &GroupLoad, assessment: &Assessment, advice: &Advice) -> (Ve
         Some(remedy) => format!("{remedy}; it {words}"),
         None => words,
     };
+    if assessment.finding == Finding::NothingToGain
+        && let Some(relief) = assessment.relief(load)
+    {
+        let (verdict, more) = if relief.members == load.members {
+            (Verdict::Gains, "")
+        } else {
+            (Verdict::GainsWithMoreMembers, " with more members")
+        };
+        let words = format!(
+            "would gain from splitting{more}: {} would finish the records that wait behind the hot key of {} in {} \
+             instead of {}. That key stays with one member, so its own backlog takes about as long as now",
+            plural(relief.members, "member"),
+            relief.at,
+            drain_time(relief.split_s),
+            drain_time(relief.unsplit_s)
+        );
+        return (verdict, after_remedy(words));
+    }
     match assessment.finding {
         Finding::KeepsUp => (
             Verdict::KeepsUp,
@@ -85,13 +103,21 @@ fn drain_time(seconds: f64) -> String {
     time(DrainTime::of(seconds))
 }
 
-/// Says what more members would do on Kafka alone, if they would help.
+/// Says what another assignor or more members would do on Kafka alone, if that would help.
 fn on_kafka(load: &GroupLoad, assessment: &Assessment) -> Option<String> {
-    let row = assessment.on_kafka?;
     let today = assessment
         .estimates
         .iter()
         .find(|row| row.members == load.members)?;
+    if let Some(seconds) = assessment.round_robin_s(load) {
+        return Some(format!(
+            "has the range assignor, which loads its members unevenly: with roundrobin or cooperative-sticky they \
+             would catch up on Kafka alone in {} instead of {}",
+            drain_time(seconds),
+            drain_time(today.unsplit_s)
+        ));
+    }
+    let row = assessment.on_kafka?;
     Some(format!(
         "has too few members: its partitions allow {}, which on Kafka alone would catch up in {} instead of {}",
         row.members,
@@ -104,8 +130,13 @@ fn on_kafka(load: &GroupLoad, assessment: &Assessment) -> Option<String> {
 fn comparison(row: &Estimate) -> String {
     let members = plural(row.members, "member");
     if row.split_s.is_infinite() {
+        let limit = if row.unordered_s.is_finite() {
+            "one key gets more records than a member can process"
+        } else {
+            "a partition gets more records than they can process until you raise elastic.slices.max"
+        };
         return format!(
-            "{members} would be {:.1} times as fast, though one key gets more records than a member can process",
+            "{members} would be {:.1} times as fast, though {limit}",
             row.near_speedup
         );
     }
@@ -126,6 +157,15 @@ fn why_unknown(load: &GroupLoad, doubt: Doubt) -> String {
 }
 
 fn why_unmeasured(load: &GroupLoad, reader: &Reader) -> String {
+    if let Some((backlog, seconds)) = reader.stalled_backlog() {
+        return format!(
+            "the member with {} has not passed offset {} for {}, while it commits later records of its other \
+             partitions. If it has stopped reading that one, neither more members nor splitting is the cure",
+            backlog.at,
+            backlog.offsets.start,
+            drain_time(seconds.floor())
+        );
+    }
     let Some(largest) = reader.backlogs.iter().max_by_key(|one| one.lag()) else {
         return "the progress of a member is not known".to_owned();
     };
@@ -154,14 +194,14 @@ fn why_no_gain(assessment: &Assessment, advice: &Advice) -> String {
         .filter_map(|one| Some((one, one.hot_keys.first()?)))
         .max_by_key(records);
     match (assessment.estimates.last(), hottest) {
-        (Some(row), Some((one, key))) if row.is_bound_by_key() => format!(
+        (Some(row), Some((one, key))) if row.is_bound_by_key() || row.split_s.is_infinite() => format!(
             "one key has {} of the backlog of {}-{}, and a key stays with one member",
             percent(key.fraction),
             one.topic,
             one.partition
         ),
         (Some(row), _) if row.split_s.is_infinite() => format!(
-            "records arrive faster than {} would process them; try more with --members",
+            "records arrive faster than {} would process them",
             plural(row.members, "member")
         ),
         (row, _) => format!(

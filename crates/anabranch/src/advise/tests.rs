@@ -37,18 +37,56 @@ fn advise_beside(
     rates: &[i64],
     key: fn(u64) -> u64,
 ) -> Advice {
+    let flows = (0..)
+        .zip(rates)
+        .map(|(index, rate)| flow("orders", index, 50_000, 0, *rate));
+    advise_on(transactions, description, &Vec::from_iter(flows), key)
+}
+
+/// A partition, with the records that it has at first, and those that arrive and are committed in a second.
+struct Flow {
+    at: Partition,
+    lag: i64,
+    arrivals: i64,
+    rate: i64,
+}
+
+fn flow(topic: &str, index: i32, lag: i64, arrivals: i64, rate: i64) -> Flow {
+    let topic = topic.to_owned();
+    Flow {
+        at: Partition { topic, index },
+        lag,
+        arrivals,
+        rate,
+    }
+}
+
+fn advise_flows(description: GroupDescription, flows: &[Flow]) -> Advice {
+    advise_on(&OpenTransactions::default(), description, flows, |offset| offset)
+}
+
+fn advise_on(
+    transactions: &OpenTransactions,
+    description: GroupDescription,
+    flows: &[Flow],
+    key: fn(u64) -> u64,
+) -> Advice {
     let mut history = History {
         times: (0..=100).map(f64::from).collect(),
         ..History::default()
     };
     let mut watched = WatchedGroup::default();
     watched.describe(0, description);
-    for (index, rate) in (0..).zip(rates) {
-        let topic = "orders".to_owned();
-        let at = Partition { topic, index };
+    for Flow {
+        at,
+        lag,
+        arrivals,
+        rate,
+    } in flows
+    {
         for second in 0..=100 {
             let log = history.logs.entry(at.clone()).or_default();
-            log.ends.record(second, 50_000);
+            log.ends.record(second, lag + arrivals * second as i64);
             let commits = watched.history.commits.entry(at.clone()).or_default();
             commits.record(second, rate * second as i64);
         }
@@ -214,4 +252,69 @@ fn a_group_without_members_may_be_a_running_reader() {
         assert_eq!(advice.verdict, verdict);
         assert!(advice.summary.contains("assign()"), "{}", advice.summary);
     }
+}
+
+#[test]
+fn a_partition_that_a_working_member_passes_over_is_named() {
+    let dropped = [flow("orders", 0, 400, 4, 0), flow("orders", 1, 0, 4, 4)];
+    let advice = advise_flows(group(1, 2), &dropped);
+    let words = "orders-0 has not passed offset 0 for 100 s";
+    assert!(advice.summary.contains(words), "{}", advice.summary);
+    assert_eq!(advice.verdict, Verdict::Unknown);
+    // A member that is busy with other old records only takes its partitions in turn.
+    let in_turn = [
+        flow("orders", 0, 50_000, 0, 0),
+        flow("orders", 1, 0, 4, 4),
+        flow("orders", 2, 50_000, 0, 100),
+    ];
+    assert!(
+        advise_flows(group(1, 3), &in_turn)
+            .summary
+            .starts_with("has too few members")
+    );
+}
+
+#[test]
+fn keys_that_wait_behind_a_hot_one_would_gain() {
+    let after: fn(u64) -> u64 = |offset| offset.max(49_980);
+    let among: fn(u64) -> u64 = |offset| if offset % 20 == 0 { offset } else { 0 };
+    for key in [after, among] {
+        let advice = advise_with(group(3, 1), &[100], key);
+        assert_eq!(advice.verdict, Verdict::Gains, "{}", advice.summary);
+        assert!(
+            advice.summary.contains("instead of 6.7 min"),
+            "{}",
+            advice.summary
+        );
+        assert_eq!(
+            advise_with(group(1, 1), &[100], key).verdict,
+            Verdict::GainsWithMoreMembers
+        );
+    }
+    assert_eq!(
+        advise_with(group(3, 1), &[100], |_| 7).verdict,
+        Verdict::NothingToGain
+    );
+}
+
+#[test]
+fn an_overloaded_group_is_told_how_many_members_it_needs() {
+    for (arrivals, words) in [(120, "17 members would catch up"), (9_000, "elastic.slices.max")] {
+        let advice = advise_flows(group(1, 1), &[flow("orders", 0, 5_000, arrivals, 10)]);
+        assert_eq!(advice.verdict, Verdict::GainsWithMoreMembers);
+        assert!(advice.summary.contains(words), "{}", advice.summary);
+    }
+}
+
+#[test]
+fn the_range_assignor_leaves_small_topics_with_one_member() {
+    let flows = ["a", "b", "c", "d"].map(|topic| flow(topic, 0, 50_000, 0, 25));
+    let mut group = group(4, 0);
+    group.assignor = "range".to_owned();
+    group.members[0].assignment = flows.iter().map(|one| watch::topic_partition(&one.at)).collect();
+    let advice = advise_flows(group, &flows);
+    assert_eq!(advice.estimates[1].unsplit_ms, advice.estimates[0].unsplit_ms);
+    let words =
+        "roundrobin or cooperative-sticky they would catch up on Kafka alone in 7.9 min instead of 32 min";
+    assert!(advice.summary.contains(words), "{}", advice.summary);
 }

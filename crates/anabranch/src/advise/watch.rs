@@ -52,6 +52,7 @@ impl WatchedGroup {
             subscription: member.subscription.clone(),
         });
         self.history.record_members(round, members.collect());
+        self.history.set_assignor(&description.assignor);
         self.description = description;
     }
 }
