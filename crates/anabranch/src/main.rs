@@ -20,6 +20,7 @@
 mod acl;
 mod advise;
 mod allocator;
+mod ambiguous;
 mod bundle;
 mod checklist;
 mod cli;
@@ -76,6 +77,9 @@ fn main() -> ExitCode {
         Err(error) => return usage::refuse(&error),
     };
     let format = cli.format;
+    for note in ambiguous::notes(&Cli::command(), &matches) {
+        output::note(&note, format);
+    }
     match cli.settled(&matches).and_then(|cli| run(&cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) if failure.quiet => ExitCode::SUCCESS,

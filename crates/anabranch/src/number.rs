@@ -14,10 +14,17 @@ pub(crate) fn number<T>(
 where
     T: FromStr + PartialOrd + Display,
 {
-    move |text| match text.parse() {
-        Ok(value) if range.contains(&value) => Ok(value),
+    move |text| match parse_grouped(text) {
+        Some(value) if range.contains(&value) => Ok(value),
         _ => Err(expected(what, &range)),
     }
+}
+
+/// Reads a whole number, which may have commas between thousands as the program prints them.
+pub(crate) fn parse_grouped<T: FromStr + Display>(text: &str) -> Option<T> {
+    let text = text.trim();
+    let value: T = text.replace(',', "").parse().ok()?;
+    (!text.contains(',') || grouped(&value) == text).then_some(value)
 }
 
 /// Says how a slice offset was understood.
@@ -43,6 +50,12 @@ mod tests {
     fn what_is_wrong_says_what_is_right() {
         let records = number("a whole number of records", 1..=10_000_000u32);
         assert_eq!(records("10000000"), Ok(10_000_000));
+        assert_eq!(records("170,805"), Ok(170_805));
+        assert!(
+            ["1,2", "0,100", "1,", "1700,805"]
+                .iter()
+                .all(|text| records(text).is_err())
+        );
         let wrong = "expected a whole number of records from 1 to 10,000,000".to_owned();
         for text in ["0", "10000001", "1.5", "", "many", "99999999999999999999", "-1"] {
             assert_eq!(records(text), Err(wrong.clone()), "{text:?}");

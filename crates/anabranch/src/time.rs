@@ -1,13 +1,46 @@
-//! Points in time as people write them: ISO 8601, a number since 1970, or "this long ago".
+//! Durations, and points in time as people write them: ISO 8601, a number since 1970, or "this long ago".
 
-use anabranch_server::settings::parse_duration_ms;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use anabranch_server::settings::{self, format_duration_ms};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Span, Timestamp};
+use jiff::{SignedDuration, Span, Timestamp};
 
 /// The time of the wall clock, milliseconds since 1970 (UTC).
 pub(crate) fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
+}
+
+/// Reads a duration in milliseconds: as in a setting, or like `1m30s` and `1.5s`.
+pub(crate) fn parse_duration_ms(text: &str) -> Result<u64, String> {
+    settings::parse_duration_ms(text).or_else(|why| {
+        // In `1,500s` the comma may be a decimal point or not.
+        let duration = text
+            .trim()
+            .parse::<SignedDuration>()
+            .ok()
+            .filter(|_| !text.contains(','));
+        let whole = duration.filter(|duration| duration.subsec_nanos() % 1_000_000 == 0);
+        whole
+            .and_then(|duration| u64::try_from(duration.as_millis()).ok())
+            .ok_or(why)
+    })
+}
+
+/// Reads a duration within a range of milliseconds.
+pub(crate) fn duration_within(text: &str, range: &RangeInclusive<u64>) -> Result<Duration, String> {
+    let ms = parse_duration_ms(text)?;
+    if range.contains(&ms) {
+        return Ok(Duration::from_millis(ms));
+    }
+    let [least, most] = [range.start(), range.end()].map(|ms| format_duration_ms(*ms).replace(' ', ""));
+    let mut why = format!("expected a time from {least} to {most}");
+    if text.trim().parse::<u64>().is_ok() {
+        why += "; a number without a unit is milliseconds";
+    }
+    Err(why)
 }
 
 /// Reads a point in time as milliseconds since 1970. Without a zone the time is UTC, as in Kafka's tools.
@@ -65,7 +98,7 @@ pub(crate) fn check_timestamp_ms(ms: i64) -> Result<i64, String> {
 }
 
 fn before(now_ms: i64, ago: &str) -> Option<i64> {
-    if let Ok(ago_ms) = parse_duration_ms(ago) {
+    if let Ok(ago_ms) = settings::parse_duration_ms(ago) {
         return now_ms.checked_sub(i64::try_from(ago_ms).ok()?);
     }
     let span = ago.parse::<Span>().ok().filter(|span| !span.is_negative())?;
@@ -142,6 +175,21 @@ mod tests {
         }
         let leap_day = parse_time_ms("2024-02-29T00:00:00.25", 0).unwrap();
         assert_eq!(format_time_ms(leap_day), "2024-02-29T00:00:00.250Z");
+    }
+
+    #[test]
+    fn durations_may_have_several_units_or_a_fraction() {
+        for (text, ms) in [
+            ("600", 600),
+            ("1m30s", 90_000),
+            ("1.5s", 1_500),
+            ("1h 30min", 5_400_000),
+        ] {
+            assert_eq!(parse_duration_ms(text), Ok(ms), "{text}");
+        }
+        for text in ["1.5", "1,500s", "-1m30s", "1m30", "0.5ms"] {
+            assert!(parse_duration_ms(text).is_err(), "{text}");
+        }
     }
 
     #[test]

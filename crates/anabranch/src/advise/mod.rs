@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use anabranch_advice::{GroupLoad, Samples, Schedule};
 use anabranch_registry::Registry;
 use anabranch_server::admin::checklist::CHECKLIST;
-use anabranch_server::settings::{parse_duration_ms, parse_size_bytes};
+use anabranch_server::settings::parse_size_bytes;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
 
@@ -81,10 +81,7 @@ impl Options {
 }
 
 fn watch_time(text: &str) -> Result<Duration, String> {
-    match parse_duration_ms(text)? {
-        ms @ 1_000..=3_600_000 => Ok(Duration::from_millis(ms)),
-        _ => Err("expected a time from 1s to 1h, with its unit".to_owned()),
-    }
+    crate::time::duration_within(text, &(1_000..=3_600_000))
 }
 
 fn rate(text: &str) -> Result<f64, &'static str> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_client::{Address, Config, Credentials};
-use anabranch_server::settings::{BOOTSTRAP_VARIABLE, parse_duration_ms};
+use anabranch_server::settings::BOOTSTRAP_VARIABLE;
 use rdkafka::ClientConfig;
 use regex::Regex;
 
@@ -114,7 +114,7 @@ impl Early {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    match parse_duration_ms(text)? {
+    match crate::time::parse_duration_ms(text)? {
         0 => Err("it must be above 0".to_owned()),
         ms => Ok(Duration::from_millis(ms)),
     }

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anabranch_server::admin::model::{Cluster, ClusterNode};
-use anabranch_server::settings::parse_duration_ms;
 use serde_json::json;
 
 use crate::client::AdminUrl;
@@ -17,7 +16,7 @@ pub(super) struct Args {
     /// The node's id, or its Kafka address as HOST:PORT.
     node: String,
     /// How long to wait until the node has followed. It goes on afterwards.
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration_ms)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
 }
 

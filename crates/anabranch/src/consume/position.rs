@@ -38,10 +38,10 @@ impl FromStr for From {
         if let Some(time) = text.strip_prefix('@') {
             return parse_time_ms(time, now_ms()).map(From::Time);
         }
-        match text.parse::<i64>() {
-            Ok(last) if text.starts_with('-') => Ok(From::Last(last.saturating_neg())),
-            Ok(offset) => Ok(From::Offset(offset)),
-            Err(_) => parse_time_ms(text, now_ms()).map(From::Time).map_err(|_| {
+        match crate::number::parse_grouped::<i64>(text) {
+            Some(last) if text.starts_with('-') => Ok(From::Last(last.saturating_neg())),
+            Some(offset) => Ok(From::Offset(offset)),
+            None => parse_time_ms(text, now_ms()).map(From::Time).map_err(|_| {
                 "expected start, end, an offset, -N for the last N, or a time like 2026-01-31T12:00:00Z or -1h".to_owned()
             }),
         }

@@ -4,14 +4,21 @@ use anabranch_core::elastic::programs::{Program, Safety};
 
 use crate::failure::{Failure, Outcome};
 
-/// Parses the name of a Java class.
-pub(super) fn class(text: &str) -> Result<String, &'static str> {
-    let is_identifier =
-        |part: &str| !part.is_empty() && part.chars().all(|c| c.is_alphanumeric() || "_$".contains(c));
-    if text.split('.').all(is_identifier) {
-        return Ok(text.to_owned());
+/// Parses the name of a Java class. White space around it is dropped, as by Kafka Connect.
+pub(super) fn class(text: &str) -> Result<String, String> {
+    const EXPECTED: &str =
+        "expected the value of connector.class, such as io.confluent.connect.jdbc.JdbcSinkConnector";
+    let text = text.trim();
+    if let Some(wrong) = text.chars().find(|c| !c.is_alphanumeric() && !"._$".contains(*c)) {
+        return Err(format!(
+            "a class has no '{}' in its name; {EXPECTED}",
+            wrong.escape_default()
+        ));
     }
-    Err("expected the value of connector.class, such as io.confluent.connect.jdbc.JdbcSinkConnector")
+    if text.split('.').any(str::is_empty) {
+        return Err(EXPECTED.to_owned());
+    }
+    Ok(text.to_owned())
 }
 
 /// Says what is known of a connector, without a full stop.
@@ -39,4 +46,13 @@ pub(super) fn check_possible(class: &str) -> Outcome {
 /// Returns whether a connector is not known to be safe with its default settings.
 pub(super) fn needs_vouching(class: &str) -> bool {
     Program::of_connector(class).is_none_or(|program| program.safety != Safety::Safe)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_class_is_trimmed_as_by_connect_and_another_wrong_character_is_named() {
+        assert_eq!(super::class(" a.Sink \r").unwrap(), "a.Sink");
+        assert!(super::class("a.Sink\u{200b}").unwrap_err().contains("u{200b}"));
+    }
 }

@@ -13,8 +13,6 @@ mod steps;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use anabranch_server::settings::parse_duration_ms;
-
 use self::report::Report;
 use self::session::Session;
 use super::connector;
@@ -53,10 +51,7 @@ pub(super) struct Args {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    match parse_duration_ms(text)? {
-        ms @ 500..=3_600_000 => Ok(Duration::from_millis(ms)),
-        _ => Err("expected a time from 500ms to 1h, with its unit".to_owned()),
-    }
+    crate::time::duration_within(text, &(500..=3_600_000))
 }
 
 pub(super) fn run(url: &AdminUrl, args: &Args, format: Format) -> Outcome {

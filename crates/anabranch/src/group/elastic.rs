@@ -3,6 +3,7 @@
 use anabranch_server::admin::model::{Decisions, Form, Group, Order, Ordering, Partition, Skip};
 
 use super::{reset, status};
+use crate::ambiguous::{partition_note, printed_partition};
 use crate::client::{AdminApi, AdminUrl, Wanted};
 use crate::decisions;
 use crate::failure::{Exit, Failure, Outcome};
@@ -56,7 +57,7 @@ pub(crate) struct ExplainArgs {
 /// Splits or merges: `verb` says which.
 pub(super) fn move_slots(api: &AdminApi, verb: &str, args: &MoveArgs, format: Format) -> Outcome {
     let group = api.group(&args.group)?;
-    let (topic, partition) = place(&group, &args.at)?;
+    let (topic, partition) = place(&group, &args.at, format)?;
     let order = Order {
         topic,
         partition,
@@ -91,7 +92,7 @@ pub(super) fn skip(url: &AdminUrl, args: &SkipArgs, format: Format) -> Outcome {
         .map(|(topic, number)| (topic, number.parse()))
     {
         Some((topic, Ok(partition))) => (topic.to_owned(), partition),
-        _ => place(&api.group(&args.group)?, &args.at)?,
+        _ => place(&api.group(&args.group)?, &args.at, format)?,
     };
     let order = Skip {
         topic,
@@ -165,8 +166,8 @@ impl GroupArgs {
     }
 }
 
-/// Reads `TOPIC` or `TOPIC:PARTITION`; the partition may be left out where the group has only one.
-fn place(group: &Group, text: &str) -> Outcome<(String, i32)> {
+/// Reads `TOPIC`, `TOPIC:PARTITION` or `TOPIC-PARTITION`; the partition may be left out where the group has only one.
+fn place(group: &Group, text: &str, format: Format) -> Outcome<(String, i32)> {
     let numbers = |topic: &str| -> Vec<i32> {
         let of_topic = group.partitions.iter().filter(|one| one.topic == topic);
         of_topic.map(|one| one.partition).collect()
@@ -181,7 +182,12 @@ fn place(group: &Group, text: &str) -> Outcome<(String, i32)> {
     // A topic's name has no colon.
     let Some((topic, number)) = text.split_once(':') else {
         return match numbers(text).as_slice() {
-            [] => Err(unknown(text)),
+            [] => {
+                let printed = printed_partition(text).filter(|(topic, index)| numbers(topic).contains(index));
+                let (topic, index) = printed.ok_or_else(|| unknown(text))?;
+                output::note(&partition_note(topic, index), format);
+                Ok((topic.to_owned(), index))
+            }
             [one] => Ok((text.to_owned(), *one)),
             several => {
                 let message = format!(

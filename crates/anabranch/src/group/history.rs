@@ -3,8 +3,9 @@
 use anabranch_server::admin::model::{GroupHistory, OwnerTerm, Owners};
 use serde::de::DeserializeOwned;
 
+use crate::ambiguous::{partition_note, printed_partition};
 use crate::client::AdminApi;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
 use crate::table::Table;
@@ -73,7 +74,25 @@ pub(super) fn run(api: &AdminApi, args: &Args, format: Format) -> Outcome {
         let history = ask(api, args, "history", &query)?;
         return print_history(&history, format);
     }
-    print_owners(&ask(api, args, "owners", &question(args)?)?, format)
+    let place = args.place.as_deref();
+    let mut owners = ask(api, args, "owners", &question(args, place)?);
+    let is_not_found =
+        |result: &Outcome<Owners>| result.as_ref().is_err_and(|one| one.exit == Exit::NotFound);
+    if is_not_found(&owners)
+        && let Some((topic, index)) = place.and_then(printed_partition)
+    {
+        let second = ask(
+            api,
+            args,
+            "owners",
+            &question(args, Some(&format!("{topic}:{index}")))?,
+        );
+        if !is_not_found(&second) {
+            output::note(&partition_note(topic, index), format);
+            owners = second;
+        }
+    }
+    print_owners(&owners?, format)
 }
 
 fn ask<T: DeserializeOwned>(
@@ -87,15 +106,17 @@ fn ask<T: DeserializeOwned>(
         if failure.message == "not found" {
             Failure::failed("the group's node is of an older version, which keeps no history")
                 .hint("`anabranch decisions` lists its decisions")
+        } else if failure.message.starts_with("there is no topic") {
+            failure.hint("`anabranch topic list` shows all topics; a partition is written like orders:0")
         } else {
             failure
         }
     })
 }
 
-fn question(args: &Args) -> Outcome<Vec<(&'static str, String)>> {
+fn question(args: &Args, place: Option<&str>) -> Outcome<Vec<(&'static str, String)>> {
     let mut query = Vec::new();
-    match args.place.as_deref().and_then(|place| place.split_once(':')) {
+    match place.and_then(|place| place.split_once(':')) {
         Some((topic, partition)) if partition.parse::<i32>().is_ok() => {
             query.push(("topic", topic.to_owned()));
             query.push(("partition", partition.to_owned()));
@@ -105,7 +126,7 @@ fn question(args: &Args) -> Outcome<Vec<(&'static str, String)>> {
                 "{topic}:{other}: expected TOPIC or TOPIC:PARTITION"
             )));
         }
-        None => query.extend(args.place.clone().map(|topic| ("topic", topic))),
+        None => query.extend(place.map(|topic| ("topic", topic.to_owned()))),
     }
     query.extend(args.offset.map(|offset| ("offset", offset.to_string())));
     query.extend(args.key.clone().map(|key| ("key", key)));

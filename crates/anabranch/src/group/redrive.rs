@@ -152,5 +152,10 @@ pub(super) fn run(admin: &Admin, connection: &Connection, args: &Args, format: F
     if result.is_ok() || report.total() > 0 {
         report.print(args.execute, format)?;
     }
+    if result.is_ok() && report.total() == 0 {
+        for note in args.filter.doubts() {
+            crate::output::note(&note, format);
+        }
+    }
     result.and_then(|()| report.verdict())
 }

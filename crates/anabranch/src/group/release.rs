@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anabranch_server::admin::model::{Custody, Health};
-use anabranch_server::settings::parse_duration_ms;
 use anabranch_server::upstream::Unlocked;
 use serde_json::json;
 
@@ -33,7 +32,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "HOST:PORT")]
     upstream: Option<String>,
     /// How long to wait for the release. The node continues it afterwards.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration_ms)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
     /// Do not wait for the slices to merge: remove the members, which then resume in Kafka at the slowest slice. Says first how many records will be delivered again.
     #[arg(long, conflicts_with = "upstream")]

@@ -244,7 +244,10 @@ fn scope(
     let names: Vec<String> = wanted.iter().map(|(topic, _)| topic.clone()).collect();
     let mut scope = Vec::new();
     for (topic, described) in admin.describe_topics(&names)? {
-        let found = described.map_err(|error| crate::topic::topic_failure(&error, &topic, "describe"))?;
+        let found = described.map_err(|error| {
+            let failure = crate::topic::topic_failure(&error, &topic, "describe");
+            crate::ambiguous::hint_at_partition(failure, &topic, ":")
+        })?;
         let existing: Vec<i32> = found.partitions.iter().map(|one| one.partition).collect();
         for (_, partitions) in wanted.iter().filter(|(name, _)| *name == topic) {
             let partitions = partitions.as_ref().unwrap_or(&existing);

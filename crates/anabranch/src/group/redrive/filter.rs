@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 
 use super::letter::Letter;
+use crate::ambiguous::printed_partition;
+use crate::number::parse_grouped;
 use crate::time::{now_ms, parse_time_ms};
 
 #[derive(Debug, clap::Args)]
@@ -49,14 +51,31 @@ fn source(text: &str) -> Result<Source, String> {
 
 fn offsets(text: &str) -> Result<RangeInclusive<i64>, String> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
-    let to = if to.is_empty() { Ok(i64::MAX) } else { to.parse() };
-    match (from.parse(), to) {
-        (Ok(from), Ok(to)) if from <= to => Ok(from..=to),
+    let to = if to.is_empty() {
+        Some(i64::MAX)
+    } else {
+        parse_grouped(to)
+    };
+    match (parse_grouped(from), to) {
+        (Some(from), Some(to)) if from <= to => Ok(from..=to),
         _ => Err("expected an offset, or the first and the last as in 17-42".to_owned()),
     }
 }
 
 impl Filter {
+    /// Says how the filters were understood that may be why nothing has matched.
+    pub(super) fn doubts(&self) -> impl Iterator<Item = String> {
+        let key = self.key.as_ref().map(|_| {
+            "note: --key is compared as UTF-8 text; for a binary number, Avro or JSON, use --offset"
+                .to_owned()
+        });
+        let whole = self.topic.as_ref().filter(|source| source.partition.is_none());
+        let topic = whole.and_then(|source| printed_partition(&source.topic)).map(|(topic, index)| {
+            format!("note: --topic {topic}-{index} is taken as a topic; for a partition, write {topic}:{index}")
+        });
+        key.into_iter().chain(topic)
+    }
+
     /// Returns whether a letter matches, as far as that is known before its record is read.
     pub(super) fn may_match(&self, letter: &Letter) -> bool {
         let is_of = |source: &Source| {

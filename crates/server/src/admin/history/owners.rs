@@ -29,6 +29,9 @@ use crate::support::clock::wall_ms;
 /// How far the clock of a client that asks for "now" may be ahead, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
+const KEY_AS_TEXT: &str = " The key was taken as UTF-8 text, byte for byte. If producers write it otherwise, such as \
+    a binary number, Avro or quoted JSON, that is another key: name the offset of one of its records (--offset).";
+
 /// A record or a key, and a time.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -95,6 +98,9 @@ pub(in crate::admin) async fn owners(
         )
         .await?;
         found.text.insert_str(0, premise);
+        if question.key.is_some() {
+            found.text.push_str(KEY_AS_TEXT);
+        }
         partitions.push(found);
     }
     Ok(Json(Owners {
