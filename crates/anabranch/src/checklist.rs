@@ -1,17 +1,17 @@
 //! The safety checklist as `advise` and `group enable` print it.
 
-use anabranch_server::admin::checklist::CHECKLIST;
+use anabranch_server::admin::checklist::ITEMS;
 
 /// Replaces the first item, which is about order, under `elastic.order=none`.
 const NO_ORDER: &str = "needs no order at all, and may process records of one key at the same time";
 
 /// Returns what an application must fulfil under a value of `elastic.order`. Each completes "the application ...".
 pub(crate) fn requirements(order: &str) -> Vec<&'static str> {
-    let mut requirements = CHECKLIST.map(|item| item.requirement);
+    let mut requirements = Vec::from_iter(ITEMS.iter().map(|item| item.requirement));
     if order == "none" {
         requirements[0] = NO_ORDER;
     }
-    requirements.to_vec()
+    requirements
 }
 
 /// Returns one line for each requirement, with the number that it has in the manual.

@@ -87,9 +87,9 @@ enum GroupCommand {
         #[command(flatten)]
         changes: stored_config::Changes,
     },
-    /// Turn splitting on for a group, and declare what its application needs of a partition.
+    /// Turn splitting on for a group, and say what its application needs of a partition.
     Enable(enable::Args),
-    /// For staging and CI: do to a running group all that splitting ever will, in about two minutes.
+    /// For staging and CI: split a running group, delay its members and move their keys, in about three minutes.
     Drill(drill::Args),
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
     Release(release::Args),

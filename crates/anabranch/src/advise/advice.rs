@@ -182,7 +182,7 @@ impl Advisor<'_> {
         }
         let is_sink = programs::is_connect_sink(group);
         if is_sink && advice.verdict <= Verdict::GainsWithMoreMembers {
-            advice.summary += ". Whether that is safe depends on the connector";
+            advice.summary += ". Whether that is safe depends on the connector and its data";
         }
         advice.next = self.next(&advice, load, &assessment, is_sink);
         if let Some(barrier) = self.transactions.ahead_of(load, self.samples) {

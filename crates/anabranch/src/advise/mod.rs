@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anabranch_advice::{GroupLoad, Samples, Schedule};
 use anabranch_registry::Registry;
-use anabranch_server::admin::checklist::CHECKLIST;
+use anabranch_server::admin::checklist::ITEMS;
 use anabranch_server::settings::parse_size_bytes;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
@@ -221,7 +221,7 @@ fn advise(
         slice_offsets: watched.slice_commits.clone(),
         sample_budget_bytes: options.sample_bytes,
         groups,
-        check_in_code: CHECKLIST.map(|item| item.violation).to_vec(),
+        check_in_code: ITEMS.iter().map(|item| item.violation).collect(),
     };
     match format {
         Format::Json => output::print_json(&report)?,

@@ -25,8 +25,8 @@ pub(super) fn class(text: &str) -> Result<String, String> {
 pub(super) fn sentence(class: &str) -> String {
     let unknown = || {
         format!(
-            "{class} is not the full name of a known connector. It is safe only if it leaves offsets to the worker, and \
-             stores none as an id, a version or a file name"
+            "{class} is not the full name of a known connector. It is safe only if it leaves offsets to the worker, \
+             stores none as an id, a version or a file name, and its data allows a split (checklist items 1 and 12)"
         )
     };
     Program::of_connector(class).map_or_else(unknown, Program::sentence)

@@ -1,5 +1,5 @@
-//! `anabranch group drill`: does to a running group all that splitting ever will, beside the application's
-//! own test.
+//! `anabranch group drill`: splits a running group, delays its members and moves their keys, beside the
+//! application's own test.
 //!
 //! `steps` has what is done, `session` the requests and the waiting, `progress` the rule for a stall, and
 //! `report` the output. The broker treats the group as enabled while requests keep coming, and stores no
@@ -35,13 +35,13 @@ pub(super) struct Args {
     /// must survive REBALANCE_IN_PROGRESS from a commit.
     #[arg(long)]
     fail_commits: bool,
-    /// The order to keep, as for `group enable` [default: the declared one, or key].
+    /// The order to keep, as for `group enable` [default: the group's, or key].
     #[arg(long, value_parser = ["key", "none"])]
     order: Option<String>,
     /// For a Kafka Connect sink: its connector.class.
     #[arg(long, value_name = "CLASS", value_parser = connector::class)]
     connector: Option<String>,
-    /// How long the members work after each step. Slices are held back eight times as long.
+    /// How long the members work after each step. One is held back eight times as long, and later all four times as long.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = time)]
     step_time: Duration,
     /// The longest wait for members, records, a rebalance or a commit. It must exceed the members' commit

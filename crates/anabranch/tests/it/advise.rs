@@ -40,7 +40,11 @@ fn it_names_hot_keys_and_obstacles_and_changes_nothing() {
         json!([group["verdict"], group["lag"]]),
         json!(["no_members", 800])
     );
-    let violations = anabranch_server::admin::checklist::CHECKLIST.map(|item| item.violation);
+    let violations = Vec::from_iter(
+        anabranch_server::admin::checklist::ITEMS
+            .iter()
+            .map(|item| item.violation),
+    );
     assert_eq!(report["check_in_code"], json!(violations));
     let hot = &group["partitions"][0]["hot_keys"][0];
     assert_eq!(json!([hot["key"], hot["fraction"]]), json!(["big\x1b", 0.5]));

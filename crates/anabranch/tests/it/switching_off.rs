@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_peer::{Member, Told};
-use anabranch_server::admin::checklist::CHECKLIST;
+use anabranch_server::admin::checklist::ITEMS;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -275,7 +275,7 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
 
     let preview = server.run("group enable billing --dry-run").expect(0).text();
     assert!(preview.contains("- topic prices is compacted"), "{preview}");
-    let requirements = CHECKLIST.map(|item| item.requirement);
+    let requirements = Vec::from_iter(ITEMS.iter().map(|item| item.requirement));
     assert!(requirements.iter().all(|one| preview.contains(one)), "{preview}");
     assert_eq!(server.get("/console/checklist"), json!(requirements).to_string());
     let preview = server

@@ -44,6 +44,8 @@ pub enum DrillAction<'a> {
     Return,
     /// Does the same, and ends the drill as soon as no partition is split.
     End,
+    /// Delivers no more records of the slices of any present member.
+    HoldAll,
 }
 
 /// What the broker has seen since a drill began.
@@ -88,8 +90,8 @@ pub(crate) struct Drills {
 #[derive(Debug, Default)]
 struct Drill {
     is_returning: bool,
-    /// The id of the member whose slices are held back.
-    held: Option<String>,
+    /// The ids of the members whose slices are held back.
+    held: BTreeSet<String>,
     partitions: BTreeMap<TopicPartition, DrilledPartition>,
     /// Whether the drill has rejected a part of the OffsetCommit that is being handled.
     has_rejected: bool,
@@ -132,11 +134,10 @@ impl Drills {
         let SliceFetch::Read(mut read) = found else {
             return found;
         };
-        let held = self
-            .groups
-            .get(&read.group)
-            .and_then(|drill| drill.held.as_deref());
-        if held.is_none() || held != reader(model.view(&read.group), tp, &read.plan) {
+        let is_held = self.groups.get(&read.group).is_some_and(|drill| {
+            reader(model.view(&read.group), tp, &read.plan).is_some_and(|id| drill.held.contains(id))
+        });
+        if !is_held {
             return SliceFetch::Read(read);
         }
         read.records_max = 0;
@@ -251,8 +252,11 @@ impl Elastic {
         match action {
             DrillAction::Begin { .. } => drill.is_returning = false,
             DrillAction::Watch | DrillAction::HandOver(_) => {}
-            DrillAction::Hold(member_id) => drill.held = Some(member_id.to_owned()),
-            DrillAction::Resume => drill.held = None,
+            DrillAction::Hold(member_id) => drill.held = BTreeSet::from([member_id.to_owned()]),
+            DrillAction::HoldAll => {
+                drill.held = holders(group.view()).into_iter().map(|(_, id)| id).collect()
+            }
+            DrillAction::Resume => drill.held.clear(),
             DrillAction::FailCommits => {
                 for (tp, split) in group.view().split_cursors() {
                     let slices = split.chains().flat_map(|(_, chain)| chain.slices());
@@ -266,7 +270,7 @@ impl Elastic {
             }
             DrillAction::Return | DrillAction::End => {
                 drill.is_returning = true;
-                drill.held = None;
+                drill.held.clear();
                 drill
                     .partitions
                     .values_mut()
@@ -279,7 +283,10 @@ impl Elastic {
             group.effects().moved.extend(split);
         }
         // The time of a hold says nothing about the member's speed.
-        if let Some(id) = held_before.filter(|id| group.view().member(id).is_some()) {
+        for id in held_before
+            .into_iter()
+            .filter(|id| group.view().member(id).is_some())
+        {
             let now_ms = group.now().mono_ms;
             self.delivery
                 .estimators

@@ -14,7 +14,7 @@ pub const LIBRDKAFKA_CLIENT_ID: &str = "rdkafka";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Safety {
-    /// With its default settings.
+    /// With its default settings, if its records and what it writes to pass items 1 and 12 of the checklist.
     Safe,
     /// Only with other settings, or at a price.
     Conditional,
@@ -28,7 +28,7 @@ impl Safety {
     /// Returns the verdict in a few words.
     pub fn words(self) -> &'static str {
         match self {
-            Self::Safe => "safe",
+            Self::Safe => "safe only if its data allows",
             Self::Conditional => "safe only on conditions",
             Self::Never => "never safe",
             Self::Unknown => "not known to be safe",
@@ -90,7 +90,7 @@ pub const PROGRAMS: &[Program] = &[
         ..row(
             "Confluent's JDBC sink",
             Safety::Safe,
-            "it leaves offsets to the worker",
+            "it leaves offsets to the worker, but rows go stale unless each has one key, and foreign keys or unique values across rows make tasks fail",
         )
     },
     Program {
@@ -98,7 +98,7 @@ pub const PROGRAMS: &[Program] = &[
         ..row(
             "Aiven's HTTP sink",
             Safety::Safe,
-            "it leaves offsets to the worker",
+            "it leaves offsets to the worker, but the endpoint gets more requests at once, in order only for each key",
         )
     },
     Program {
@@ -301,8 +301,13 @@ impl Program {
             .map_or("source read, not run".to_owned(), |version| {
                 format!("run with {version}")
             });
+        let data = if self.safety == Safety::Conditional && !self.classes.is_empty() {
+            "; its data must allow a split too (checklist items 1 and 12)"
+        } else {
+            ""
+        };
         format!(
-            "is {} ({evidence}): {}{separator}{}",
+            "is {} ({evidence}): {}{separator}{}{data}",
             self.safety.words(),
             self.reason,
             self.settings

@@ -1,7 +1,7 @@
 //! The safety checklist: what an application must fulfil before `anabranch group enable` splits its group.
 //!
 //! `advise`, `group enable` and the console show this list, and a test keeps `docs/safety.md` in step with it. It covers
-//! what the broker cannot detect, and every guess that a declared group goes without.
+//! what the broker cannot detect, and every guess that an enabled group goes without.
 
 /// One item of the checklist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,10 +13,10 @@ pub struct ChecklistItem {
 }
 
 /// The checklist for `elastic.order=key`. The manual refers to its items by their numbers, from 1.
-pub const CHECKLIST: [ChecklistItem; 11] = [
+pub const ITEMS: &[ChecklistItem] = &[
     ChecklistItem {
-        requirement: "needs the order of each key, and no order across keys",
-        violation: "needs order across different keys of one partition",
+        requirement: "needs the order of each key, by its bytes, and none across keys: no constraints between rows, no event-time deadlines",
+        violation: "needs order across different keys of one partition, as for constraints between rows, event-time deadlines, or an entity whose keys differ in their bytes",
     },
     ChecklistItem {
         requirement: "finishes or drops its queued records, and commits, when a partition is revoked",
@@ -58,7 +58,14 @@ pub const CHECKLIST: [ChecklistItem; 11] = [
         requirement: "uses a supported client library, or one that holds offsets in 64-bit integers",
         violation: "uses an unsupported client library that does not hold offsets in 64-bit integers",
     },
+    ChecklistItem {
+        requirement: "tolerates several members working at once, and so does everything that it calls",
+        violation: "loses updates, deadlocks or exceeds a limit of what it calls when several members work at once",
+    },
 ];
+
+/// The first eleven of [`ITEMS`], for programs that rely on the length of this array.
+pub const CHECKLIST: [ChecklistItem; 11] = *ITEMS.first_chunk().expect("no item is ever removed");
 
 #[cfg(test)]
 mod tests {
@@ -71,8 +78,8 @@ mod tests {
         let section = below.lines().take_while(|line| !line.starts_with("## "));
         // The first row of the table is its heading.
         let rows = Vec::from_iter(section.filter_map(|line| line.strip_prefix("| ")).skip(1));
-        assert_eq!(rows.len(), CHECKLIST.len(), "{rows:#?}");
-        for (at, (row, item)) in rows.iter().zip(CHECKLIST).enumerate() {
+        assert_eq!(rows.len(), ITEMS.len(), "{rows:#?}");
+        for (at, (row, item)) in rows.iter().zip(ITEMS).enumerate() {
             let begin = format!("{} | {} | ", at + 1, item.requirement);
             let rest = row.strip_prefix(&begin).and_then(|rest| rest.strip_suffix(" |"));
             let cells = rest.and_then(|rest| rest.split_once(" | "));

@@ -29,6 +29,7 @@ fn action(request: &DrillRequest) -> Result<DrillAction<'_>, String> {
         ("begin", None) => DrillAction::Begin { order, connector },
         ("watch", None) => DrillAction::Watch,
         ("hold", Some(member)) => DrillAction::Hold(member),
+        ("hold-all", None) => DrillAction::HoldAll,
         ("resume", None) => DrillAction::Resume,
         ("hand-over", Some(member)) => DrillAction::HandOver(member),
         ("fail-commits", None) => DrillAction::FailCommits,
@@ -37,7 +38,7 @@ fn action(request: &DrillRequest) -> Result<DrillAction<'_>, String> {
         ("end", None) => DrillAction::End,
         _ => {
             return Err(format!(
-                "`action` is {name:?}; use hold or hand-over with `member`, or else begin, watch, resume, \
+                "`action` is {name:?}; use hold or hand-over with `member`, or else begin, watch, hold-all, resume, \
                  fail-commits, reassign, return or end"
             ));
         }

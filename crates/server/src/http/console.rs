@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 
-use crate::admin::checklist::CHECKLIST;
+use crate::admin::checklist::ITEMS;
 
 /// What a browser lets the page do.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -107,7 +107,7 @@ pub(crate) fn routes() -> Router {
             get(move |headers: HeaderMap| async move { file.answer(&headers) }),
         )
     };
-    let checklist = get(|| async { Json(CHECKLIST.map(|item| item.requirement)) });
+    let checklist = get(|| async { Json(Vec::from_iter(ITEMS.iter().map(|item| item.requirement))) });
     let router = Router::new().route("/console/checklist", checklist);
     FILES.iter().fold(router, add)
 }

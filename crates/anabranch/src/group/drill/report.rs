@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::checklist::CHECKLIST;
+use anabranch_server::admin::checklist::ITEMS;
 use serde::Serialize;
 
 use super::steps::{Exercise, STEPS, Step};
@@ -66,6 +66,9 @@ pub(super) struct Report<'a> {
 }
 
 fn list(items: &[usize]) -> String {
+    if items.is_empty() {
+        return "none".to_owned();
+    }
     Vec::from_iter(items.iter().map(ToString::to_string)).join(", ")
 }
 
@@ -76,7 +79,7 @@ impl<'a> Report<'a> {
             passed: false,
             steps: Vec::new(),
             findings: Vec::new(),
-            items_not_exercised: Vec::from_iter(1..=CHECKLIST.len()),
+            items_not_exercised: Vec::from_iter(1..=ITEMS.len()),
             unsplit: false,
             overtaken_commits: 0,
             flags,

@@ -1,6 +1,6 @@
 //! The steps of a drill. Each checks that it has happened, and that the members work and commit after it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anabranch_server::admin::model::{Form, Order, Partition, Share};
@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::names::{name_of, with_names};
 use crate::output::plural;
 
-/// Slices are held back for so many times `--step-time`.
+/// One member is held back for so many times `--step-time`, and all members for half as long.
 const HOLD_FACTOR: u32 = 8;
 
 /// A member gets its held records so long before the heartbeat at which it learns of the handover.
@@ -36,7 +36,7 @@ pub(super) struct Exercise {
     pub(super) items: &'static [usize],
 }
 
-pub(super) const STEPS: [Step; 6] = [
+pub(super) const STEPS: [Step; 7] = [
     Step {
         name: "split",
         run: split,
@@ -52,6 +52,10 @@ pub(super) const STEPS: [Step; 6] = [
     Step {
         name: "deliver again",
         run: deliver_again,
+    },
+    Step {
+        name: "burst",
+        run: burst,
     },
     Step {
         name: "merge",
@@ -210,6 +214,34 @@ fn deliver_again(session: &mut Session<'_>) -> Outcome<Exercise> {
     })
 }
 
+fn burst(session: &mut Session<'_>) -> Outcome<Exercise> {
+    match session.send("hold-all") {
+        Err(unknown) if unknown.message.contains("`action` is") => {
+            let text = "left out: the broker is of an older version".to_owned();
+            return Ok(Exercise { text, items: &[] });
+        }
+        result => result?,
+    }
+    session.watch(session.args.step_time * HOLD_FACTOR / 2)?;
+    session.wait(|session, _| {
+        session
+            .undelivered()
+            .is_empty()
+            .then(|| "new records; keep a producer running".to_owned())
+    })?;
+    let held = session.undelivered();
+    let text = format!(
+        "held {} back from {}, and released them together",
+        plural(held.values().sum(), "record"),
+        plural(held.len() as u64, "member")
+    );
+    // With very few keys, the handover may have left them all with one member.
+    let items: &[usize] = if held.len() > 1 { &[12] } else { &[] };
+    session.send("resume")?;
+    session.work()?;
+    Ok(Exercise { text, items })
+}
+
 fn merge(session: &mut Session<'_>) -> Outcome<Exercise> {
     session.order_all("merge", |one| holders(one) > 1)?;
     session.work()?;
@@ -296,8 +328,28 @@ impl Session<'_> {
             .sum()
     }
 
+    /// Returns the records of slices that wait in the broker, for each member that has any.
+    fn undelivered(&self) -> BTreeMap<&str, u64> {
+        let split = self
+            .group
+            .partitions
+            .iter()
+            .filter(|one| one.form == Form::Divided);
+        let mut members = BTreeMap::new();
+        for slice in split
+            .flat_map(|one| &one.shares)
+            .filter(|slice| slice.remaining > slice.handed_out)
+        {
+            *members.entry(slice.member.as_str()).or_default() += slice.remaining - slice.handed_out;
+        }
+        members
+    }
+
     fn held_records(&self) -> u64 {
-        self.sum_of_laggard(|slice| slice.remaining.saturating_sub(slice.handed_out))
+        self.undelivered()
+            .get(self.laggard.as_str())
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Waits until shortly before the laggard's next heartbeat, so that it has to revoke in the middle of its

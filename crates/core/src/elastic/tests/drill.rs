@@ -93,3 +93,14 @@ fn a_commit_that_fails_by_itself_is_reported_unless_a_rebalance_has_only_overtak
         (1, Some(ErrorCode::InvalidRequest))
     );
 }
+
+#[test]
+fn all_members_are_held_back_and_released_together() {
+    let mut world = World::drilled();
+    for ending in [DrillAction::Resume, DrillAction::End] {
+        world.drill(DrillAction::HoldAll);
+        assert!(world.is_held_back("a") && world.is_held_back("b"));
+        world.drill(ending);
+        assert!(!world.is_held_back("a") && !world.is_held_back("b"));
+    }
+}

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 pub struct DrillRequest {
     /// Any number, the same in all requests of one drill. A group has one drill at a time.
     pub id: u64,
-    /// `begin`, `watch`, `hold`, `resume`, `hand-over`, `fail-commits`, `reassign`, `return` or `end`.
+    /// `begin`, `watch`, `hold`, `hold-all`, `resume`, `hand-over`, `fail-commits`, `reassign`, `return` or `end`.
     pub action: String,
     /// For `hold` and `hand-over`: the id of the member whose slices they concern.
     #[serde(default)]
     pub member: Option<String>,
-    /// For `begin`: `key` or `none`. The default is the declared order, or else `key`.
+    /// For `begin`: `key` or `none`. The default is the group's order, or else `key`.
     #[serde(default)]
     pub order: Option<String>,
     /// For `begin`: the class of a Kafka Connect sink.
