@@ -12,6 +12,8 @@
 //! 2. [`Samples::take`] reads records of the backlogs that [`GroupLoad::of`] finds without samples.
 //! 3. [`GroupLoad::of`] with those samples counts records instead of offsets, and [`Assessment::of`] judges the result.
 //!
+//! [`survey`] looks into whole records, for what order they need. `group enable` uses it too.
+//!
 //! Times are in seconds.
 
 mod arrivals;
@@ -23,6 +25,7 @@ mod pace;
 mod partition_sample;
 mod sample;
 mod schedule;
+pub mod survey;
 #[cfg(test)]
 mod tests;
 

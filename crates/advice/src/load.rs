@@ -11,7 +11,7 @@ use anabranch_core::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS
 
 use crate::arrivals::{Arrivals, Burst};
 use crate::history::{GroupHistory, History, Partition};
-use crate::pace::{Age, CHANGE_S, Pace, PassedOver, Spell, Track, Tracks, WINDOW_OFFSETS};
+use crate::pace::{Age, CHANGE_S, Pace, PassedOver, Spell, Track, Tracks, USUAL_OFFSETS_MIN, WINDOW_OFFSETS};
 use crate::sample::Samples;
 use crate::schedule::PATIENCE_S;
 
@@ -155,6 +155,15 @@ impl Reader {
             .iter()
             .find(|one| one.at == passed.at && one.records >= 1.0)?;
         Some((backlog, passed.seconds))
+    }
+
+    /// Returns the backlogs in which it has committed nothing while its speed was measured on others.
+    pub fn untouched_backlogs(&self) -> impl Iterator<Item = &Backlog> {
+        let is_measured =
+            self.pace.spell.is_some() && matches!(self.standing, Standing::Behind | Standing::FixedDelay);
+        self.backlogs
+            .iter()
+            .filter(move |one| is_measured && one.worked.is_empty() && one.records > USUAL_OFFSETS_MIN)
     }
 
     pub(crate) fn records(&self) -> f64 {

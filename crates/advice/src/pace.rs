@@ -26,7 +26,7 @@ const NEW_SPEED_FACTOR: f64 = 2.5;
 const NEW_SPEED_OFFSETS: f64 = 20.0;
 
 /// So many uncommitted offsets are usual for any member.
-const USUAL_OFFSETS_MIN: f64 = 20.0;
+pub(crate) const USUAL_OFFSETS_MIN: f64 = 20.0;
 
 /// The offsets of one partition over time.
 pub(crate) struct Track<'a> {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use anabranch_ordering::OrderingKey;
 use anabranch_wire::batch::{BatchError, BatchHeader, BatchIter, DecompressLimits, Record, records};
 use anabranch_wire::msg::fetch::AbortedTransaction;
 use anabranch_wire::slot::{Slot, SlotRule, murmur2};
@@ -29,13 +30,13 @@ pub const KEY_SCHEMA_HEADER: &str = "__key_schema_id";
 /// Enough for a schema's GUID and message indexes.
 const HEADER_BYTES_MAX: usize = 32;
 
-const DECOMPRESS: DecompressLimits = DecompressLimits::of_size(128 << 20);
+pub(crate) const DECOMPRESS: DecompressLimits = DecompressLimits::of_size(128 << 20);
 
 /// A key is hot from this fraction of a backlog on.
-const HOT_FRACTION: f64 = 0.05;
+pub(crate) const HOT_FRACTION: f64 = 0.05;
 
 /// Fewer sampled records of one key or slot may be chance.
-const REPEATS_MIN: usize = 4;
+pub(crate) const REPEATS_MIN: usize = 4;
 
 /// The response to a Fetch with `isolation.level=read_committed`.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +45,42 @@ pub struct Fetched {
     pub batches: Vec<u8>,
     /// The aborted transactions among them.
     pub aborted: Vec<AbortedTransaction>,
+}
+
+/// One batch of a response.
+pub(crate) struct Batch<'a> {
+    /// From its start to the end of the response.
+    pub(crate) bytes: &'a [u8],
+    pub(crate) header: BatchHeader,
+    pub(crate) is_aborted: bool,
+}
+
+impl Fetched {
+    /// Returns the batches that are not cut off.
+    pub(crate) fn whole_batches(&self) -> Result<Vec<Batch<'_>>, BatchError> {
+        let mut aborted = Vec::from_iter(&self.aborted);
+        aborted.sort_by_key(|one| Reverse(one.first_offset));
+        let mut aborting = BTreeSet::new();
+        let mut batches = Vec::new();
+        for batch in BatchIter::new(&self.batches) {
+            let (position, header) = match batch {
+                Err(BatchError::Truncated { .. }) => break,
+                batch => batch?,
+            };
+            while let Some(begun) = aborted.pop_if(|one| one.first_offset <= header.last_offset()) {
+                aborting.insert(begun.producer_id);
+            }
+            if header.is_control() {
+                aborting.remove(&header.producer_id);
+            }
+            batches.push(Batch {
+                bytes: &self.batches[position..],
+                is_aborted: header.is_transactional() && aborting.contains(&header.producer_id),
+                header,
+            });
+        }
+        Ok(batches)
+    }
 }
 
 /// The beginning of a key, and of the header that may name its schema.
@@ -56,8 +93,15 @@ pub struct SampledKey {
 }
 
 impl SampledKey {
-    fn of(record: &Record<'_>) -> Option<Self> {
+    fn of(record: &Record<'_>, ordering: Option<&OrderingKey>) -> Option<Self> {
         let beginning = |bytes: &[u8], length: usize| bytes.get(..length).unwrap_or(bytes).into();
+        if let Some(ordering) = ordering {
+            let bytes = beginning(&ordering.extract(record)?, KEY_BYTES_MAX);
+            return Some(Self {
+                bytes,
+                schema_header: None,
+            });
+        }
         let headers = record.headers.into_iter().flatten();
         let header = headers
             .filter(|header| header.key == KEY_SCHEMA_HEADER.as_bytes())
@@ -240,28 +284,22 @@ impl PartitionSample {
     }
 
     /// Adds the response to a Fetch at the offset `from`.
-    pub(crate) fn add(&mut self, mut fetched: Fetched, from: u64) -> Result<(), BatchError> {
-        fetched.aborted.sort_by_key(|one| Reverse(one.first_offset));
-        let mut aborting = BTreeSet::new();
+    pub(crate) fn add(
+        &mut self,
+        fetched: &Fetched,
+        from: u64,
+        ordering: Option<&OrderingKey>,
+    ) -> Result<(), BatchError> {
         let mut spans: Vec<(u64, Span)> = Vec::new();
-        for batch in BatchIter::new(&fetched.batches) {
-            let (position, header) = match batch {
-                Err(BatchError::Truncated { .. }) => break,
-                batch => batch?,
-            };
-            while let Some(begun) = fetched
-                .aborted
-                .pop_if(|one| one.first_offset <= header.last_offset())
-            {
-                aborting.insert(begun.producer_id);
-            }
-            if header.is_control() {
-                aborting.remove(&header.producer_id);
-            }
-            let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+        for Batch {
+            bytes,
+            header,
+            is_aborted,
+        } in fetched.whole_batches()?
+        {
             let mut records = 0;
             if !is_aborted && !header.is_control() {
-                records = self.add_records(&fetched.batches[position..], &header, from)?;
+                records = self.add_records(bytes, &header, from, ordering)?;
             }
             let span = |end, records, is_aborted| Span {
                 end,
@@ -288,7 +326,13 @@ impl PartitionSample {
     }
 
     /// Keeps a sample of a batch's records, and returns how many it has.
-    fn add_records(&mut self, batch: &[u8], header: &BatchHeader, from: u64) -> Result<u64, BatchError> {
+    fn add_records(
+        &mut self,
+        batch: &[u8],
+        header: &BatchHeader,
+        from: u64,
+        ordering: Option<&OrderingKey>,
+    ) -> Result<u64, BatchError> {
         let set = records(batch, &DECOMPRESS)?;
         let one_in = header.record_count.unsigned_abs().div_ceil(BATCH_RECORDS_MAX);
         let mut count = 0;
@@ -302,9 +346,12 @@ impl PartitionSample {
                 .is_multiple_of(one_in);
             if is_drawn || (offset as u64).abs_diff(from) < RECORDS_MIN as u64 {
                 let sampled = SampledRecord {
-                    slot: SlotRule::CURRENT.slot(record.key, header.base_offset, offset),
+                    slot: match ordering {
+                        Some(ordering) => ordering.slot(&record),
+                        None => SlotRule::CURRENT.slot(record.key, header.base_offset, offset),
+                    },
                     timestamp_ms: set.timestamp_of(&record),
-                    key: SampledKey::of(&record),
+                    key: SampledKey::of(&record, ordering),
                 };
                 self.by_offset.insert(offset as u64, sampled);
             }

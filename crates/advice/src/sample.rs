@@ -7,6 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use anabranch_ordering::OrderBy;
+
 use crate::history::Partition;
 use crate::load::{Backlog, GroupLoad};
 use crate::partition_sample::{Fetched, Keys, PartitionSample, RECORDS_MIN, STRATA, STRATA_BITS, stratum};
@@ -24,7 +26,7 @@ const WORKED_STRATA: u64 = 8;
 const RECORDS_MAX: usize = 1_000_000;
 
 /// Kafka's default limit for a batch. So much of the budget is set aside for each request in flight.
-const BATCH_BYTES_ASSUMED: u64 = 1 << 20;
+pub(crate) const BATCH_BYTES_ASSUMED: u64 = 1 << 20;
 
 /// A partition is left alone after so many failed reads.
 const ERRORS_MAX: usize = 3;
@@ -60,6 +62,16 @@ impl Samples {
     /// Only a batch that is larger than all before it can exceed the budget.
     pub fn take(
         loads: &[GroupLoad],
+        budget: u64,
+        fetch: impl FnMut(&[(Partition, u64)], u64) -> Option<Vec<Result<Fetched, String>>>,
+    ) -> Self {
+        Self::take_by(loads, &OrderBy::default(), budget, fetch)
+    }
+
+    /// Samples as [`Self::take`] does. In a topic that has an ordering key, its values count as the keys.
+    pub fn take_by(
+        loads: &[GroupLoad],
+        order_by: &OrderBy,
         budget: u64,
         mut fetch: impl FnMut(&[(Partition, u64)], u64) -> Option<Vec<Result<Fetched, String>>>,
     ) -> Self {
@@ -97,10 +109,14 @@ impl Samples {
                 let bytes = response.as_ref().map_or(0, |fetched| fetched.batches.len()) as u64;
                 largest = largest.max(bytes);
                 samples.bytes += bytes;
+                let ordering = order_by.of_topic(&at.topic);
                 let sample = samples.partitions.entry(at).or_default();
                 let before = sample.size();
-                let added =
-                    response.and_then(|fetched| sample.add(fetched, from).map_err(|error| error.to_string()));
+                let added = response.and_then(|fetched| {
+                    sample
+                        .add(&fetched, from, ordering)
+                        .map_err(|error| error.to_string())
+                });
                 sample.errors.extend(added.err());
                 samples.records += sample.size() - before;
             }

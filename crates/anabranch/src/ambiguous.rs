@@ -38,7 +38,7 @@ fn reading(id: &str, text: &str) -> Option<String> {
     match parse_grouped::<i64>(text)? {
         number if POSITIONS.contains(&id) && text.contains(',') => Some(format!("one number, {number}")),
         ms @ 1.. if DURATIONS.contains(&id) => Some(format!("{ms} milliseconds; for seconds, write {ms}s")),
-        ms @ ..0 if TIMES.contains(&id) => Some(format!(
+        ms @ ..=-1 if TIMES.contains(&id) => Some(format!(
             "{} milliseconds ago; for minutes or hours, write {ms}m or {ms}h",
             ms.unsigned_abs()
         )),

@@ -42,6 +42,7 @@ Examples:
   anabranch group enable billing --dry-run                         show the safety checklist
   anabranch group drill billing                                    test it in staging
   anabranch group enable billing                                   split it: it needs only key order
+  anabranch group enable billing --order-by value:/account/id      keep the order of a field instead
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
@@ -89,7 +90,7 @@ enum GroupCommand {
     },
     /// Turn splitting on for a group, and say what its application needs of a partition.
     Enable(enable::Args),
-    /// For staging and CI: split a running group, delay its members and move their keys, in about three minutes.
+    /// For staging and CI: split a running group, delay its members and move their keys, in about two minutes.
     Drill(drill::Args),
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
     Release(release::Args),
@@ -132,7 +133,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
             describe::run(&kafka()?, &shares::Slices::of(&args.admin)?, what, format)
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
-        GroupCommand::Enable(what) => enable::run(&kafka()?, &args.admin, what, format),
+        GroupCommand::Enable(what) => enable::run(&kafka()?, &args.connection, &args.admin, what, format),
         GroupCommand::Drill(what) => drill::run(&args.admin, what, format),
         GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),

@@ -34,6 +34,7 @@ mod demo;
 mod descriptors;
 mod directory;
 mod doctor;
+mod evidence;
 mod failure;
 mod group;
 mod health;

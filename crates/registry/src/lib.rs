@@ -9,6 +9,7 @@
 
 mod avro;
 mod cache;
+mod field_path;
 mod framing;
 mod http;
 mod protobuf;
@@ -21,6 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use cache::Cache;
+pub use field_path::FieldPath;
 use framing::Frame;
 use http::{Api, Failure, Sources};
 pub use settings::{Settings, URL_PROPERTY};

@@ -4,6 +4,7 @@ use anabranch_advice::{
     Assessment, Backlog, Doubt, Finding, GroupLoad, KEY_BYTES_MAX, KEY_SCHEMA_HEADER, Keys, Reader,
     SampledKey, Samples, Schedule, Standing,
 };
+use anabranch_ordering::OrderBy;
 use anabranch_registry::{Part, Registry};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -13,6 +14,7 @@ use super::transactions::{Barrier, OpenTransactions};
 use super::watch::WatchedGroup;
 use super::{Options, summary};
 use crate::client::{SHARE, STREAMS};
+use crate::evidence::RecordReport;
 use crate::output::{argument, grouped, plural};
 use crate::programs;
 
@@ -114,6 +116,8 @@ pub(super) struct Advice {
     pub(super) obstacles: Vec<Obstacle>,
     /// What is known of the ready-made programs that its client ids suggest.
     pub(super) programs: Vec<String>,
+    #[serde(flatten)]
+    pub(super) records: RecordReport,
     pub(super) notes: Vec<String>,
     /// Shell commands and comments.
     pub(super) next: Vec<String>,
@@ -126,6 +130,8 @@ pub(super) struct Advice {
 pub(super) struct Advisor<'a> {
     pub(super) options: &'a Options,
     pub(super) samples: &'a Samples,
+    /// The ordering keys that the samples go by.
+    pub(super) order_by: &'a OrderBy,
     pub(super) transactions: &'a OpenTransactions,
     pub(super) catalog: &'a Catalog,
     pub(super) registry: Option<&'a Registry>,
@@ -146,7 +152,12 @@ impl Advisor<'_> {
                 && one.arrivals_per_s() == 0.0
                 && !one.has_committed()
         };
-        let partition = |one: &Backlog| hot_partition(one, assessment.keys_of(one), self.registry);
+        let partition = |one: &Backlog| {
+            let registry = self
+                .registry
+                .filter(|_| self.order_by.of_topic(&one.at.topic).is_none());
+            hot_partition(one, assessment.keys_of(one), registry)
+        };
         let mut advice = Advice {
             group: group.group.clone(),
             state: group.state.clone(),
@@ -164,7 +175,8 @@ impl Advisor<'_> {
             estimates: estimates(&assessment),
             obstacles: self.catalog.obstacles(group, load),
             programs: programs::sentences(group),
-            notes: notes(load, &assessment),
+            records: RecordReport::default(),
+            notes: notes(load, &assessment, self.order_by),
             next: Vec::new(),
             is_measured: true,
         };
@@ -225,7 +237,12 @@ impl Advisor<'_> {
     }
 
     fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment, is_sink: bool) -> Vec<String> {
-        let connector = if is_sink { " --connector CLASS" } else { "" };
+        let ordering = if self.order_by.is_empty() {
+            String::new()
+        } else {
+            format!(" --order-by {}", argument(&self.order_by.to_string()))
+        };
+        let flags = format!("{ordering}{}", if is_sink { " --connector CLASS" } else { "" });
         let prefix = if is_sink { "consumer.override." } else { "" };
         let place = if is_sink {
             "in the connector's configuration"
@@ -239,20 +256,20 @@ impl Advisor<'_> {
             ""
         };
         let here = self.connection_flags();
-        let with_rate = format!("anabranch advise {here} --rate RECORDS_PER_SECOND {group}");
+        let with_rate = format!("anabranch advise {here}{ordering} --rate RECORDS_PER_SECOND {group}");
         let standing = match assessment.finding {
             Finding::Unknown(Doubt::Reader(index)) => Some(load.readers[index].standing),
             _ => None,
         };
         let steps = match advice.verdict {
             Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![
-                format!("anabranch group enable {here}{connector} {group}"),
+                format!("anabranch group enable {here}{flags} {group}"),
                 format!("# its members need {prefix}bootstrap.servers={}", self.bootstrap),
             ],
             Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
                 format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
                 format!("# set {prefix}bootstrap.servers to NODE, the address that `serve` prints: {place}"),
-                format!("anabranch group enable -b NODE{connector} {group}"),
+                format!("anabranch group enable -b NODE{flags} {group}"),
             ],
             Verdict::Unknown if standing == Some(Standing::FixedDelay) => {
                 vec![
@@ -262,10 +279,13 @@ impl Advisor<'_> {
             }
             Verdict::Unknown if standing == Some(Standing::Overdue) => vec![
                 "# look at that member's log. If it only commits rarely, watch for longer:".to_owned(),
-                format!("anabranch advise {here} {}{group}", self.longer_watch()),
+                format!("anabranch advise {here}{ordering} {}{group}", self.longer_watch()),
             ],
             Verdict::Unknown if !assessment.has_times => {
-                vec![format!("anabranch advise {here} {}{group}", self.longer_watch())]
+                vec![format!(
+                    "anabranch advise {here}{ordering} {}{group}",
+                    self.longer_watch()
+                )]
             }
             Verdict::NoMembers if load.rate.is_none() && !advice.estimates.is_empty() => vec![with_rate],
             Verdict::AlreadyMoved if self.is_anabranch => {
@@ -326,7 +346,7 @@ fn estimates(assessment: &Assessment) -> Vec<Estimate> {
     rows.collect()
 }
 
-fn notes(load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
+fn notes(load: &GroupLoad, assessment: &Assessment, order_by: &OrderBy) -> Vec<String> {
     let mut notes = Vec::new();
     for (reason, partitions) in &load.gaps {
         let Some((first, others)) = partitions.split_first() else {
@@ -338,6 +358,14 @@ fn notes(load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
         };
         notes.push(format!("the lag of {first}{others} is not counted: {reason}"));
     }
+    let untouched = load.readers.iter().flat_map(Reader::untouched_backlogs);
+    if let Some(one) = untouched.max_by_key(|one| one.lag()) {
+        notes.push(format!(
+            "{} stands at offset {} while its member works on other partitions. Clients take partitions in turn; if \
+             that offset stays, the partition is stalled",
+            one.at, one.offsets.start
+        ));
+    }
     let unsampled = Vec::from_iter(assessment.keys.values().filter_map(|keys| keys.as_ref().err()));
     if let Some(reason) = unsampled.first() {
         notes.push(format!(
@@ -346,7 +374,11 @@ fn notes(load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
         ));
     }
     let keys = || assessment.keys.values().flatten();
-    if keys().any(|keys| keys.has_keyless) {
+    let mut by_key = assessment
+        .keys
+        .iter()
+        .filter(|(at, _)| order_by.of_topic(&at.topic).is_none());
+    if by_key.any(|(_, keys)| keys.as_ref().is_ok_and(|keys| keys.has_keyless)) {
         notes.push("there are records without a key, and a split keeps no order among those".to_owned());
     }
     let backlogs = load.backlogs();

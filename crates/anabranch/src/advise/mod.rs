@@ -18,7 +18,7 @@ mod watch;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use anabranch_advice::{GroupLoad, Samples, Schedule};
+use anabranch_advice::{FETCH_BYTES, GroupLoad, Samples, Schedule};
 use anabranch_registry::Registry;
 use anabranch_server::admin::checklist::ITEMS;
 use anabranch_server::settings::parse_size_bytes;
@@ -27,8 +27,9 @@ use serde::Serialize;
 
 use self::advice::{Advice, Advisor};
 use self::obstacles::Catalog;
-pub(crate) use self::obstacles::topic_signs;
-use crate::client::{Admin, Connection, Fetcher};
+pub(crate) use self::obstacles::{has_moved, topic_signs};
+use crate::client::{Admin, ConfigOwner, Connection, Fetcher};
+use crate::evidence::{Evidence, OrderByArgs, SAMPLE_BYTES, stored_order_by};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, human_bytes};
@@ -37,6 +38,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch advise -b kafka1:9092                             every group that you may describe
   anabranch advise -b kafka1:9092 billing --members 12,24
+  anabranch advise -b kafka1:9092 billing --order-by value:/account/id
   anabranch advise --command-config client.properties billing --watch 2m
 
 It joins no group and commits nothing. It needs Describe on the groups, and Read on their topics.";
@@ -61,7 +63,7 @@ struct Options {
     /// Watch for exactly this long [default: 20s; up to 4m while a member has not committed often enough].
     #[arg(long, value_name = "DURATION", value_parser = watch_time)]
     watch: Option<Duration>,
-    /// The budget for reading keys, for all groups together; 0 reads no record.
+    /// The budget for reading records, for all groups together; 0 reads no record.
     #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = parse_size_bytes)]
     sample_bytes: u64,
     /// Member counts to estimate, beside today's [default: 2, 4 and 8 times as many].
@@ -70,6 +72,8 @@ struct Options {
     /// Records that one member processes in a second, in place of the measured rate.
     #[arg(long, value_name = "RECORDS", value_parser = rate)]
     rate: Option<f64>,
+    #[command(flatten)]
+    ordering: OrderByArgs,
 }
 
 impl Options {
@@ -103,7 +107,10 @@ struct Report {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
-    let registry = registry(&args.connection, format);
+    let registry = match &args.options.ordering.schema_registry {
+        Some(url) => args.connection.registry(Some(url))?,
+        None => registry(&args.connection, format),
+    };
     let admin = Admin::connect(&args.connection)?;
     advise(
         &admin,
@@ -157,6 +164,7 @@ fn advise(
     options: &Options,
     format: Format,
 ) -> Outcome {
+    let order_by = options.ordering.setting()?;
     let progress = match format {
         Format::Text => ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear),
         Format::Json => ProgressBar::hidden(),
@@ -183,22 +191,41 @@ fn advise(
         let groups = watched.groups.iter();
         Vec::from_iter(groups.map(|group| GroupLoad::of(history, &group.history, options.rate, samples)))
     };
-    let (fetcher, deadline) = (Fetcher::new(connection)?, Instant::now() + SAMPLE_TIME_MAX);
-    let samples = Samples::take(
-        &loads(&Samples::default()),
-        options.sample_bytes,
+    let unsampled = loads(&Samples::default());
+    progress.set_message("sampling records");
+    let mut scope = watched.scope(&unsampled, !named.is_empty());
+    scope.topics.extend(
+        order_by
+            .entries()
+            .filter_map(|(topic, _)| topic.map(str::to_owned)),
+    );
+    let evidence = Evidence::read(
+        admin,
+        connection,
+        &scope,
+        SAMPLE_BYTES.min(options.sample_bytes / 4),
+    );
+    let order_by = evidence.resolve(&order_by, registry)?;
+    failures.extend(evidence.try_out(&order_by).err());
+    let fetcher = Fetcher::new(connection)?;
+    let deadline = Instant::now() + SAMPLE_TIME_MAX;
+    let samples = Samples::take_by(
+        &unsampled,
+        &order_by,
+        options.sample_bytes.saturating_sub(evidence.survey.bytes),
         |places, spent| {
             progress.set_message(format!(
                 "sampling keys: {} of at most {}",
                 human_bytes(spent),
                 human_bytes(options.sample_bytes)
             ));
-            (Instant::now() < deadline).then(|| fetcher.fetch(places))
+            (Instant::now() < deadline).then(|| fetcher.fetch(places, FETCH_BYTES))
         },
     );
     let advisor = Advisor {
         options,
         samples: &samples,
+        order_by: &order_by,
         transactions: &transactions,
         catalog: &Catalog::read(admin, history.logs.keys().map(|at| at.topic.as_str()))?,
         registry,
@@ -213,11 +240,30 @@ fn advise(
             .zip(loads(&samples))
             .map(|(group, load)| advisor.advise(group, &load)),
     );
+    for ((advice, group), load) in groups.iter_mut().zip(&watched.groups).zip(&unsampled) {
+        if !group.needs_evidence(load, !named.is_empty()) {
+            continue;
+        }
+        let mut own = order_by.clone();
+        if own.is_empty()
+            && advisor.is_anabranch
+            && let Ok(Ok(configs)) = admin.configs_of(ConfigOwner::Group(&advice.group))
+        {
+            own = stored_order_by(&configs);
+        }
+        if own != order_by && !advice.estimates.is_empty() {
+            advice.notes.push(format!(
+                "the times go by the records' keys; for the group's own order, add --order-by {}",
+                output::argument(&own.to_string())
+            ));
+        }
+        advice.records = evidence.report(&group.topics(), &own, advice.members);
+    }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();
     let report = Report {
         watched_ms: Duration::from_secs_f64(history.seconds()).as_millis(),
-        sampled_bytes: samples.bytes,
+        sampled_bytes: samples.bytes + evidence.survey.bytes,
         slice_offsets: watched.slice_commits.clone(),
         sample_budget_bytes: options.sample_bytes,
         groups,

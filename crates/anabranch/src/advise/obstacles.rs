@@ -138,7 +138,7 @@ pub(crate) fn topic_signs(admin: &Admin, group: &GroupDescription) -> Outcome<Ve
 }
 
 /// Returns whether members of a consumer group share a partition, or a node's placeholder holds the group in Kafka.
-pub(super) fn has_moved(group: &GroupDescription) -> bool {
+pub(crate) fn has_moved(group: &GroupDescription) -> bool {
     let mut seen = BTreeSet::new();
     let mut assigned = group.members.iter().flat_map(|member| &member.assignment);
     group.assignor.starts_with("anabranch-") || !assigned.all(|at| seen.insert(at))

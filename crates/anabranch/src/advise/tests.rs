@@ -109,6 +109,7 @@ fn advise_on(
     let advisor = Advisor {
         options: &Options::default(),
         samples: &samples,
+        order_by: &anabranch_ordering::OrderBy::default(),
         transactions,
         catalog: &Catalog::default(),
         registry: None,
@@ -267,11 +268,9 @@ fn a_partition_that_a_working_member_passes_over_is_named() {
         flow("orders", 1, 0, 4, 4),
         flow("orders", 2, 50_000, 0, 100),
     ];
-    assert!(
-        advise_flows(group(1, 3), &in_turn)
-            .summary
-            .starts_with("has too few members")
-    );
+    let advice = advise_flows(group(1, 3), &in_turn);
+    assert!(advice.summary.starts_with("has too few members"));
+    assert!(advice.notes[0].starts_with("orders-0 stands at offset 0"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::Report;
 use super::advice::{Advice, DrainTime, Estimate, HotKey, HotPartition, Verdict};
 use crate::checklist;
+use crate::evidence::{KeyFigures, RecordReport, shortened};
 use crate::output::{Table, grouped, human_bytes, line, or_dash, plural};
 
 /// So many groups that were not named are shown in full.
@@ -136,6 +137,17 @@ fn details(advice: &Advice) -> String {
     if !advice.estimates.is_empty() {
         field("program", advice.programs.clone());
     }
+    let records = &advice.records;
+    field(
+        "order",
+        shortened(records.ordering_keys.iter().map(KeyFigures::line)),
+    );
+    field("sign", shortened(records.signs.iter().cloned()));
+    if !records.proposals.is_empty() {
+        field("fields", vec![format!("these {}:", RecordReport::PROPOSING)]);
+        field("", shortened(records.proposals.iter().map(KeyFigures::line)));
+    }
+    field("unchecked", shortened(records.records_unchecked.iter().cloned()));
     field("note", advice.notes.clone());
     field("next", advice.next.clone());
     text

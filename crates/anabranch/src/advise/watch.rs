@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anabranch_advice::{GroupHistory, History, LogHistory, Member, Partition, Schedule};
+use anabranch_advice::{GroupHistory, GroupLoad, History, LogHistory, Member, Partition, Schedule};
 use anabranch_wire::ErrorCode;
 use indicatif::ProgressBar;
 
 use super::obstacles::is_candidate;
 use crate::client::{Admin, GroupDescription, OffsetSpec, SHARE, TopicPartition};
+use crate::evidence::{Scope, topics_of};
 use crate::failure::{Failure, Outcome};
 use crate::group::no_group;
 use crate::output::plural;
@@ -46,6 +47,15 @@ pub(super) fn topic_partition(at: &Partition) -> TopicPartition {
 }
 
 impl WatchedGroup {
+    pub(super) fn topics(&self) -> BTreeSet<String> {
+        topics_of(&self.description, self.history.commits.keys().map(|at| &at.topic))
+    }
+
+    /// Returns whether its records are searched for signs: if it was named, or lags and could be split.
+    pub(super) fn needs_evidence(&self, load: &GroupLoad, is_named: bool) -> bool {
+        is_named || (is_candidate(&self.description) && !load.backlogs().is_empty())
+    }
+
     pub(super) fn describe(&mut self, round: usize, description: GroupDescription) {
         let members = description.members.iter().map(|member| Member {
             partitions: member.assignment.iter().cloned().map(partition).collect(),
@@ -144,6 +154,27 @@ fn progress_text(groups: usize, passed: Duration, schedule: Schedule) -> String 
 }
 
 impl Watched {
+    /// Returns the topics and backlogs of the groups that need evidence. `loads` has one for each group.
+    pub(super) fn scope(&self, loads: &[GroupLoad], are_named: bool) -> Scope {
+        let mut scope = Scope::default();
+        for (group, load) in self
+            .groups
+            .iter()
+            .zip(loads)
+            .filter(|(group, load)| group.needs_evidence(load, are_named))
+        {
+            scope.topics.extend(group.topics());
+            for backlog in load.readers.iter().flat_map(|reader| &reader.backlogs) {
+                let lowest = scope
+                    .committed
+                    .entry(topic_partition(&backlog.at))
+                    .or_insert(u64::MAX);
+                *lowest = backlog.offsets.start.min(*lowest);
+            }
+        }
+        scope
+    }
+
     fn ids(&self) -> Vec<String> {
         self.groups
             .iter()

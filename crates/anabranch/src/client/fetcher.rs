@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_advice::{FETCH_BYTES, FETCHES_MAX, Fetched, Partition};
+use anabranch_advice::{FETCHES_MAX, Fetched, Partition};
 use anabranch_client::router::{Router, Target};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::FetchRequest;
@@ -37,12 +37,12 @@ impl Fetcher {
         })
     }
 
-    /// Returns the batches at each offset, of which the last may be cut off, or why they cannot be read.
-    pub(crate) fn fetch(&self, places: &[(Partition, u64)]) -> Vec<Result<Fetched, String>> {
+    /// Returns `bytes` of batches at each offset, of which the last may be cut off, or why they cannot be read.
+    pub(crate) fn fetch(&self, places: &[(Partition, u64)], bytes: i32) -> Vec<Result<Fetched, String>> {
         let start = |(at, offset): (Partition, u64)| {
             let (router, timeout) = (Arc::clone(&self.router), self.timeout);
             self.runtime.spawn(async move {
-                let fetched = fetch_one(&router, &at, offset as i64, timeout).await;
+                let fetched = fetch_one(&router, &at, offset as i64, bytes, timeout).await;
                 fetched.inspect_err(|_| router.forget_leaders(&at.topic))
             })
         };
@@ -58,6 +58,7 @@ async fn fetch_one(
     router: &Router,
     at: &Partition,
     offset: i64,
+    bytes: i32,
     timeout: Duration,
 ) -> Result<Fetched, String> {
     let leader = router.leaders(&[(&at.topic, at.index)]).await.pop();
@@ -67,13 +68,13 @@ async fn fetch_one(
     let partition = FetchPartition {
         partition: at.index,
         fetch_offset: offset,
-        partition_max_bytes: FETCH_BYTES,
+        partition_max_bytes: bytes,
         ..Default::default()
     };
     let request = FetchRequest {
         max_wait_ms: 500,
         min_bytes: 1,
-        max_bytes: FETCH_BYTES,
+        max_bytes: bytes,
         isolation_level: READ_COMMITTED,
         topics: vec![FetchTopic {
             topic: at.topic.clone(),

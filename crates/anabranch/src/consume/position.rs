@@ -146,7 +146,10 @@ fn existing(admin: &Admin, topic: &str) -> Outcome<Vec<i32>> {
     let mut described = admin.describe_topics(&[topic.to_owned()])?;
     match described.pop() {
         Some((_, Ok(found))) => Ok(found.partitions.iter().map(|one| one.partition).collect()),
-        Some((_, Err(error))) => Err(crate::topic::topic_failure(&error, topic, "read")),
+        Some((_, Err(error))) => {
+            let failure = crate::topic::topic_failure(&error, topic, "read");
+            Err(crate::ambiguous::hint_at_partition(failure, topic, " -p "))
+        }
         None => Err(Failure::failed(format!(
             "the response has nothing about topic \"{topic}\""
         ))),

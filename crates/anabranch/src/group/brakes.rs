@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anabranch_core::group::Brakes;
 use anabranch_server::admin::model::{GroupBrakes, GroupLimits, NewLimit};
-use anabranch_server::settings::parse_duration_ms;
 
 use crate::client::{AdminApi, AdminUrl, ConfigChange, ConfigOwner};
 use crate::failure::{Exit, Failure, Outcome};
@@ -22,7 +21,7 @@ pub(super) struct SuspendArgs {
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
     /// How long to wait until all members have stopped. The suspension stays in force afterwards.
-    #[arg(long, value_name = "TIME", default_value = "6m", value_parser = parse_duration_ms)]
+    #[arg(long, value_name = "TIME", default_value = "6m", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
 }
 

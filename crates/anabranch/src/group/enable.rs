@@ -1,10 +1,19 @@
-//! `anabranch group enable`: turn splitting on for a group, and declare what its application needs.
+//! `anabranch group enable`: turn splitting on for a group, and say what its application needs.
 
+mod order_change;
+mod records;
+
+use std::time::Duration;
+
+use anabranch_ordering::{OrderBy, SETTING};
 use serde::Serialize;
 
+use self::order_change::OrderChange;
+use self::records::GroupRecords;
 use super::connector;
 use super::signs::Signs;
-use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner};
+use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner, Connection};
+use crate::evidence::{OrderByArgs, RecordReport, stored_order_by};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format};
 use crate::{checklist, programs};
@@ -21,6 +30,14 @@ pub(super) struct Args {
     /// What the application needs of a partition. key: the order of each key, and nothing else. none: nothing, so even one key is spread over the members.
     #[arg(long, default_value = "key", value_parser = ["key", "none"])]
     order: String,
+    #[command(flatten)]
+    ordering: OrderByArgs,
+    /// Go on although no sampled record has the ordering key.
+    #[arg(long, requires = "order_by")]
+    force: bool,
+    /// If a partition is split by another order, wait so long for the new one to hold.
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::time::parse_duration_ms)]
+    wait: u64,
     /// Spread every partition evenly over the members before there is a backlog, and keep the split. Help then comes at once, but members always see slice offsets.
     #[arg(long)]
     standing: bool,
@@ -33,7 +50,7 @@ pub(super) struct Args {
     /// Confirm that you have checked a connector that is unknown, or safe only with certain settings.
     #[arg(long, requires = "connector")]
     vouch: bool,
-    /// Only show the safety checklist, and the signs against a split that the broker has seen in this group.
+    /// Only show the safety checklist, and the signs against a split in this group's members and records.
     #[arg(long)]
     dry_run: bool,
 }
@@ -44,6 +61,11 @@ struct Declaration<'a> {
     group: &'a str,
     mode: &'a str,
     order: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    order_by: Option<String>,
+    /// Only if the group may be split by another order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    order_change: Option<OrderChange>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     standing: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,25 +76,80 @@ struct Declaration<'a> {
     connector: Option<&'a str>,
     /// What is known of the connector, or of the programs that the client ids suggest.
     programs: Vec<String>,
-    /// Only in a dry run.
     #[serde(flatten)]
-    signs: Option<Signs>,
+    signs: Signs,
 }
 
-/// Stores mode and order in one request, and prints what they declare. A dry run stores nothing.
-pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) -> Outcome {
+/// Stores mode and order in one request, and prints what the operator vouches for. A dry run stores nothing.
+pub(super) fn run(
+    admin: &Admin,
+    connection: &Connection,
+    url: &AdminUrl,
+    args: &Args,
+    format: Format,
+) -> Outcome {
     let group = &args.group;
+    let given = args.ordering.setting()?;
+    let needs_order = args.order != "none";
+    if !needs_order && !given.is_empty() {
+        return Err(Failure::usage(
+            "--order none keeps no order, and --order-by keeps one; give one of them",
+        ));
+    }
     let programs = check_programs(admin, args)?;
-    let signs = if args.dry_run {
-        Some(Signs::read(admin, url, group)?)
+    let found = super::find(admin, group);
+    let before = admin
+        .configs_of(ConfigOwner::Group(group))
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    let stored = stored_order_by(&before);
+    let mut order_by = if needs_order {
+        stored.clone()
     } else {
-        store(admin, args)?;
-        None
+        OrderBy::default()
     };
+    let mut records = None;
+    if !given.is_empty() {
+        let read = records.insert(GroupRecords::read(admin, connection, &found, &given));
+        order_by = check_order_by(read, &given, connection, args)?;
+    }
+    if !args.dry_run {
+        store(
+            admin,
+            args,
+            (!given.is_empty() || order_by != stored).then_some(&order_by),
+        )?;
+    }
+    // Without an ordering key to try, the split does not wait for the sample.
+    let mut report = RecordReport::default();
+    if needs_order {
+        report = records
+            .unwrap_or_else(|| GroupRecords::read(admin, connection, &found, &order_by))
+            .report(&order_by);
+        report.signs.extend(dropped_entries(&stored, &order_by));
+    }
+    let signs = if args.dry_run {
+        Signs::read(admin, url, group, report)?
+    } else {
+        Signs::of_records(report)
+    };
+    let was_enabled = before
+        .iter()
+        .any(|one| one.name == "elastic.order" && one.value != "auto");
+    let may_be_split = match &found {
+        Ok(None) => false,
+        Ok(Some(found)) if crate::advise::has_moved(found) => true,
+        _ => was_enabled || !order_by.is_empty(),
+    };
+    let order_change = (needs_order && may_be_split && !args.dry_run)
+        .then(|| OrderChange::wait(url, group, Duration::from_millis(args.wait), format));
     let declaration = Declaration {
         group,
         mode: MODE,
         order: &args.order,
+        order_by: (!order_by.is_empty()).then(|| order_by.to_string()),
+        order_change,
         standing: args.standing,
         slices_max: args.slices_max,
         vouched_for: checklist::requirements(&args.order),
@@ -84,21 +161,54 @@ pub(super) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     if format == Format::Json {
         return output::print_json(&declaration);
     }
-    let lines = match &declaration.signs {
-        Some(signs) => declaration.dry_run_lines(signs),
-        None => declaration.stored_lines(),
+    let lines = if args.dry_run {
+        declaration.dry_run_lines()
+    } else {
+        declaration.stored_lines()
     };
     lines
         .iter()
         .try_for_each(|line| output::print(&output::line(line)))?;
     if args.dry_run {
         output::say("nothing was changed; leave out --dry-run to do it");
-    } else if matches!(super::find(admin, group), Ok(None)) {
+    } else if matches!(found, Ok(None)) {
         output::say(&format!(
             "there is no group \"{group}\" yet; these settings apply once there is"
         ));
     }
     Ok(())
+}
+
+/// Returns a sign for each stored ordering key that the new setting leaves without a successor.
+fn dropped_entries(stored: &OrderBy, new: &OrderBy) -> Vec<String> {
+    let is_covered = |topic| new.entries().any(|(other, _)| other.is_none() || other == topic);
+    let dropped = stored.entries().filter(|(topic, _)| !is_covered(*topic));
+    Vec::from_iter(dropped.map(|(topic, key)| {
+        format!(
+            "--order-by replaces all ordering keys, so {} is no longer ordered by {key}",
+            topic.unwrap_or("any other topic")
+        )
+    }))
+}
+
+/// Tries the ordering keys of the command line on the records, and returns them as they are to be stored.
+fn check_order_by(
+    records: &GroupRecords,
+    given: &OrderBy,
+    connection: &Connection,
+    args: &Args,
+) -> Outcome<OrderBy> {
+    let registry = connection.registry(args.ordering.schema_registry.as_deref())?;
+    let resolved = records.evidence.resolve(given, registry.as_ref())?;
+    match records.evidence.try_out(&resolved) {
+        Err(mut failure) if !args.force => {
+            let hint = failure.hint.take().unwrap_or_default();
+            Err(failure.hint(format!(
+                "{hint}. Nothing was changed; if later records will have it, add --force"
+            )))
+        }
+        _ => Ok(resolved),
+    }
 }
 
 /// Returns what is known of the group's program. Fails for a Kafka Connect sink that may not be enabled so.
@@ -142,16 +252,21 @@ fn check_programs(admin: &Admin, args: &Args) -> Outcome<Vec<String>> {
     }
 }
 
-fn store(admin: &Admin, args: &Args) -> Outcome {
+/// Stores the settings. An empty `order_by` removes the ordering key, and `None` leaves it.
+fn store(admin: &Admin, args: &Args, order_by: Option<&OrderBy>) -> Outcome {
     let group = &args.group;
     let mut settings = vec![("elastic.mode", MODE), ("elastic.order", args.order.as_str())];
     settings.extend(args.connector.as_deref().map(|class| (CONNECTOR_KEY, class)));
     let slices_max = args.slices_max.map(|most| most.to_string());
     settings.extend(slices_max.as_deref().map(|most| ("elastic.slices.max", most)));
     settings.extend(args.standing.then_some((STANDING_KEY, "true")));
-    let changes = Vec::from_iter(settings.into_iter().map(|(name, value)| ConfigChange {
+    let mut changes = Vec::from_iter(settings.into_iter().map(|(name, value)| ConfigChange {
         name: name.to_owned(),
         value: Some(value.to_owned()),
+    }));
+    changes.extend(order_by.map(|order_by| ConfigChange {
+        name: SETTING.to_owned(),
+        value: (!order_by.is_empty()).then(|| order_by.to_string()),
     }));
     admin
         .alter_configs_of(ConfigOwner::Group(group), &changes)?
@@ -167,9 +282,12 @@ impl Declaration<'_> {
             "Group {group} has elastic.mode={MODE} and elastic.order={order}. You have vouched that its application"
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
+        lines.extend(self.order_by_line());
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());
         lines.extend(self.slices_line());
+        lines.extend(self.signs.warning_lines());
+        lines.extend(self.order_change.iter().map(|change| change.text.clone()));
         lines.push(format!(
             "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
         ));
@@ -186,6 +304,13 @@ impl Declaration<'_> {
         ))
     }
 
+    fn order_by_line(&self) -> Option<String> {
+        let order_by = self.order_by.as_ref()?;
+        Some(format!(
+            "With {SETTING}={order_by}, \"key\" means that ordering key: records that differ in it keep no order, even if their own keys are equal."
+        ))
+    }
+
     fn standing_line(&self) -> Option<String> {
         self.standing.then(|| {
             format!(
@@ -196,16 +321,17 @@ impl Declaration<'_> {
         })
     }
 
-    fn dry_run_lines(&self, signs: &Signs) -> Vec<String> {
+    fn dry_run_lines(&self) -> Vec<String> {
         let Self { group, order, .. } = self;
         let mut lines = vec![format!(
             "Group {group} would get elastic.mode={MODE} and elastic.order={order}. Check that its application"
         )];
         lines.extend(checklist::numbered(&self.vouched_for));
+        lines.extend(self.order_by_line());
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());
         lines.extend(self.slices_line());
-        lines.extend(signs.lines());
+        lines.extend(self.signs.lines());
         lines.push(format!(
             "In staging, `anabranch group drill {}` puts most items to the test.",
             output::argument(group)

@@ -1,4 +1,4 @@
-//! Signs that a group's application does not pass the safety checklist, for `group enable --dry-run`.
+//! Signs that a group's application does not pass the safety checklist, for `group enable`.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,7 @@ use anabranch_server::admin::model::{Decision, Group, MemberState, Verdict};
 use serde::Serialize;
 
 use crate::client::{Admin, AdminUrl, Wanted};
+use crate::evidence::{KeyFigures, RecordReport, shortened};
 use crate::failure::{Exit, Outcome};
 use crate::names::with_names;
 
@@ -15,28 +16,38 @@ const ENABLE_HINT: &str = "; if the application needs only the order of each key
 /// So many of the group's latest decisions are searched.
 const DECISIONS_MAX: u32 = 200;
 
-/// So many signs are printed as text.
-const PRINTED_MAX: usize = 10;
-
 /// What speaks against enabling a group.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Signs {
-    /// Sentences without a full stop.
-    signs: Vec<String>,
+    /// Its signs include those of the topics' settings and of the members.
+    #[serde(flatten)]
+    report: RecordReport,
     /// Why the behaviour of the members is unknown; `None` if the broker has reported it.
     members_unchecked: Option<String>,
 }
 
 impl Signs {
-    /// Reads the signs in a group's topics by the Kafka protocol, and those in its members from the HTTP API.
-    pub(super) fn read(admin: &Admin, url: &AdminUrl, group: &str) -> Outcome<Self> {
-        let Some(description) = super::find(admin, group)? else {
-            return Ok(Self::default().unchecked("there is no such group yet"));
-        };
+    /// Takes only the signs in the records.
+    pub(super) fn of_records(report: RecordReport) -> Self {
+        Self {
+            report,
+            members_unchecked: Some("only a dry run checks them".to_owned()),
+        }
+    }
+
+    /// Adds the signs in a group's topics by the Kafka protocol, and those in its members from the HTTP API.
+    pub(super) fn read(admin: &Admin, url: &AdminUrl, group: &str, report: RecordReport) -> Outcome<Self> {
         let mut found = Self {
-            signs: crate::advise::topic_signs(admin, &description)?,
+            report,
             members_unchecked: None,
         };
+        let Some(description) = super::find(admin, group)? else {
+            return Ok(found.unchecked("there is no such group yet"));
+        };
+        found
+            .report
+            .signs
+            .extend(crate::advise::topic_signs(admin, &description)?);
         if admin.instance()?.is_none() {
             return Ok(found.unchecked("this broker is not Anabranch"));
         }
@@ -47,7 +58,7 @@ impl Signs {
             }
             Err(failure) => return Ok(found.unchecked(&failure.message)),
         };
-        found.signs.extend(member_signs(&seen, &decisions));
+        found.report.signs.extend(member_signs(&seen, &decisions));
         if seen.members.is_empty() {
             return Ok(found.unchecked("no member is connected to this broker"));
         }
@@ -61,22 +72,51 @@ impl Signs {
         }
     }
 
-    /// Returns the text that follows the checklist.
+    /// Returns the text that follows the checklist in a dry run.
     pub(super) fn lines(&self) -> Vec<String> {
-        let heading = if self.signs.is_empty() {
+        let heading = if self.report.signs.is_empty() {
             "The broker has seen no sign against a split. Most items show in no request, so check the code."
         } else {
             "The broker has seen these signs against a split. Check the code for each before you enable the group:"
         };
         let mut lines = vec![heading.to_owned()];
-        let printed = self.signs.iter().take(PRINTED_MAX);
-        lines.extend(printed.map(|sign| format!("   - {sign}")));
-        if self.signs.len() > PRINTED_MAX {
-            let more = self.signs.len() - PRINTED_MAX;
-            lines.push(format!("   - and {more} more; --format json has all"));
-        }
+        lines.extend(self.lists());
         if let Some(reason) = &self.members_unchecked {
             lines.push(format!("The behaviour of its members was not checked: {reason}."));
+        }
+        lines
+    }
+
+    /// Returns the text that follows the checklist once the group is enabled.
+    pub(super) fn warning_lines(&self) -> Vec<String> {
+        let heading =
+            "The group is enabled in spite of these signs against a split. Check the code for each now:";
+        let mut lines = Vec::from_iter((!self.report.signs.is_empty()).then(|| heading.to_owned()));
+        lines.extend(self.lists());
+        lines
+    }
+
+    fn lists(&self) -> Vec<String> {
+        let report = &self.report;
+        let item = |line: String| format!("   - {line}");
+        let mut lines = Vec::from_iter(shortened(report.signs.iter().cloned()).into_iter().map(item));
+        let figures = |all: &[KeyFigures]| shortened(all.iter().map(KeyFigures::line));
+        for (heading, items) in [
+            (
+                "The ordering key in a sample of the records:".to_owned(),
+                figures(&report.ordering_keys),
+            ),
+            (
+                format!("These fields {}:", RecordReport::PROPOSING),
+                figures(&report.proposals),
+            ),
+            (
+                "Not all records could be checked:".to_owned(),
+                shortened(report.records_unchecked.iter().cloned()),
+            ),
+        ] {
+            lines.extend((!items.is_empty()).then_some(heading));
+            lines.extend(items.into_iter().map(item));
         }
         lines
     }
@@ -182,11 +222,14 @@ mod tests {
     #[test]
     fn a_long_list_is_cut_and_unchecked_members_are_named() {
         let signs = Signs {
-            signs: Vec::from_iter((0..12).map(|number| format!("sign {number}"))),
+            report: RecordReport {
+                signs: Vec::from_iter((0..12).map(|number| format!("sign {number}"))),
+                ..RecordReport::default()
+            },
             members_unchecked: Some("no listener".to_owned()),
         };
         assert_eq!(
-            signs.lines()[PRINTED_MAX..],
+            signs.lines()[10..],
             [
                 "   - sign 9",
                 "   - and 2 more; --format json has all",

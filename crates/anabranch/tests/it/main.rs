@@ -46,6 +46,7 @@ mod serve;
 #[cfg(test)]
 mod settings;
 #[cfg(test)]
+mod signs;
 mod support;
 #[cfg(test)]
 mod switching_off;

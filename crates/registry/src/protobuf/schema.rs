@@ -73,6 +73,11 @@ impl ProtobufSchema {
         })
     }
 
+    /// Returns the message with a full name.
+    pub(crate) fn message(&self, name: &str) -> Option<MessageDescriptor> {
+        self.file.parent_pool().get_message_by_name(name)
+    }
+
     /// Returns the numbers of the fields that are shown with their default if a record lacks them.
     pub(super) fn fields_without_presence(&self, message: &MessageDescriptor) -> &[u32] {
         let numbers = self.fields_without_presence.get(message.full_name());

@@ -1,0 +1,66 @@
+//! A sample of whole records of each topic, and what it shows about the order that they need.
+//!
+//! ```text
+//! reading -> TopicSample -> keys: how a key or an ordering key spreads, and the schemas of keys
+//!                       '-> fields: headers and JSON fields that could be ordering keys
+//! ```
+
+mod fields;
+mod keys;
+mod reading;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use anabranch_ordering::{Missing, Part, Source};
+
+pub use keys::{KeySchemas, Spread};
+pub use reading::{FETCH_BYTES, Log, Survey};
+
+/// A record of the sample.
+#[derive(Clone, Debug, Default)]
+pub struct SurveyedRecord {
+    partition: i32,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl SurveyedRecord {
+    /// Returns its key or value.
+    pub fn part(&self, part: Part) -> Option<&[u8]> {
+        match part {
+            Part::Key => self.key.as_deref(),
+            Part::Value => self.value.as_deref(),
+        }
+    }
+
+    /// Returns the value of its last header with a name.
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        let (_, value) = self.headers.iter().rfind(|(own, _)| own == name.as_bytes())?;
+        value.as_deref()
+    }
+
+    /// Returns the bytes that the broker would hash for a source.
+    pub fn extract(&self, source: &Source) -> Result<Cow<'_, [u8]>, Missing> {
+        let bytes = match source {
+            Source::Header(name) => self.header(name),
+            Source::Json(part, _) | Source::Protobuf(part, _) => self.part(*part),
+            _ => self.part(Part::Key),
+        };
+        source.extract_from(bytes.ok_or(Missing::NoBytes)?)
+    }
+}
+
+/// The sample of one topic.
+#[derive(Debug, Default)]
+pub struct TopicSample {
+    /// Committed records, in no particular order.
+    pub records: Vec<SurveyedRecord>,
+    /// Why a read has failed, or why none was made.
+    pub error: Option<String>,
+    /// The lag of each sampled partition.
+    lags: BTreeMap<i32, u64>,
+}

@@ -1,0 +1,163 @@
+//! The signs in a group's records, and the trial of `--order-by`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::support::{Broker, Run};
+
+fn run(broker: &Broker, line: &str) -> Run {
+    broker.run(&Vec::from_iter(line.split(' ')))
+}
+
+/// Starts a broker whose group `g` has 200 records of the topic `rows` to read.
+fn broker_with(record: impl Fn(u8) -> Value) -> Broker {
+    let broker = Broker::start_with(&[]);
+    run(&broker, "topic create rows -p 1").expect(0);
+    let lines: String = (0..200).map(|number| format!("{}\n", record(number))).collect();
+    broker
+        .run_with(&["produce", "rows", "--input", "json"], lines.as_bytes())
+        .expect(0);
+    run(&broker, "group reset g --topic rows --to-earliest --execute").expect(0);
+    broker
+}
+
+fn keyless(number: u8) -> Value {
+    json!({"value": json!({"account": {"id": format!("secret-{}", number % 10)}, "n": number}).to_string()})
+}
+
+fn enable(broker: &Broker, flags: &str) -> Value {
+    run(broker, &format!("group enable g {flags} --format json"))
+        .expect(0)
+        .json()
+}
+
+#[track_caller]
+fn assert_fails(broker: &Broker, flags: &str, code: i32, words: &str) {
+    let failed = run(broker, &format!("group enable g --order-by {flags}")).expect(code);
+    assert!(failed.err.contains(words), "{}", failed.err);
+}
+
+/// Serves one schema under every id, and returns the URL.
+fn registry(kind: &str, schema: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let body = json!({"schemaType": kind, "schema": schema}).to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(20).flatten() {
+            BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .for_each(drop);
+            let length = body.len();
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+            )
+            .unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn three_commands_show_the_same_signs_and_no_value() {
+    let broker = broker_with(keyless);
+    let advise = |flags| {
+        run(&broker, &format!("advise g --watch 1s --format json {flags}"))
+            .expect(0)
+            .json()["groups"][0]
+            .take()
+    };
+    let dry = enable(&broker, "--dry-run");
+    let signs = dry["signs"].to_string();
+    assert!(
+        signs.contains("without a key (200 of 200") && signs.contains("one partition"),
+        "{dry}"
+    );
+    assert_eq!(dry["proposals"][0]["order_by"], "value:/account/id");
+    assert_eq!(dry["proposals"][0]["gain_max"], 10.0);
+    for other in [advise("--rate 1"), enable(&broker, "--order key")] {
+        assert_eq!(
+            [&other["signs"], &other["proposals"]],
+            [&dry["signs"], &dry["proposals"]]
+        );
+        assert!(other["order_by"].is_null() && !other.to_string().contains("secret"));
+    }
+    assert!(advise("--sample-bytes 0")["records_unchecked"][0].is_string());
+    let ordered = advise("--rate 1 --members 50 --order-by value:/account/id");
+    assert_eq!(ordered["estimates"][1]["split_ms"], 24_000, "{ordered}");
+}
+
+#[test]
+fn an_ordering_key_is_stored_only_if_a_record_has_it_or_by_force() {
+    let broker = broker_with(keyless);
+    assert_fails(&broker, "value:/id", 1, "They have value:/account/id, value:/n");
+    assert_fails(&broker, "value:/account --dry-run", 1, "an object");
+    assert_fails(&broker, "row=value:/n", 3, "no topic");
+    assert_fails(&broker, "account.id", 2, "not an ordering key");
+    assert_fails(&broker, "value:/n --order none", 2, "one of them");
+    assert!(enable(&broker, "--dry-run")["order_by"].is_null());
+    let forced = enable(&broker, "--order-by header:id --force");
+    assert_eq!(forced["ordering_keys"][0]["missing_records"], 200);
+    let stored = enable(&broker, "--order-by value:/account/id");
+    assert!(!stored["signs"].to_string().contains("without a key"), "{stored}");
+    assert_eq!(stored["order_change"]["holds"], true, "{stored}");
+    assert_eq!(enable(&broker, "--order key")["order_by"], "value:/account/id");
+    enable(&broker, "--order none");
+    assert!(enable(&broker, "--dry-run")["order_by"].is_null());
+}
+
+#[test]
+fn protobuf_names_become_numbers_and_avro_fields_are_rejected() {
+    let broker = broker_with(
+        |number| json!({"value_base64": STANDARD.encode([0, 0, 0, 0, 1, 0, 18, 2, 24, number % 10 + 1])}),
+    );
+    let schema =
+        "syntax = 'proto3'; message Row { Account account = 2; } message Account { int32 own_id = 3; }";
+    let protobuf = format!("--schema-registry {}", registry("PROTOBUF", schema));
+    let resolved = enable(
+        &broker,
+        &format!("--dry-run --order-by rows=value:/account/ownId {protobuf}"),
+    );
+    assert_eq!(resolved["order_by"], "rows=value:#2.3");
+    assert_eq!(resolved["ordering_keys"][0]["distinct_values"], 10);
+    assert_fails(
+        &broker,
+        &format!("value:/account/id {protobuf}"),
+        1,
+        "only own_id",
+    );
+    assert_fails(&broker, "value:/account/own_id", 1, "--schema-registry");
+    for path in ["value:/id", "value:#2.3"] {
+        let flags = format!(
+            "{path} --force --schema-registry {}",
+            registry("AVRO", "\"bytes\"")
+        );
+        assert_fails(&broker, &flags, 1, "header:NAME");
+    }
+}
+
+#[test]
+fn a_partition_may_be_named_as_it_is_printed() {
+    let broker = broker_with(keyless);
+    let found = run(&broker, "group history g rows-0 --key 7").expect(0);
+    assert!(
+        found.err.contains("taken as rows:0") && found.text().contains("UTF-8"),
+        "{}",
+        found.err
+    );
+    let reset = run(&broker, "group reset g --topic rows-0 --to-latest").expect(3);
+    assert!(reset.err.contains("write rows:0"), "{}", reset.err);
+    run(&broker, "topic create rows-0 -p 1").expect(0);
+    assert_eq!(
+        run(&broker, "group history g rows-0 --key 7 --format json")
+            .expect(0)
+            .json()["topic"],
+        "rows-0"
+    );
+}
