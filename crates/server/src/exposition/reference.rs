@@ -28,6 +28,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Share groups",
     "Dead letters of consumer groups",
     "Lost records",
+    "Retention",
     "Transactions",
     "Upstream mode",
 ];
