@@ -100,6 +100,11 @@ pub trait Disk: Send + Sync {
     /// Creates a file, or empties an existing one.
     fn create(&self, path: &Path, access: Access) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// Creates a file that only its owner may open, in place of any of that name.
+    fn create_private(&self, path: &Path, access: Access) -> io::Result<Arc<dyn DiskFile>> {
+        self.create(path, access)
+    }
+
     /// Creates a folder and the ones above it, where missing.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 

@@ -200,7 +200,7 @@ impl Spill {
         if let Some(file) = current.filter(|file| file.bytes.load(Ordering::Relaxed) < bytes_max) {
             return Ok(file);
         }
-        let file = self.disk.create(&self.path, Access::Write)?;
+        let file = self.disk.create_private(&self.path, Access::Write)?;
         self.disk.remove(&self.path)?;
         let file = Arc::new(SpillFile {
             file,

@@ -271,3 +271,17 @@ fn a_burst_of_several_groups_is_committed_without_a_further_append() {
     }
     assert!(store.wait_committed(Lsn(200)));
 }
+
+#[test]
+fn a_private_file_replaces_one_that_others_could_read() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("spill.tmp");
+    std::fs::write(&path, "left by a crash").unwrap();
+    disk()
+        .create_private(&path, anabranch_store::Access::Write)
+        .unwrap();
+    let found = std::fs::metadata(path).unwrap();
+    assert_eq!((found.permissions().mode() & 0o777, found.len()), (0o600, 0));
+}

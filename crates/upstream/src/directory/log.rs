@@ -51,6 +51,8 @@ pub(super) struct Reader {
     is_trimmed: bool,
     /// Writes are missing, so only the table's version is right until a snapshot counts.
     pub(super) needs_snapshot: bool,
+    /// Whether any record was of a write on a version above 0.
+    has_later_write: bool,
     /// The first offset and the payload so far of each write on the present version, by node and checksum.
     open: BTreeMap<u64, (i64, Vec<u8>)>,
     /// The first offset and the size of the latest snapshot.
@@ -75,6 +77,12 @@ impl Reader {
         self.snapshot.map(|(offset, _)| offset)
     }
 
+    /// Returns whether the partition can be the one that a state topic was retired for. That has a void record from before
+    /// the retirement, and no write on a table that it lacks.
+    pub(super) fn is_original(&self) -> bool {
+        self.table.version > 0 || (self.next_offset > 0 && !self.has_later_write)
+    }
+
     pub(super) fn is_snapshot_due(&self, after_bytes: usize) -> bool {
         self.bytes_since_snapshot >= after_bytes.max(4 * self.snapshot.map_or(0, |(_, bytes)| bytes))
     }
@@ -97,6 +105,7 @@ impl Reader {
         let flags = rest.try_get_u8().map_err(short)?;
         let mut number = || rest.try_get_u64().map_err(short);
         let (base, write, at) = (number()?, number()?, number()?);
+        self.has_later_write |= base > 0;
         // A write that is ahead shows that the version came from a void write, or that there was none.
         if self.is_trimmed && base > self.table.version {
             self.table.version = base;

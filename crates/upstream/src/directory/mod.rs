@@ -102,7 +102,8 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Creates the topic unless it exists, and checks that this node may write and read it.
+    /// Creates the topic unless it exists, and checks that this node may write and read it. The void record allows the
+    /// import of the state topic, so that must not be retired yet.
     pub(crate) async fn prepare(settings: &Settings) -> Result<(), Error> {
         let cluster = Arc::clone(&settings.cluster);
         let topic = topic_spec(&settings.deployment).find_or_create(&cluster).await?;
@@ -141,6 +142,11 @@ impl Directory {
         });
         directory.read_all().await?;
         Ok(Some(directory))
+    }
+
+    /// Returns whether the topic has a table, or was [prepared](Self::prepare) and never had one. Waits for the reader.
+    pub(crate) async fn is_original(&self) -> bool {
+        self.reader.lock().await.is_original()
     }
 
     async fn read_all(&self) -> Result<(), Error> {
@@ -466,7 +472,7 @@ pub async fn verify(settings: &Settings) -> Result<bool, Error> {
 /// Returns what an operator must do about a deployment that has lost its directory.
 pub(crate) fn deleted(settings: &Settings) -> String {
     format!(
-        "the state of this deployment was in the topic {}, which is gone. Stop all nodes and delete {} too; groups then continue from their offsets in Kafka",
+        "the state of this deployment was in the topic {}, which is gone, or was replaced by an empty topic or a copy. Stop all nodes and delete both it and {}; groups then continue from their offsets in Kafka, without their settings",
         topic_name(&settings.deployment),
         settings.state_topic
     )

@@ -58,6 +58,10 @@ const RETRY: Duration = Duration::from_millis(100);
 pub(crate) const NO_SNAPSHOT: &str = "records were deleted, and left it without a snapshot. Kafka does that if no node runs for longer \
     than the topic's retention.ms; then stop all nodes, and delete the deployment's .state and .shards topics";
 
+/// Why a partition whose records have other offsets than they were written at cannot be used.
+const COPIED: &str = "it is a copy with other offsets, as a mirror makes it. Exclude the deployment's .state and .shards topics from \
+    mirroring, and delete the copies";
+
 /// Why the journal cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -156,6 +160,9 @@ impl<M: Medium> Follower<M> {
     }
 
     fn check_snapshot(&self) -> Result<(), Error> {
+        if self.sequence.has_foreign_snapshot && self.contents.is_unwritten() && !self.is_void {
+            return Err(self.partition.corrupt(COPIED));
+        }
         if self.sequence.is_complete() || self.is_void {
             return Ok(());
         }

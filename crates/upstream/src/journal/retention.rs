@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anabranch_wire::ErrorCode;
 use tokio::sync::watch;
 
 use super::topic_settings::{Retention, corrections, setting_list, settings};
@@ -10,6 +11,9 @@ use crate::kafka::unless;
 use crate::topics::{self, Configs};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The pause before each lookup of a topic that may have been deleted.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What Kafka was last seen to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +39,24 @@ impl Partition {
             .runtime
             .detach(async move { unless(sender.closed(), partition.report(&sender, warns)).await });
         receiver
+    }
+
+    /// Resolves when Kafka has twice in a row reported the topic missing, or replaced by another of its name.
+    pub(crate) async fn deleted(&self) {
+        let mut reports = 0;
+        while reports < 2 {
+            self.cluster.runtime.wait(LOOKUP_INTERVAL).await;
+            let described = self
+                .cluster
+                .describe(std::slice::from_ref(&self.topic.name))
+                .await;
+            let found = described.ok().and_then(|mut response| response.topics.pop());
+            let is_deleted = found.is_some_and(|topic| match crate::error_code(topic.error_code) {
+                ErrorCode::None => topic.topic_id != self.topic.id,
+                error => error == ErrorCode::UnknownTopicOrPartition,
+            });
+            reports = if is_deleted { reports + 1 } else { 0 };
+        }
     }
 
     async fn report(&self, sender: &watch::Sender<Kept>, warns: bool) {

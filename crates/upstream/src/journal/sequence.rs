@@ -32,6 +32,8 @@ pub(super) struct Sequence {
     start: i64,
     base: Base,
     is_retired: bool,
+    /// Whether a snapshot names a claim that the partition has never had.
+    pub(super) has_foreign_snapshot: bool,
 }
 
 impl Sequence {
@@ -43,6 +45,7 @@ impl Sequence {
             start: offset,
             base: if offset > 0 { Base::Missing } else { Base::Complete },
             is_retired: false,
+            has_foreign_snapshot: false,
         }
     }
 
@@ -81,6 +84,10 @@ impl Sequence {
                 if self.term == Some(part.term) && self.next_sequence == part.sequence =>
             {
                 self.next_sequence += 1;
+            }
+            Some(Record::Part(part)) if part.kind == Kind::Snapshot && self.term.is_none() => {
+                self.has_foreign_snapshot = true;
+                return Ok(None);
             }
             _ => return Ok(None),
         }

@@ -58,7 +58,8 @@ pub(super) struct Spill {
 impl Spill {
     pub(super) fn open(directory: &Path, capacity: u64) -> std::io::Result<Self> {
         Ok(Self {
-            file: tempfile::tempfile_in(directory)?,
+            // `tempfile_in` would leave the mode to the umask. This file has 0600, and loses its name at once.
+            file: tempfile::NamedTempFile::new_in(directory)?.into_file(),
             capacity,
             index: Mutex::default(),
         })

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::node::Node;
 use tokio::time::Instant;
 
 use super::spread::Location;
@@ -45,6 +46,12 @@ impl EmptyGroup {
             asked_at: None,
         }
     }
+
+    fn is_reported(&self, node: &Node, id: &str, now: Instant) -> bool {
+        let empty_ms = (now - self.left_at).as_millis() as u64;
+        node.groups().has_members(id)
+            || node.reports_empty_group(id, self.offsets.keys().map(|key| key.0), empty_ms)
+    }
 }
 
 /// Copies the offsets of a group without members. Call it before its cursors are dropped.
@@ -72,7 +79,9 @@ pub(super) fn remember(shard: &Shard<impl Host>, group: &str) {
 
 /// Returns the copied offsets by group. A cursor that the engine has for the same partition is newer.
 pub fn offsets(shard: &Shard<impl Host>) -> Vec<(String, Arc<Offsets>)> {
-    let all = lock(&shard.empty_groups.0).clone();
+    let mut all = lock(&shard.empty_groups.0).clone();
+    let now = shard.now();
+    shard.read(|node| all.retain(|id, entry| entry.is_reported(node, id, now)));
     all.into_iter()
         .filter(|(id, entry)| !entry.offsets.is_empty() && !is_elsewhere(shard, id))
         .map(|(id, entry)| (id, entry.offsets))
@@ -85,6 +94,7 @@ pub async fn watch(shard: Shard<impl Host>) {
         shard.runtime.wait(ROUND_INTERVAL).await;
         review(&shard);
         let mut due = Vec::from_iter(lock(&shard.empty_groups.0).clone());
+        shard.read(|node| due.retain(|(id, entry)| entry.is_reported(node, id, shard.now())));
         due.sort_by_key(|(_, entry)| entry.asked_at);
         for (group, before) in due.into_iter().take(ROUND_GROUPS_MAX) {
             let asked = ask_kafka(&shard, &group).await;
@@ -121,7 +131,9 @@ fn review(shard: &Shard<impl Host>) {
                     .keys()
                     .any(|key| groups.cursor_of(id, *key).is_none())
             } else {
-                !entry.offsets.is_empty() || groups.groups().contains_key(id)
+                // While the engine has the group, a removed entry would be added again.
+                groups.groups().contains_key(id)
+                    || (!entry.offsets.is_empty() && entry.is_reported(node, id, shard.now()))
             };
             is_needed && !is_elsewhere(shard, id)
         });

@@ -191,14 +191,14 @@ pub(super) async fn write(
         });
         let sent = (runtime.now(), runtime.wall());
         bytes += payload.len() + RECORD_OVERHEAD_BYTES;
-        append(runtime, &view, &mut writer, Kind::Entries, payload).await?;
+        append(&shard, &view, &mut writer, Kind::Entries, payload).await?;
         if std::mem::replace(&mut format, writer.data_format) < format {
             super::data_format::adopt(&shard, format);
         }
         lease.renewal.send_replace(Some(Renewal { upto, sent }));
         host.committed(upto);
         if is_last {
-            return append(runtime, &view, &mut writer, Kind::Release, Vec::new()).await;
+            return append(&shard, &view, &mut writer, Kind::Release, Vec::new()).await;
         }
         if is_due {
             let snapshot = loop {
@@ -213,7 +213,7 @@ pub(super) async fn write(
             if kept.retention.bytes.is_some_and(|limit| limit < needed) {
                 tracing::warn!("Kafka may delete state; raise retention.bytes of {topic} above {needed}");
             }
-            append(runtime, &view, &mut writer, Kind::Snapshot, snapshot).await?;
+            append(&shard, &view, &mut writer, Kind::Snapshot, snapshot).await?;
         }
         while queue.last() == upto {
             tokio::select! {
@@ -227,12 +227,13 @@ pub(super) async fn write(
 }
 
 async fn append(
-    runtime: &Runtime,
+    shard: &super::ShardState,
     view: &watch::Receiver<View>,
     writer: &mut Writer,
     kind: Kind,
     payload: Vec<u8>,
 ) -> Result<(), String> {
+    let runtime = &shard.runtime;
     let is_confirmed = || {
         view.borrow()
             .confirmed_at
@@ -247,7 +248,16 @@ async fn append(
             runtime.wait(RENEWAL).await;
         }
     };
-    match unless(abandoned, writer.append(kind, payload.into())).await {
+    let partition = writer.partition().clone();
+    let written = tokio::select! {
+        biased;
+        written = unless(abandoned, writer.append(kind, payload.into())) => written,
+        // A directory watches its topic itself.
+        () = partition.deleted(), if shard.tenure().is_none() => {
+            return Err(format!("the topic {} was deleted", partition.topic.name));
+        }
+    };
+    match written {
         Some(Err(Error::Request(failure))) => Err(format!("the state topic cannot be written: {failure}")),
         Some(written) => written.map_err(|error| error.to_string()),
         None => Err(format!(

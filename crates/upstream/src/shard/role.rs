@@ -27,10 +27,10 @@ use super::{
 };
 use crate::Failure;
 use crate::directory::Profile;
-use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
+use crate::journal::{Contents, Error, Follower, Kind, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
 use crate::logs::{Logs, Sizes};
-use crate::nodes::{self, View};
+use crate::nodes::{self, SESSION, View};
 
 /// The pause after a failed attempt to take over.
 pub(super) const RETRY: Duration = Duration::from_millis(250);
@@ -109,6 +109,8 @@ struct Supervisor<'a, D> {
     has_followed: bool,
     /// The other node that the view last showed as the owner.
     former_owner: Option<nodes::Node>,
+    /// The state of an owner whose writes failed, until the journal proves to exist still.
+    last_state: Option<Contents>,
 }
 
 /// Runs a shard until `stop` is true.
@@ -151,6 +153,7 @@ pub(super) async fn supervise(
         read_at: runtime.now(),
         has_followed: false,
         former_owner: None,
+        last_state: None,
     };
     loop {
         let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
@@ -212,9 +215,10 @@ impl<D: Driver> Supervisor<'_, D> {
 
     async fn follow(&mut self, mut follower: Follower) -> Next<D> {
         let is_seated = self.seat.is_some();
+        self.last_state.take_if(|_| !follower.contents().is_unwritten());
         if !is_seated {
             self.driver
-                .stand_by(Some(follower.contents()))
+                .stand_by(self.last_state.as_ref().or(Some(follower.contents())))
                 .map_err(Error::Unusable)?;
         }
         let Settings { index, node_id, .. } = self.settings;
@@ -249,14 +253,47 @@ impl<D: Driver> Supervisor<'_, D> {
             session_grace::after(&self.runtime, before, self.former_owner.as_ref()).await
         };
         let view = self.view.borrow().clone();
-        let format = match self.seat {
-            Some(_) => before.data_format(),
-            None => data_format::for_claim(&self.settings, before, &view).await?,
+        let format = match (&self.seat, &self.last_state) {
+            (Some(_), _) => before.data_format(),
+            (None, Some(last)) => last.data_format(),
+            (None, None) => data_format::for_claim(&self.settings, before, &view).await?,
         };
         match follower.claim_at(self.settings.node_id, format).await {
-            Ok(writer) => Ok(Role::Recovering(follower.contents().clone(), writer, grace_ms)),
+            Ok(mut writer) => {
+                let mut journal = follower.contents().clone();
+                self.restore(&mut journal, &mut writer).await?;
+                Ok(Role::Recovering(journal, writer, grace_ms))
+            }
             Err(error) => self.retry(follower, error).await,
         }
+    }
+
+    /// Copies the state of an owner that cannot write, unless another node may have a later one.
+    fn keep_state(&mut self, shard: &Shard<D::Host>) {
+        let recently = self.runtime.now().checked_sub(2 * SESSION);
+        if self.seat.is_none() && recently.is_some_and(|at| shard.lease.was_sole_owner(at)) {
+            let last = self.last_state.insert(Contents::default());
+            last.snapshot = Some(shard.read(Node::snapshot).into());
+            last.raise_data_format(shard.read(Node::data_format));
+        }
+    }
+
+    /// Begins a journal that replaces a deleted one with the state that this node has kept.
+    async fn restore(&mut self, journal: &mut Contents, writer: &mut Writer) -> Result<(), Error> {
+        if journal.is_unwritten()
+            && let Some(snapshot) = self.last_state.as_ref().and_then(|last| last.snapshot.clone())
+        {
+            let written = self
+                .runtime
+                .within(PATIENCE, writer.append(Kind::Snapshot, snapshot.clone()))
+                .await;
+            written.ok_or(Failure::Rejected(ErrorCode::RequestTimedOut))??;
+            journal.snapshot = Some(snapshot);
+            let topic = &self.settings.state_topic;
+            tracing::warn!("the topic {topic} was deleted; this node has written its state to a new one");
+        }
+        self.last_state = None;
+        Ok(())
     }
 
     /// Continues as a standby after a failed read or claim, unless the journal must be opened again.
@@ -357,7 +394,13 @@ impl<D: Driver> Supervisor<'_, D> {
             |view: &View| !is_seated && view.placement.owner(index).is_some_and(|one| one.id != node_id);
         let why = tokio::select! {
             biased;
-            ended = &mut owner.writer => ended.ok().and_then(Result::err).unwrap_or("its writer has failed".into()),
+            ended = &mut owner.writer => match ended {
+                Ok(Err(why)) => {
+                    self.keep_state(&owner.shard);
+                    why
+                }
+                _ => "its writer has failed".to_owned(),
+            },
             _ = &mut owner.fetcher => "the task that reads from Kafka has failed".to_owned(),
             why = owner.shard.host.failed() => why,
             true = async { self.view.wait_for(is_moved).await.is_ok() } => return Role::Draining(owner),

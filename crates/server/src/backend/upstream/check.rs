@@ -165,7 +165,8 @@ async fn read_state(
     };
     if !has_shards_topic || !directory::verify(&settings).await? {
         for shard in 0..upstream.shards {
-            Follower::open(Arc::clone(cluster), state.clone(), shard).await?;
+            let journal = Follower::open(Arc::clone(cluster), state.clone(), shard).await?;
+            shard::spread::check_successor(&settings, journal.contents()).await?;
         }
     }
     shard::data_format::stored(&settings, state).await

@@ -16,6 +16,7 @@ mod requests;
 mod restrictions;
 pub(crate) mod spread;
 mod start;
+mod state_topics;
 mod truncation;
 mod writes;
 

@@ -12,6 +12,7 @@
 //! | file | what it owns |
 //! |---|---|
 //! | here | the way from one owner with standbys to a shard on every node |
+//! | `import` | moving the state from the state topic to the directory, once |
 //! | `tenure`, `stay` | what an owner may serve; ending the requests and tasks of a group that leaves |
 //! | `requests` | placing the topics and groups that clients name |
 //! | `upkeep`, `traffic` | keeping the table true; measuring the topics |
@@ -23,6 +24,7 @@
 
 mod departures;
 mod fitness;
+mod import;
 mod moves;
 mod requests;
 mod settings;
@@ -38,9 +40,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_core::node::Options;
 use tokio::sync::watch;
 
+pub use import::check_successor;
 pub(super) use requests::admit_early;
 pub use requests::{admit, gather, moved_during, place_topics};
 pub use settings::{publish_settings, refresh_settings};
@@ -51,10 +53,10 @@ pub use tenure::{Location, Tenure};
 pub(super) use upkeep::start;
 
 use super::role::{self, PATIENCE, RETRY};
-use super::{Driver, Settings, data_format, replay};
-use crate::directory::table::{Bundle, Change, Phase, ShardEntry, Table, Transfer};
+use super::{Driver, Settings};
+use crate::directory::table::{Change, Phase, ShardEntry, Table};
 use crate::directory::{self, Directory, rules};
-use crate::journal::{Contents, Error, Follower, Medium, Partition, StateTopic};
+use crate::journal::{Contents, Error, Medium, Partition, StateTopic};
 use crate::kafka::unless;
 use crate::nodes::View;
 
@@ -257,7 +259,7 @@ async fn await_spreading(
             );
         }
         if is_due && !has_topic && failed_at.is_none_or(|at| runtime.now() >= at + CREATE_INTERVAL) {
-            match persist(settings, || Directory::prepare(settings)).await {
+            match persist(settings, || import::prepare(settings)).await {
                 // The view may have changed meanwhile.
                 Ok(()) => has_topic = true,
                 Err(why) if failed_at.replace(runtime.now()).is_none() => {
@@ -272,68 +274,6 @@ async fn await_spreading(
         }
     }
     std::future::pending::<()>().await;
-}
-
-/// Retires the state topic, and writes the first table, with all state on its way to this node's shard.
-async fn found(directory: &Directory) -> Result<(), String> {
-    let settings = &directory.settings;
-    let retire = || async {
-        let topic = StateTopic::find_or_create(&settings.cluster, &settings.state_topic, 1).await?;
-        let mut journal = Follower::open(Arc::clone(&settings.cluster), topic, 0).await?;
-        if journal.contents().is_retired {
-            // The former owner has the clients, so it goes first.
-            directory.runtime.wait(8 * RETRY).await;
-        }
-        journal.retire().await.map(|()| journal.contents().clone())
-    };
-    let journal = persist(settings, retire).await?;
-    let grace_ms = super::session_grace::after(&directory.runtime, &journal, None).await;
-    let changes = {
-        let state = replay(settings, Options::default(), &journal)?;
-        let node = state.node();
-        let bundle = Bundle {
-            topics: node.topics().map(|topic| topic.name.clone()).collect(),
-            groups: node.stored_group_ids(),
-        };
-        let parcel = Arc::new(node.parcel(&bundle.topics, &bundle.groups));
-        let mut changes = Table::default().send(
-            (0, 0),
-            Transfer {
-                to: 0,
-                bundle,
-                grace_ms,
-                parcel,
-            },
-        );
-        changes.extend(rules::take_shard(
-            &Table::default(),
-            settings.node_id,
-            &BTreeSet::new(),
-            directory.shards(),
-        ));
-        changes.extend(
-            node.shared_settings()
-                .into_iter()
-                .map(|(key, value)| Change::Setting(key, Some(value))),
-        );
-        let format = data_format::of_deployment(&journal, &directory.view.borrow());
-        changes.extend(Table::default().finalize(format));
-        changes
-    };
-    tracing::info!(
-        "the state moves to {}, and all nodes share the work",
-        directory::topic_name(&settings.deployment)
-    );
-    directory
-        .update(|table| {
-            if table.version == 0 {
-                changes.clone()
-            } else {
-                Vec::new()
-            }
-        })
-        .await;
-    Ok(())
 }
 
 /// Waits until Kafka confirms this node's view again.
@@ -351,9 +291,12 @@ async fn confirm_view(directory: &Directory) {
 /// Returns this node's shard, and takes one if it has none.
 async fn take_shard(directory: &Directory) -> Result<u16, String> {
     let (node, mut has_warned) = (directory.settings.node_id, false);
-    unless(directory.wait_for(|table| table.version > 0), found(directory))
-        .await
-        .transpose()?;
+    unless(
+        directory.wait_for(|table| table.version > 0),
+        import::found(directory),
+    )
+    .await
+    .transpose()?;
     loop {
         if let Some(shard) = directory.table().shard_at(node) {
             return Ok(shard);
