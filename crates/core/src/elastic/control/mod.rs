@@ -182,6 +182,7 @@ impl Control {
     /// Updates the times that a snapshot shows to have started or ended, and drops what is kept about deleted
     /// topics and about entries that have left the decision log.
     pub(crate) fn observe(&mut self, group: GroupView<'_>, ownership: &Ownership, snapshot: &Snapshot) {
+        let log = group.model.decisions().get(group.id);
         let since = |before: Option<u64>, is_so: bool| is_so.then(|| before.unwrap_or(snapshot.now.mono_ms));
         for (id, topic) in &snapshot.topics {
             for (partition, view) in &topic.partitions {
@@ -190,7 +191,7 @@ impl Control {
                     // A merge in a stream could separate records of co-partitioned topics that a member joins.
                     let is_alone = || ownership.siblings().of(group.id, tp).len() == 1;
                     let is_quiet = view.remaining() == 0
-                        || (is_alone() && snapshot.one_member_suffices(tp, &topic.settings, split));
+                        || (is_alone() && snapshot.one_member_suffices(tp, &topic.settings, split, log));
                     let times = self.splits.get_or_default(group.id, tp);
                     times.quiet_since_ms = since(times.quiet_since_ms, is_quiet);
                     times.unowned_since_ms = since(times.unowned_since_ms, split.has_loose());
@@ -200,7 +201,6 @@ impl Control {
                 }
             }
         }
-        let log = group.model.decisions().get(group.id);
         let oldest = log.and_then(|log| log.entries().next()).map(|(number, _)| number);
         let state = self.group_mut(group.id);
         state.revocations.observe(snapshot);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use anabranch_wire::slot::SLOTS;
 
 use super::counts::SlotCounts;
+use super::log::DecisionLog;
 use super::settings::ElasticSettings;
 use super::snapshot::{
     DividedView, MemberState, MemberView, PartitionView, Progress, Reading, ShareView, Snapshot,
@@ -298,8 +299,10 @@ impl Snapshot {
         tp: TopicPartition,
         settings: &ElasticSettings,
         split: &DividedView,
+        log: Option<&DecisionLog>,
     ) -> bool {
-        let Some(usual_s) = self.usual_record_s() else {
+        // Speeds are lost when the broker or the members restart, and only a backlog would show them again.
+        let Some(usual_s) = self.usual_record_s().or_else(|| log?.record_s(tp)) else {
             return false;
         };
         let steady_per_s = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min) as f64 / 60.0;

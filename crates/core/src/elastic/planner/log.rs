@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::decision::{Decision, Refusal, WhyNot};
 use super::inputs::{DivideInputs, Inputs};
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::group::model::TopicPartition;
 
 /// Format version of a log in a snapshot; the first did not say what became of decisions.
 const VERSION: u64 = 2;
@@ -193,6 +194,24 @@ impl DecisionLog {
     /// The entries, oldest first, with their numbers.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
         self.entries.iter().map(|kept| (kept.number, &kept.entry))
+    }
+
+    /// Returns the seconds that a record took the slowest holder of a partition, by the latest entry that has measured one.
+    pub(in crate::elastic) fn record_s(&self, tp: TopicPartition) -> Option<f64> {
+        self.entries().rev().find_map(|(_, entry)| {
+            let inputs = match entry {
+                Entry::Decided(decision) => &decision.inputs,
+                Entry::Refused { refusal, .. } => &refusal.inputs,
+            };
+            let Inputs::Divide(inputs) = inputs else {
+                return None;
+            };
+            let holders = inputs
+                .candidates
+                .iter()
+                .filter(|holder| (holder.of.topic, holder.of.partition) == tp);
+            Some(holders.filter_map(|holder| holder.record_us).max()? as f64 / 1e6)
+        })
     }
 
     /// The entry of this number, unless it is forgotten.

@@ -135,3 +135,39 @@ fn slices_merge_under_a_stream_that_one_member_has_time_for() {
     assert!(merges_under_a_stream(3));
     assert!(!merges_under_a_stream(12));
 }
+
+/// As [`merges_under_a_stream`], but the broker restarts between the backlog and the stream.
+fn merges_after_a_restart(rate: Offset) -> bool {
+    let mut world = World::revoking(&["a", "b"], 700);
+    world.bench.topics.elastic.watchdog_fetch_ms = 600_000;
+    for second in 1..=30 {
+        if world.kinds().is_empty() {
+            world.commit_at("a", 100 + 10 * second);
+            world.live(1);
+        }
+    }
+    world.live(3);
+    assert_eq!(world.kinds(), ["split"]);
+    for second in 0..100 {
+        if second == 45 {
+            world.restart();
+            world.recall(&[]);
+            world.beat();
+            world.bench.topics.elastic.merge_delay_ms = 15_000;
+        }
+        for member in ["a", "b"] {
+            world.work(member, 10);
+        }
+        world.produce(if second < 45 { 0 } else { rate });
+        world.live(1);
+        if world.kinds().contains(&"fold") {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn slices_merge_by_the_speed_that_was_measured_before_a_restart() {
+    assert_eq!([3, 12].map(merges_after_a_restart), [true, false]);
+}
