@@ -68,3 +68,26 @@ async fn finalizing_reaches_standbys_and_other_fixed_shards_and_outlasts_a_trim(
     until(async || kafka.client().await.fetch(STATE, 1, 1, 0).await.error_code != 0).await;
     assert_eq!(journal(&kafka, 1).await.contents().data_format(), 8);
 }
+
+#[tokio::test]
+async fn only_what_an_older_release_would_not_honour_waits_for_the_finalization() {
+    let kafka = upgraded().await;
+    let node = node(&kafka).await;
+    for is_finalized in [false, true] {
+        for (name, value, is_gated) in [
+            ("elastic.order.by", "header:account", true),
+            ("elastic.order.by", "", false),
+            ("elastic.suspended", "true", true),
+            ("elastic.suspended", "false", false),
+            ("elastic.rate.records.per.second", "5", true),
+        ] {
+            let request = request::set_config(32, "g", name, value);
+            let result = client(&node).await.call(1, &request).await.responses.remove(0);
+            let message = result.error_message.unwrap_or_default();
+            let is_rejected = is_gated && !is_finalized;
+            assert_eq!(result.error_code != 0, is_rejected, "{name}={value}: {message}");
+            assert_eq!(message.contains("`anabranch cluster finalize`"), is_rejected);
+        }
+        finalize(&node).await;
+    }
+}
