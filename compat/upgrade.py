@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Replaces three nodes of an older release one at a time beside split groups, and checks every record."""
+"""Upgrades, rolls back, upgrades again and finalizes beside split groups, and checks every record."""
 
 import argparse
 import contextlib
+import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -13,10 +15,12 @@ from pathlib import Path
 from runner import clients, direct, setup
 from runner.context import Context, Pool
 from runner.errors import Failure
+from runner.node import PORTS
 from runner.outages import Site
 from runner.rounds import RECOVERY_SECONDS, SESSION_MS, longest_pause
 from runner.scenarios.registry import check
-from runner.workers import now_us
+from runner.target import Anabranch
+from runner.workers import Workers, now_us
 
 ROOT = Path(__file__).resolve().parent.parent
 # The client and its options, by the group's protocol.
@@ -28,16 +32,25 @@ GROUPS = {
 MEMBERS = ("first", "second", "third")
 # The members need a minute for so many records.
 BACKLOG = 90_000
+# The number of nodes in front of Kafka.
+LAYOUTS = {"nodes": 3, "node": 1, "standalone": 0}
+OLD_FORMAT = 7
+NEW_FORMAT = 8
+# Group settings that need the new format.
+GATED = ("elastic.order.by=header:account", "elastic.suspended=true", "elastic.rate.records.per.second=100")
 
 
 class SplitGroup:
     """Three members that split the backlog of one partition."""
 
-    def __init__(self, protocol: str, context: Context, site: Site) -> None:
+    def __init__(self, protocol: str, context: Context, site: Site | None) -> None:
         self._protocol = protocol
         self._site = site
         options = GROUPS[protocol][1]
-        self._crew = direct.workers(context, bootstrap=site.bootstrap, session_ms=SESSION_MS, **options)
+        if site:
+            self._crew = direct.workers(context, bootstrap=site.bootstrap, session_ms=SESSION_MS, **options)
+        else:
+            self._crew = Workers(context, session_ms=SESSION_MS, **options)
         self._crew.has_moved = self._follow
         self.refill()
         for name in MEMBERS:
@@ -47,7 +60,8 @@ class SplitGroup:
         """Directs requests to the group's node. Returns whether that has changed."""
         context = self._crew.context
         before = context.broker
-        context.broker = self._site.owner(self._crew.group)
+        if self._site:
+            context.broker = self._site.owner(self._crew.group)
         return context.broker is not before
 
     def refill(self) -> None:
@@ -63,6 +77,9 @@ class SplitGroup:
 
         def all_work() -> bool:
             time.sleep(0.2)
+            # On a slow machine the backlog can end before the step does, and idle members do not commit.
+            if len(crew.written) - len(crew.done()) < BACKLOG // 10:
+                self.refill()
             have_committed = all((crew.log_of(name).last_commit or 0) > since for name in MEMBERS)
             return have_committed and crew.holders() == len(MEMBERS)
 
@@ -80,47 +97,118 @@ class SplitGroup:
         crew = self._crew
         crew.drain(RECOVERY_SECONDS)
         end = len(crew.written)
-        crew.until(
-            RECOVERY_SECONDS,
-            f"Kafka has the offset {end}",
-            lambda: self._site.cluster.committed(crew.group, crew.topic) == end,
-        )
-        print(f"{self._protocol}: {end} records, {crew.check().repeats()} repeated", flush=True)
+        if site := self._site:
+            crew.until(
+                RECOVERY_SECONDS,
+                f"Kafka has the offset {end}",
+                lambda: site.cluster.committed(crew.group, crew.topic) == end,
+            )
+        repeats = crew.check().repeats()
+        print(f"{self._protocol}: {end} records, {repeats} repeated", flush=True)
+        check(repeats == 0, f"the {self._protocol} group repeated {repeats} records")
 
 
-def upgrade(old: setup.Environment, binary: str, stack: contextlib.ExitStack) -> None:
-    """Starts the old nodes and the groups, and replaces each node by `binary`."""
-    site = Site(old, old.logs, brokers=1, stack=stack, nodes=3)
-    groups = []
-    for protocol, (client, _) in GROUPS.items():
-        directory = Path(old.logs, protocol)
-        directory.mkdir()
-        pool = stack.enter_context(contextlib.closing(Pool(old, str(directory))))
-        context = Context(clients.named(client), site.nodes[0], True, pool, str(directory), old)
-        stack.callback(context.close)
-        groups.append(SplitGroup(protocol, context, site))
-    for group in groups:
-        group.await_work()
-    # The second turn reads what the nodes write once no old one is left.
-    for step in ("replaced", "restarted"):
-        for node in site.nodes:
-            for group in groups:
+class Deployment:
+    """Nodes or a standalone broker that begin with the old release, and their groups."""
+
+    def __init__(self, layout: str, old: setup.Environment, binary: str, stack: contextlib.ExitStack) -> None:
+        self._binary = binary
+        home = Path(old.logs, layout)
+        home.mkdir()
+        site = None
+        self.brokers: list[Anabranch] = []
+        if nodes := LAYOUTS[layout]:
+            site = Site(old, str(home), brokers=1, stack=stack, nodes=nodes)
+            self.brokers += site.nodes
+        else:
+            settings = {"group.consumer.session.timeout.ms": str(SESSION_MS)}
+            broker = Anabranch(str(home / "broker"), PORTS.take(), old.binary, settings)
+            stack.callback(broker.remove)
+            stack.callback(broker.stop)
+            self.brokers.append(broker.start())
+        self.groups: list[SplitGroup] = []
+        for protocol, (client, _) in GROUPS.items():
+            directory = home / protocol
+            directory.mkdir()
+            pool = stack.enter_context(contextlib.closing(Pool(old, str(directory))))
+            context = Context(clients.named(client), self.brokers[0], True, pool, str(directory), old)
+            stack.callback(context.close)
+            self.groups.append(SplitGroup(protocol, context, site))
+        for group in self.groups:
+            group.await_work()
+
+    def replace(self, step: str, brokers: list[Anabranch], binary: str) -> None:
+        """Replaces brokers one at a time. After each, all members must work again."""
+        for broker in brokers:
+            for group in self.groups:
                 group.refill()
             since = now_us()
-            node.replace(binary)
-            for group in groups:
+            broker.replace(binary)
+            for group in self.groups:
                 group.await_work()
-            pauses = ", ".join(group.pause(since) for group in groups)
-            print(f"{step} the node at port {node.port}; longest pauses: {pauses}", flush=True)
-    for group in groups:
+            pauses = ", ".join(group.pause(since) for group in self.groups)
+            print(f"{step} port {broker.port}; longest pauses: {pauses}", flush=True)
+
+    def run(self, broker: Anabranch, *arguments: str, rejected_with: str = "") -> str:
+        """Runs the new CLI, and returns its output. It must succeed, or fail with the given words."""
+        command = [self._binary, *arguments, "--bootstrap", broker.bootstrap]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        is_expected = bool(done.returncode) == bool(rejected_with) and rejected_with in done.stderr
+        check(is_expected, f"{' '.join(arguments)} ended with {done.returncode}: {done.stderr}")
+        return done.stdout
+
+    def check_format(self, expected: int) -> None:
+        """Checks at every broker the format that it shows, and the settings that it accepts."""
+        remedy = "anabranch cluster finalize" if expected < NEW_FORMAT else ""
+        for broker in self.brokers:
+            for setting in GATED:
+                self.run(broker, "group", "config", "gated", setting, rejected_with=remedy)
+            shown = json.loads(self.run(broker, "cluster", "--format", "json"))["data_format"]
+            wanted = {"current": expected, "supported": NEW_FORMAT}
+            check(shown == wanted, f"port {broker.port} shows the data format {shown}")
+
+
+def check_locked_out(broker: Anabranch, binary: str) -> None:
+    """Checks that the old release exits at its start, and names the format."""
+    with contextlib.suppress(Failure):
+        broker.replace(binary)
+    check(not broker.alive(), "the old release runs after the upgrade was finalized")
+    last_words = Path(broker.log_path).read_text(encoding="utf-8").rpartition("error:")[2]
+    reasons = (f"has format {NEW_FORMAT}", f"has format version {NEW_FORMAT}")
+    check(any(reason in last_words for reason in reasons), f"the old release ended with {last_words[-300:]}")
+
+
+def upgrade(deployment: Deployment, old: str, new: str) -> None:
+    """Takes a deployment through all steps."""
+    brokers = deployment.brokers
+    first, *others = brokers
+    deployment.replace("upgraded", brokers, new)
+    deployment.check_format(OLD_FORMAT)
+    # The old release does not know this setting, which does nothing by itself.
+    deployment.run(first, "group", "config", "gated", "elastic.rate.ahead.ms=60000")
+    deployment.replace("rolled back", brokers, old)
+    deployment.run(first, "cluster", "finalize", rejected_with="upgrade it first")
+    deployment.replace("upgraded again", [first], new)
+    if others:
+        deployment.run(first, "cluster", "finalize", rejected_with=others[0].bootstrap)
+    deployment.replace("upgraded again", others, new)
+    deployment.check_format(OLD_FORMAT)
+    print(deployment.run(first, "cluster", "finalize"), end="", flush=True)
+    deployment.check_format(NEW_FORMAT)
+    deployment.replace("restarted", brokers, new)
+    deployment.check_format(NEW_FORMAT)
+    for group in deployment.groups:
         group.finish()
-    check(all(node.alive() for node in site.nodes), "a node has ended by itself")
+    check(all(broker.alive() for broker in brokers), "a broker has ended by itself")
+    check_locked_out(first, old)
+    first.replace(new)
 
 
 def main() -> int:
     """Runs the upgrade, and prints the verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--old", required=True, help="the binary of the older release, 0.4.0 or later")
+    parser.add_argument("--old", required=True, help="the binary of release 0.5.0")
+    parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")
     options = parser.parse_args()
@@ -132,12 +220,15 @@ def main() -> int:
     old = setup.Environment(options.cache, os.path.abspath(options.old), "upgrade")
     try:
         setup.ensure(old, {"tools", *(clients.named(client).part for client, _ in GROUPS.values())})
-        with contextlib.ExitStack() as stack:
-            upgrade(old, os.path.abspath(options.binary), stack)
+        new = os.path.abspath(options.binary)
+        for layout in dict.fromkeys(options.layout or LAYOUTS):
+            print(f"{layout}:", flush=True)
+            with contextlib.ExitStack() as stack:
+                upgrade(Deployment(layout, old, new, stack), old.binary, new)
     except (Failure, setup.SetupError) as error:
         print(f"FAILED: {error}; logs in {old.logs}")
         return 1
-    print("passed: no record lost, no key out of order")
+    print("passed: no record lost or repeated, no key out of order")
     return 0
 
 

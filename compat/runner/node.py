@@ -56,12 +56,6 @@ class Node(Anabranch):
         self._log_start = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
         return super().start()
 
-    def replace(self, binary: str) -> None:
-        """Stops the node gracefully, and starts another binary in its place."""
-        self.stop()
-        self._binary = binary
-        self.start()
-
     def metric(self, name: str, seconds: float = 10) -> float:
         """Returns the sum of a metric's series. Fails with `KeyError` if there is none."""
         with urllib.request.urlopen(f"http://{self.host}:{self.port + 1}/metrics", timeout=seconds) as page:

@@ -177,6 +177,12 @@ class Anabranch(Broker):
             for key, value in {**self.common, **settings}.items():
                 out.write(f"{json.dumps(key)} = {json.dumps(value)}\n")
 
+    def replace(self, binary: str) -> None:
+        """Stops the broker gracefully, and starts another binary in its place."""
+        self.stop()
+        self._binary = binary
+        self.start()
+
     def advertise(self, address):
         """Restarts the broker, which then tells clients this address."""
         self.stop()
