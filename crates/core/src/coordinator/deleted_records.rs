@@ -1,7 +1,7 @@
 //! Split partitions whose records are deleted.
 
 use super::Coordinator;
-use crate::cursor::{ReadPlan, SliceId, SliceIds, SliceOffset};
+use crate::cursor::{ReadPlan, SliceId, SliceOffset};
 use crate::elastic::delivery;
 use crate::group::elastic::{DeletedRecords, SliceRead};
 use crate::group::model::TopicPartition;
@@ -68,7 +68,8 @@ impl Coordinator {
         key: TopicPartition,
         log_start: Offset,
     ) -> Effects {
-        let groups = self.model().slice_ids(key).into_iter().flat_map(SliceIds::groups);
+        // A group without members has no slice id.
+        let groups = self.elastic().ownership.groups_splitting(key);
         let mut step = Step::new(now, topics);
         for group in groups.map(str::to_owned).collect::<Vec<_>>() {
             self.inner.with_hooks(&mut step, &group, |elastic, group| {

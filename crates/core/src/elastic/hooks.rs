@@ -113,7 +113,8 @@ impl Hooks for Elastic {
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
-        self.delivery.review_draining(group, &self.ownership);
+        let is_planned = |member_id: &str| self.postponed.is_untold(group.id, member_id);
+        self.delivery.review_draining(group, &self.ownership, &is_planned);
         self.delivery.slow_start.assigned(group, &assignment);
         assignment
     }

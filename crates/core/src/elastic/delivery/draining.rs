@@ -5,6 +5,9 @@
 //! yield, and is told to rejoin when it has committed those that it has, or after a bounded time. That time is
 //! not waited out for a member that has fetched far more of an unsplit partition than it gets through, nor for one that
 //! has nothing left to do and commits rarely.
+//!
+//! An eager Java consumer that commits after each poll waits in the same way for the planner's moves. Only its last commit
+//! shows that it does not keep a failed batch, which it would retry after the revocation.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +20,9 @@ use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
 use crate::group::{Caller, Connection, Topics};
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
+
+/// A member that commits this often does so after each poll, and loses little time by waiting for that.
+const EACH_POLL_INTERVAL_MS_MAX: u64 = COMMIT_INTERVAL_ASSUMED_MS / 2;
 
 /// The members that are waited for, by group and member id.
 #[derive(Debug, Default)]
@@ -137,6 +143,7 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
 }
 
 impl Draining {
+    /// Lists the members to wait for. `is_planned` tells those that revoke only for the planner.
     pub(super) fn review(
         &mut self,
         group: GroupView<'_>,
@@ -144,6 +151,7 @@ impl Draining {
         now_ms: u64,
         estimators: &Estimators,
         ownership: &Ownership,
+        is_planned: &dyn Fn(&str) -> bool,
     ) {
         let before = self.groups.remove(group.id).unwrap_or_default();
         // A split that has to end does not wait, and a transaction commits the offsets with the work.
@@ -152,13 +160,20 @@ impl Draining {
         }
         for state in yields(group).filter_map(|(_, id)| group.member(id)) {
             let (member, epoch) = (&state.member, state.current.epoch);
-            if !member.is_cooperative() || member.habits().family != Family::JavaClassic {
+            if member.habits().family != Family::JavaClassic {
                 continue;
             }
             let estimator = estimators.get(group.id, &member.member_id);
             let measured_ms = estimator.and_then(|estimator| estimator.commits().interval_ms);
-            let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
+            let mut interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
+            if !member.is_cooperative() && running.is_none() {
+                if interval_ms > EACH_POLL_INTERVAL_MS_MAX || !is_planned(&member.member_id) {
+                    continue;
+                }
+                // The wait must outlast the two responses that it has, and the silence after a failure in the second.
+                interval_ms += HANDED_OUT_AHEAD_MS;
+            }
             let wait = running.cloned().unwrap_or_else(|| Wait {
                 epoch,
                 records_per_offset: records_per_offset(group, ownership, topics, &member.member_id),

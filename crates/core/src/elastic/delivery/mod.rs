@@ -255,13 +255,19 @@ impl Delivery {
     }
 
     /// Starts and ends the waits for the commits of members that have to revoke.
-    pub(crate) fn review_draining(&mut self, group: &GroupEdit<'_, '_>, ownership: &Ownership) {
+    pub(crate) fn review_draining(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        is_planned: &dyn Fn(&str) -> bool,
+    ) {
         self.draining.review(
             group.view(),
             group.topics(),
             group.now().mono_ms,
             &self.estimators,
             ownership,
+            is_planned,
         );
     }
 

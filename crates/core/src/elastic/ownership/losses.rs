@@ -59,11 +59,12 @@ impl Ownership {
             return;
         }
         let resume = cursor.resume(&split.live);
-        // Nothing is known of a deletion from before the split, or from before a restart.
-        let is_new = group.topics().log_start(tp.0, tp.1) < log_start;
+        // Nothing is known of a deletion from before the split, or from before a restart, while members read on.
+        let is_known =
+            group.topics().log_start(tp.0, tp.1) < log_start || group.view().members().next().is_none();
         split.deletions = Deletions {
             counted: log_start,
-            has_passed_all: is_new
+            has_passed_all: is_known
                 && resume.highest().max(cursor.furthest_read(&split.live)) < Some(log_start),
         };
         let records = unprocessed(group.topics(), tp, &resume, deleted);

@@ -191,7 +191,7 @@ impl Ownership {
     }
 
     /// Iterates over the groups in which a partition is split.
-    pub(super) fn groups_splitting(&self, tp: TopicPartition) -> impl Iterator<Item = &str> {
+    pub(crate) fn groups_splitting(&self, tp: TopicPartition) -> impl Iterator<Item = &str> {
         let splits = self.splits.iter().filter(move |(_, of, _)| *of == tp);
         splits.map(|(group, _, _)| group)
     }

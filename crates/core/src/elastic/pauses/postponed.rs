@@ -53,6 +53,13 @@ impl Postponed {
         }
     }
 
+    /// Returns whether only the planner has changed a member's target, and the member has not heard of that.
+    pub(in crate::elastic) fn is_untold(&self, group: &str, member_id: &str) -> bool {
+        self.groups
+            .get(group)
+            .is_some_and(|untold| untold.members.contains_key(member_id))
+    }
+
     /// Notes that a member learns of its target.
     pub(in crate::elastic) fn told(&mut self, group: &str, member_id: &str) {
         if let Some(untold) = self.groups.get_mut(group) {

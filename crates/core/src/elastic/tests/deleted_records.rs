@@ -2,7 +2,7 @@
 
 use super::moves::{World, moved};
 use super::sharers::half;
-use super::steering::{fetcher, log_offset};
+use super::steering::fetcher;
 use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
 use crate::group::OffsetLookup;
@@ -327,20 +327,18 @@ fn a_commit_of_minus_one_skips_nothing_beside_a_slice_that_is_ahead() {
 }
 
 #[test]
-fn an_owner_is_not_interrupted_until_it_has_committed_the_deleted_records_that_it_has_fetched() {
-    let mut world = World::with_backlog(&["a", "b"], 60_000).by_number(1_000);
-    world.paused = vec!["a"];
-    world.fetch_at("a", 100);
+fn latest_skips_to_the_end_if_all_slices_were_overtaken_while_the_group_was_stopped() {
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    world.commit("a", moved(a, 151));
+    world.leave("a");
+    world.leave("b");
     world.delete_below(500);
-    for _ in 0..5 {
-        world.fetch_at("a", 2_000);
-        world.live(1);
-    }
-    assert!(world.is_plain());
-    world.commit("a", log_offset(500));
-    world.fetch_at("a", 2_000);
-    world.live(1);
-    assert_eq!(world.kinds(), ["split"]);
+    world.join("c");
+    world.calm();
+    let at = world.position("c");
+    world.fetch_at("c", at.to_wire());
+    assert_eq!(world.list_end(&fetcher("c")), moved(at, 1_000).to_wire());
 }
 
 #[test]

@@ -221,3 +221,22 @@ fn a_long_poll_between_join_and_sync_does_not_end_the_session_of_a_connected_mem
         assert!(!is_member_after(request.rebalance_timeout_ms));
     }
 }
+
+#[test]
+fn an_eager_listener_is_told_of_a_planned_move_only_after_its_last_batch() {
+    let (mut room, [a, b]) = with_two_members("range");
+    for offset in [140, 180, 220] {
+        room.bench.now.mono_ms += 1_000;
+        commit(&mut room, &a, offset);
+    }
+    let (model, elastic) = room.bench.coordinator.inner_mut().parts_mut();
+    elastic.postponed.planned(model.view("g"));
+    share(&mut room, How::Divide, [&a, &b]);
+    fetch_at(&mut room.bench, "a", (room.t, 0), 260);
+    for second in 0..60 {
+        assert!(!is_told(&mut room, &a), "second {second}");
+        room.bench.now.mono_ms += 1_000;
+    }
+    commit(&mut room, &a, 260);
+    assert!(is_told(&mut room, &a));
+}

@@ -1,6 +1,6 @@
 //! Members that lose nothing on Kafka, because they fetch their records long before retention deletes them.
 
-use super::super::application::{OffsetReset, Retention};
+use super::super::application::Retention;
 use super::*;
 
 fn lost(application: &Application) -> [usize; 2] {
