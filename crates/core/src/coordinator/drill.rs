@@ -43,7 +43,7 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         self.change(&mut step, group, |elastic, group| elastic.drill(group, action));
         if let DrillAction::HandOver(member_id) = action
-            && let Some(snapshot) = self.snapshot(&mut step, group, &Uncounted)
+            && let Some(snapshot) = self.snapshot_for(Initiator::Operator, &mut step, group, &Uncounted)
         {
             let decisions = self.inner.with_hooks(&mut step, group, |elastic, group| {
                 elastic.plan_hand_over(group, snapshot, member_id)

@@ -413,7 +413,7 @@ impl Coordinator {
         self.snapshot_for(Initiator::Planner, step, group, counts)
     }
 
-    fn snapshot_for(
+    pub(super) fn snapshot_for(
         &mut self,
         initiator: Initiator,
         step: &mut Step<'_>,
