@@ -94,7 +94,8 @@ async fn a_node_that_stops_sends_its_clients_to_the_others_on_their_open_connect
         })
         .await;
         member.client = LIBRDKAFKA.connect(&second).await;
-        assert_eq!(member.client.call(3, &beat).await.error_code, 0);
+        // The group may still be arriving.
+        until(async || member.client.call(3, &beat).await.error_code == 0).await;
     };
     tokio::join!(first.shutdown(), follows);
 }
