@@ -175,13 +175,16 @@ impl Elastic {
     }
 }
 
-/// Returns `false` if a split has to end, or if a whole partition would stay without a reader.
+/// Returns `false` if a split has to end, if a whole partition would stay without a reader, or if the member is silent
+/// because it has no slice to fetch.
 fn can_wait(group: &GroupEdit<'_, '_>, state: &MemberState) -> bool {
     let view = group.view();
     let is_unread =
         |tp| view.owners(tp).is_none() && view.sharers(tp).is_none_or(|sharers| sharers.len() == 1);
+    let lacks_slice = |tp| view.is_split(tp) && view.held_chain(tp, &state.member.member_id).is_none();
     let mut target = state.target.iter();
     view.must_end_splits().is_none()
         && !target.any(|(topic, all)| all.iter().any(|partition| is_unread((*topic, *partition))))
-        && !partitions_of(&state.current.assigned).any(|tp| is_ended_by_operator(view, group.topics(), tp))
+        && !partitions_of(&state.current.assigned)
+            .any(|tp| lacks_slice(tp) || is_ended_by_operator(view, group.topics(), tp))
 }

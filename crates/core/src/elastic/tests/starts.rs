@@ -194,8 +194,12 @@ fn a_start_follows_an_owner_that_has_long_fetched_past_it_and_has_no_older_work(
 
 #[test]
 fn a_split_that_ends_at_a_deleted_offset_resumes_at_the_log_start_unless_all_slices_were_overtaken() {
-    for (log_start, begins_at) in [(1_000, 1_000), (15_000, 20_000)] {
-        let mut world = super::steering::at_work();
+    for (log_start, begins_at) in [(3_000, 3_000), (15_000, 20_000)] {
+        let mut world = World::revoking(&["a", "b"], 20_000);
+        // This reaches the start of its first assignment.
+        world.commit("a", super::steering::log_offset(1_000));
+        world.request(crate::group::Order::Split(world.key()));
+        world.work("a", 2_000);
         world.bench.topics.start = log_start;
         let bench = &mut world.bench;
         let effects = bench

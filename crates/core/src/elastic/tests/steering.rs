@@ -31,6 +31,7 @@ pub(super) fn fetch_at(bench: &mut Bench, member: &str, key: TopicPartition, off
         until_ms: bench.now.mono_ms + 500,
     };
     let mut caller = fetcher(member);
+    caller.client_id = bench.client_id.clone().unwrap_or(caller.client_id);
     caller.software = bench.software.clone().or(caller.software);
     let (screening, effects) = bench
         .coordinator
