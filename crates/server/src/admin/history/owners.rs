@@ -29,8 +29,8 @@ use crate::support::clock::wall_ms;
 /// How far the clock of a client that asks for "now" may be ahead, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
-const KEY_AS_TEXT: &str = " The key was taken as UTF-8 text, byte for byte. If producers write it otherwise, such as \
-    a binary number, Avro or quoted JSON, that is another key: name the offset of one of its records (--offset).";
+const KEY_AS_TEXT: &str = " The key was taken as UTF-8 text. For a binary number, Avro or a JSON document that can give \
+    the wrong member: name the offset of one of its records instead (--offset).";
 
 /// A record or a key, and a time.
 #[derive(Clone, Debug, Deserialize)]
