@@ -15,7 +15,7 @@ use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 /// The bucket holds one token and those of this time.
 const BURST_MS: u64 = 150;
 
-/// For a client that fetches only between its batches it also holds those of one batch, up to this time in all.
+/// For a client that fetches only between its batches it holds those of a little more than one batch, up to this time.
 const BURST_MS_MAX: u64 = 1_000;
 
 /// The least time between two responses to a reader, and between two of its looks.
@@ -206,7 +206,7 @@ impl Pacer {
             batch_ms = batch_ms.max(reader.away_ms[0].min(reader.away_ms[1]));
         }
         let tokens_in = |ms: u64| limit.records_per_second as f64 * ms as f64 / 1e3;
-        let capacity = 1.0 + tokens_in(BURST_MS_MAX.min(BURST_MS + batch_ms));
+        let capacity = 1.0 + tokens_in((batch_ms + batch_ms / 4).clamp(BURST_MS, BURST_MS_MAX));
         let since_ms = self.refilled_ms.unwrap_or(now_ms);
         self.refilled_ms = Some(now_ms.max(since_ms));
         self.tokens += tokens_in(now_ms.saturating_sub(since_ms));
