@@ -114,7 +114,6 @@ sights! {
     MixedProtocols: "a group had members of both protocols",
     WaitedForRelease: "a member waited for partitions that another had still to release",
     EpochFenced: "a member was told that its epoch is not the present one",
-    CommitWithoutEpoch: "a fenced member committed a slice offset without an epoch",
     Split: "a share was divided for a member without work",
     Stolen: "a member that had drained its share took from another",
     Isolated: "a hot key was given a share of its own",
@@ -209,6 +208,7 @@ sights! {
     TakenConsumers: "a node took a group of the consumer protocol from Kafka",
     ReturnedWithMembers: "a held group was passed through again while its members ran",
     ReleaseForced: "an operator forced the release of a split group",
+    CommitWithoutEpoch: "a fenced member committed a slice offset without an epoch",
     PassedWithoutLease: "a group was passed through by an owner without a lease",
     MirrorRejected: "Kafka rejected a commit of a placeholder",
     LockLapsed: "a direct consumer worked after the session of a placeholder had ended",
@@ -241,7 +241,6 @@ impl Sight {
                 | Self::SplitSuspended
                 | Self::RateLimited
                 | Self::SplitCapped
-                | Self::CommitWithoutEpoch
                 | Self::FenceOpened
                 | Self::PlainAgain
                 | Self::RecordsDeleted
