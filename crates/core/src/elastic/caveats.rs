@@ -26,10 +26,7 @@ pub fn split_warning(group: &str) -> String {
 
 /// Returns the warning for the first split of a group that is not declared.
 pub(super) fn first_split_warning(group: &GroupEdit<'_, '_>, change: &Change) -> String {
-    let mut warning = format!(
-        "members of this group now share a partition by key; {}",
-        split_warning(group.id)
-    );
+    let mut warning = "members of this group now share a partition by key".to_owned();
     if change
         .moves
         .iter()
@@ -37,7 +34,7 @@ pub(super) fn first_split_warning(group: &GroupEdit<'_, '_>, change: &Change) ->
     {
         warning = format!("{warning}. {}", keyless_warning(group.id));
     }
-    warning
+    format!("{warning}; {}", split_warning(group.id))
 }
 
 /// Returns the sentences, without the last full stop, on what a split does to records without a key.

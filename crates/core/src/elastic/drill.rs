@@ -254,7 +254,7 @@ impl Elastic {
             DrillAction::Watch | DrillAction::HandOver(_) => {}
             DrillAction::Hold(member_id) => drill.held = BTreeSet::from([member_id.to_owned()]),
             DrillAction::HoldAll => {
-                drill.held = holders(group.view()).into_iter().map(|(_, id)| id).collect()
+                drill.held = holders(group.view()).into_iter().map(|(_, id)| id).collect();
             }
             DrillAction::Resume => drill.held.clear(),
             DrillAction::FailCommits => {

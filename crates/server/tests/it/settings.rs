@@ -22,6 +22,15 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "the coordinator, before it infers anything of a group",
     ),
     (
+        "elastic.rate.ahead.ms",
+        "the coordinator, at a Fetch of a limited group",
+    ),
+    (
+        "elastic.rate.records.per.second",
+        "the coordinator, at a Fetch of a limited group",
+    ),
+    ("elastic.suspended", "the coordinator, when it assigns partitions"),
+    (
         "elastic.split.transactional",
         "the coordinator, at TxnOffsetCommit",
     ),

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::common::{Item, Recorder, batch, joined, open, read_all, small, stored};
 use anabranch_ids::{LogId, Lsn};
-use anabranch_store::{Event, OpenError, Options, RealDisk, Store};
+use anabranch_store::{Disk, Event, OpenError, Options, RealDisk, Store};
 
 fn disk() -> Arc<RealDisk> {
     Arc::new(RealDisk)

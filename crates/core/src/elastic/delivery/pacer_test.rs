@@ -58,7 +58,7 @@ fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
 
 #[test]
 fn readers_share_the_rate_evenly_and_no_second_has_a_burst() {
-    for (rate, count) in [(1, 3), (40, 1), (40, 8), (10, 20), (100_000, 8)] {
+    for (rate, count) in [(1, 3), (40, 1), (40, 8), (10, 20), (40, 100), (100_000, 8)] {
         let mut clients = vec![Client::default(); count];
         let delivered = run(rate, &mut clients);
         let total: u64 = delivered.iter().sum();

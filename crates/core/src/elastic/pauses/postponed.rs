@@ -143,9 +143,9 @@ impl Elastic {
             && view.member(member_id).is_some_and(|state| can_wait(group, state));
         match self.postponed.groups.get_mut(view.id).filter(|_| waits) {
             Some(untold) => {
-                _ = untold
+                untold
                     .members
-                    .insert(member_id.to_owned(), sign_ms.max(before_ms))
+                    .insert(member_id.to_owned(), sign_ms.max(before_ms));
             }
             None => self.postponed.told(view.id, member_id),
         }

@@ -14,20 +14,19 @@ fn is_served(method: &Method, route: &str) -> bool {
         [
             "groups",
             _,
-            "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill",
+            "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill" | "suspend"
+            | "continue" | "limit",
         ]
         | ["cluster", "finalize"]
-        | ["groups", _, "suspend" | "continue" | "limit"]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
         | ["topics", _, "record"]
-        | ["groups", _, "brakes"]
         | [
             "groups",
             _,
             "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
-            | "ordering",
+            | "ordering" | "brakes",
         ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }
