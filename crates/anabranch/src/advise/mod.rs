@@ -272,7 +272,7 @@ fn advise(
     match format {
         Format::Json => output::print_json(&report)?,
         Format::Text => {
-            output::print(&(text::report(&report, !named.is_empty()) + &report.slice_offsets.text()))?
+            output::print(&(text::report(&report, !named.is_empty()) + &report.slice_offsets.text()))?;
         }
     }
     if !advisor.is_anabranch

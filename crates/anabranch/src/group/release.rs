@@ -304,7 +304,7 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
     }];
     match &unlocked.repeats {
         Ok(repeats) if repeats.is_empty() && unlocked.slice_commits.is_empty() => {
-            lines.push("No committed record is repeated.".to_owned())
+            lines.push("No committed record is repeated.".to_owned());
         }
         Ok(repeats) => lines.extend(repeats.iter().map(|one| {
             format!(
