@@ -217,6 +217,16 @@ impl Oracles {
         if offset == super::commits::NONE && self.replay.node().topic_by_id(key.1.0).is_none() {
             return;
         }
+        // A node is asked by name, which a new topic may have taken meanwhile.
+        if let Some(name) = self.deleted_in_kafka.get(&key.1.0)
+            && let Some(successor) = self.replay.node().topic_by_name(name)
+            && self
+                .commits
+                .read(&(key.0.clone(), (successor.id, key.1.1)), offset, began)
+                .is_ok()
+        {
+            return;
+        }
         let at = SliceOffset::from_wire(offset);
         self.story.add(self.step, Some(key), || {
             format!("{} is told to begin at {at:?}", member.unwrap_or("an outsider"))

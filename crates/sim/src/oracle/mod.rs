@@ -196,6 +196,8 @@ pub struct Oracles {
     pub steering: steering::Steering,
     pub replays: replays::Replays,
     pub moves: moves::Moves,
+    /// Upstream mode: the names of the topics that Kafka has deleted.
+    pub deleted_in_kafka: std::collections::BTreeMap<anabranch_core::ids::TopicId, String>,
     pub jobs: jobs::Jobs,
     pub chains: chains::Chains,
     /// The step of the run.
@@ -264,6 +266,7 @@ impl Oracles {
             jobs: jobs::Jobs::default(),
             chains: chains::Chains::default(),
             moves: moves::Moves::default(),
+            deleted_in_kafka: [].into(),
             step: 0,
             times_ms: vec![0],
             sights: Vec::new(),

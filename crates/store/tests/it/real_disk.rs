@@ -274,7 +274,6 @@ fn a_burst_of_several_groups_is_committed_without_a_further_append() {
 
 #[test]
 fn a_private_file_replaces_one_that_others_could_read() {
-    use anabranch_store::Disk;
     use std::os::unix::fs::PermissionsExt;
 
     let directory = tempfile::tempdir().unwrap();

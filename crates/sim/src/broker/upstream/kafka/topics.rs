@@ -66,7 +66,11 @@ pub(crate) fn administer(ctx: &mut Ctx<'_>, request: &Request) -> Option<Result<
     let (node, now) = (ctx.oracle.replay.node(), ctx.world.now());
     let commands = match request {
         Request::CreateTopic(wanted) => node.create_topic(now, wanted, ctx.world.rng.id()),
-        Request::DeleteTopic { name } => node.delete_topic(now, TopicRef::Name(name)),
+        Request::DeleteTopic { name } => {
+            let deleted = node.topic_by_name(name).map(|topic| (topic.id, name.clone()));
+            ctx.oracle.deleted_in_kafka.extend(deleted);
+            node.delete_topic(now, TopicRef::Name(name))
+        }
         Request::CreatePartitions { name, count } => node.create_partitions(name, *count, None),
         _ => return None,
     };
