@@ -40,7 +40,7 @@ fn null_parts_have_no_value() {
     for text in ["key", "key:payload", "header:id", "value:/id", "key:#1"] {
         let source: Source = text.parse().unwrap();
         with_record(None, |record| {
-            assert_eq!(source.extract(record), Err(Missing::NoBytes))
+            assert_eq!(source.extract(record), Err(Missing::NoBytes));
         });
     }
 }

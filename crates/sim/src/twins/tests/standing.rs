@@ -69,7 +69,7 @@ fn uneven_shares_and_calm_revocations_are_noticed() {
             it.standing = Some(Evenness {
                 largest_share,
                 calm_revocations,
-            })
+            });
         })
     };
     assert_eq!(violated_by(1.25, 0), []);
