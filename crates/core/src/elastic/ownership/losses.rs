@@ -59,13 +59,14 @@ impl Ownership {
             return;
         }
         let resume = cursor.resume(&split.live);
+        let has_members = group.view().members().next().is_some();
         // Nothing is known of a deletion from before the split, or from before a restart, while members read on.
-        let is_known =
-            group.topics().log_start(tp.0, tp.1) < log_start || group.view().members().next().is_none();
+        let is_known = group.topics().log_start(tp.0, tp.1) < log_start || !has_members;
+        // What the members of a stopped group had fetched has gone with them.
+        let fetched = cursor.furthest_read(&split.live).filter(|_| has_members);
         split.deletions = Deletions {
             counted: log_start,
-            has_passed_all: is_known
-                && resume.highest().max(cursor.furthest_read(&split.live)) < Some(log_start),
+            has_passed_all: is_known && resume.highest().max(fetched) < Some(log_start),
         };
         let records = unprocessed(group.topics(), tp, &resume, deleted);
         let why =

@@ -329,7 +329,7 @@ fn a_commit_of_minus_one_skips_nothing_beside_a_slice_that_is_ahead() {
 #[test]
 fn latest_skips_to_the_end_if_all_slices_were_overtaken_while_the_group_was_stopped() {
     let (mut world, a) = split();
-    world.read(a, &[(150, 5)], 151);
+    world.read(a, &[(150, 5), (160, 5), (900, 5)], 901);
     world.commit("a", moved(a, 151));
     world.leave("a");
     world.leave("b");
