@@ -82,7 +82,8 @@ export function groupView(app, name) {
     buttons.showCustody(health?.custody);
     buttons.showBrakes(health);
     if (!group) return rowOnly(row);
-    last = group;
+    // A topic that is deleted just before its group would leave nothing to show.
+    if (!last || group.partitions.length > 0) last = group;
     const loads = loadsOf(group);
     head(badges, about, group);
     buttons.show(group, group.members.length);
