@@ -29,7 +29,17 @@ def _suspend_and_rewind(context: Context, crew: Workers) -> None:
     crew.write(100)
     context.stays(3, "no member works", lambda: len(crew.judge().deliveries) == worked)
     check(len(crew.shown()["members"]) == len(crew.members), lambda: f"a member has left: {crew.story()}")
-    console.run(context, "group", "reset", crew.group, "--topic", crew.topic, "--to-offset", str(REWOUND_TO), "--execute")
+    console.run(
+        context,
+        "group",
+        "reset",
+        crew.group,
+        "--topic",
+        crew.topic,
+        "--to-offset",
+        str(REWOUND_TO),
+        "--execute",
+    )
     logs = list(crew.logs)
     crew.begin_at(REWOUND_TO)
     for log in logs:
@@ -42,7 +52,8 @@ def _suspend_and_rewind(context: Context, crew: Workers) -> None:
 
 @elastic("suspend", short=("",))
 def suspend_split(context: Context, **options: Any) -> None:
-    """A split group is suspended, rewound and continued: its members stop, and then get every record from there on."""
+    """A split group is suspended, rewound and continued: its members stop, and then get every record from
+    there on."""
     crew = Workers(context, **options)
     crew.write(RECORDS)
     crew.gather("first", "second")
@@ -67,7 +78,8 @@ for _variant in NEEDS:
 
 @scenario("group-rate-limit", beyond_kafka=NO_BRAKES)
 def rate_limit(context: Context) -> None:
-    """A member with a compressed backlog gets no more records than the group's limit allows, and the rest once that is removed."""
+    """A member with a compressed backlog gets no more records than the group's limit allows, and the rest
+    once that is removed."""
     crew = _unsplit(context, 100)
     crew.write(10_000, codec="gzip")
     crew.hurry()
