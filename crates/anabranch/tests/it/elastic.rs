@@ -265,7 +265,9 @@ fn a_group_goes_on_without_a_record() {
     );
     let order = json!({"topic": "orders", "partition": 0, "offset": 20});
     let post = ("POST".to_owned(), "/api/v1/groups/billing/skip".to_owned(), order);
-    assert_eq!(fake.asked().pop(), Some(post));
+    let mut changes = fake.asked();
+    changes.retain(|(method, ..)| method != "GET");
+    assert_eq!(changes, [post]);
     let refused = fake.run(&["group", "skip", "billing", "orders", "-1"]).expect(2);
     assert!(refused.err.contains("an offset"), "{}", refused.err);
 }
