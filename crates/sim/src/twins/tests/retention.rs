@@ -34,7 +34,10 @@ fn race() -> Application {
 
 #[test]
 fn short_responses_end_before_retention_overtakes_a_member() {
-    assert_eq!(lost(&race()), [0, 0]);
+    // A move would drop the deleted records that a member has fetched, as a rebalance does on Kafka.
+    let mut application = race();
+    Setting::new("elastic.slices.max", "1").apply(&mut application);
+    assert_eq!(lost(&application), [0, 0]);
 }
 
 #[test]
