@@ -33,7 +33,8 @@ fn count(tasks: &[CountTask]) -> Counted {
 
 #[test]
 fn deleted_logs_leave_no_tallies_and_push_none_out() {
-    let (mut counting, lasting) = (Counting::default(), (LogId(0), SlotScheme::BY_KEY));
+    let mut counting = Counting::default();
+    let lasting = (LogId(0), SlotScheme::BY_KEY);
     for log in (0..).take(2 * TALLIES_MAX) {
         counting.tally((LogId(log), SlotScheme::BY_KEY), 0);
         counting.retain_logs(|log| log == lasting.0);
@@ -70,7 +71,8 @@ fn a_thought_ends_when_nothing_is_wanted_or_after_the_last_count_was_asked_about
     assert!(thought.to_count(Vec::new()).is_none());
 
     // It always wants one offset more than it knows.
-    let (mut thought, mut asked) = (Thought::default(), Vec::new());
+    let mut thought = Thought::default();
+    let mut asked = Vec::new();
     let mut ask = |counted: &Counted| {
         let known = (0..100)
             .step_by(10)

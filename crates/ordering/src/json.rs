@@ -230,7 +230,7 @@ fn unescape(mut rest: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(Cow::Owned(text))
 }
 
-/// Consumes `\uXXXX` if that is next.
+/// Consumes a `\u` escape with its four hexadecimal digits, if that is next.
 fn take_code_unit(rest: &mut &[u8]) -> Option<u16> {
     let (digits, after) = rest.strip_prefix(b"\\u")?.split_first_chunk::<4>()?;
     let mut unit = 0;
