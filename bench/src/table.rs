@@ -69,6 +69,7 @@ pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
     [
         MAIN_ROWS,
         main_rows::NODE_ROWS,
+        main_rows::DRAIN_ROWS,
         ROWS,
         compaction::ROWS,
         transactions::ROWS,

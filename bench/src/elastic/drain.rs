@@ -47,17 +47,9 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
     )?
     .records_per_second;
     numbers.insert("e2_1.records_s".into(), alone);
-    let sizes: &[u32] = if stage.quick || stage.scale.is_main_only {
-        &[MEMBERS]
-    } else {
-        &[2, 4, MEMBERS]
-    };
+    let sizes: &[u32] = if stage.quick { &[MEMBERS] } else { &[2, 4, MEMBERS] };
     let (mut again, mut breaks) = (0, 0);
-    for &handover in stage
-        .handovers
-        .iter()
-        .filter(|one| **one == Handover::Revoke || !stage.scale.is_main_only)
-    {
+    for &handover in stage.handovers {
         for &members in sizes {
             for (keys, name) in [(Keys::Uniform, "uniform"), (Keys::Zipf, "zipf")] {
                 let name = format!("e2{}_{name}_{members}", handover.infix());

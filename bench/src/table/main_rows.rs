@@ -31,57 +31,6 @@ impl Row {
 
 pub(crate) const MAIN_ROWS: &[Row] = &[
     main(
-        "E2",
-        "8 members drain one partition: the fraction of an eightfold speed-up",
-        "e2_uniform_8.share_of_n",
-        AbsoluteAtLeast(0.92),
-    )
-    .sides(
-        "itself with 1 member",
-        Sides::Itself("e2_uniform_8.records_s", "e2_1.records_s"),
-    ),
-    main(
-        "E2",
-        "8 members drain one partition",
-        "e2_parallel_1.records_s",
-        AtLeast(KafkaStock, 1.0),
-    )
-    .rival("Parallel Consumer, 1 process"),
-    main(
-        "E2",
-        "8 members drain one partition",
-        "e2_parallel_8.records_s",
-        AtLeast(KafkaStock, 1.0),
-    )
-    .rival("Parallel Consumer, 8 processes"),
-    main(
-        "E2",
-        "8 members drain a backlog with some hot keys",
-        "e2_share_group.records_s",
-        AtLeast(KafkaStock, 1.0),
-    )
-    .rival(SHARE_GROUP),
-    main(
-        "E2",
-        "8 members drain a backlog with some hot keys",
-        "e2_partitions_8.records_s",
-        AtLeast(KafkaStock, 1.3),
-    )
-    .rival("Kafka, 8 partitions"),
-    main(
-        "E2",
-        "8 members drain a backlog with some hot keys",
-        "e2_partitions_1.records_s",
-        AtLeast(KafkaStock, 6.0),
-    )
-    .rival("Kafka, 1 partition"),
-    main(
-        "E2",
-        "Records out of key order in those drains",
-        "e2.order_breaks",
-        Absolute(0.0),
-    ),
-    main(
         "E6",
         "The broker's CPU time for a partition that 8 members share",
         "e6_8.cpu_to_alone",
@@ -218,5 +167,60 @@ pub(super) const NODE_ROWS: &[Row] = &[
         "The node's CPU time for that catch-up",
         "n1.cpu_s_per_gb",
         Absolute(1.0),
+    ),
+];
+
+/// The chief rows of E2. The default run leaves drains to the incidents of `node_page.py`.
+pub(super) const DRAIN_ROWS: &[Row] = &[
+    main(
+        "E2",
+        "8 members drain one partition: the fraction of an eightfold speed-up",
+        "e2_uniform_8.share_of_n",
+        AbsoluteAtLeast(0.92),
+    )
+    .sides(
+        "itself with 1 member",
+        Sides::Itself("e2_uniform_8.records_s", "e2_1.records_s"),
+    ),
+    main(
+        "E2",
+        "8 members drain one partition",
+        "e2_parallel_1.records_s",
+        AtLeast(KafkaStock, 1.0),
+    )
+    .rival("Parallel Consumer, 1 process"),
+    main(
+        "E2",
+        "8 members drain one partition",
+        "e2_parallel_8.records_s",
+        AtLeast(KafkaStock, 1.0),
+    )
+    .rival("Parallel Consumer, 8 processes"),
+    main(
+        "E2",
+        "8 members drain a backlog with some hot keys",
+        "e2_share_group.records_s",
+        AtLeast(KafkaStock, 1.0),
+    )
+    .rival(SHARE_GROUP),
+    main(
+        "E2",
+        "8 members drain a backlog with some hot keys",
+        "e2_partitions_8.records_s",
+        AtLeast(KafkaStock, 1.3),
+    )
+    .rival("Kafka, 8 partitions"),
+    main(
+        "E2",
+        "8 members drain a backlog with some hot keys",
+        "e2_partitions_1.records_s",
+        AtLeast(KafkaStock, 6.0),
+    )
+    .rival("Kafka, 1 partition"),
+    main(
+        "E2",
+        "Records out of key order in those drains",
+        "e2.order_breaks",
+        Absolute(0.0),
     ),
 ];
