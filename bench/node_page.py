@@ -18,7 +18,7 @@ sys.path.insert(0, str(ROOT / "compat"))
 
 # ruff: noqa: E402
 from runner.checkpoint import commit_of
-from runner.setup import KAFKA_VERSION
+from runner.setup import KAFKA_VERSION, Environment, ensure
 
 
 class Part(NamedTuple):
@@ -28,6 +28,7 @@ class Part(NamedTuple):
     introduction: str
     script: str
     cases: tuple[str, ...] = ()
+    needs_confluent_kafka: bool = False
 
 
 PARTS = {
@@ -38,6 +39,12 @@ PARTS = {
         "incidents/run.py",
     ),
     "I2": Part("The large incident", "[The method](README.md#the-large-incident).", "incidents/large.py"),
+    "I3": Part(
+        "Row changes in PostgreSQL",
+        "[The method](README.md#row-changes-in-postgresql). A cell has the time to drain the backlog, and "
+        "how busy the group kept the database's one core. Each final table was the expected one.",
+        "incidents/database.py",
+    ),
     "N1": Part(
         "Catching up through a node",
         "[The method](README.md#upstream-mode). Of two rates, the second is of Kafka itself.",
@@ -60,6 +67,12 @@ PARTS = {
             "spread",
         ),
     ),
+    "N3": Part(
+        "The cost of an ordering key",
+        "[The method](README.md#an-ordering-key). Each side has the figures of three runs.",
+        "incidents/ordering_key.py",
+        needs_confluent_kafka=True,
+    ),
 }
 
 
@@ -73,11 +86,16 @@ def whole_tables(output: str) -> str | None:
 
 def measure(part: Part, binary: str, cache: str) -> str | None:
     """Runs a part's script, and returns its tables; `None` if it has failed."""
-    command = ["setpriv", "--pdeathsig", "TERM", sys.executable, "-B", str(HERE / part.script)]
+    python = sys.executable
+    if part.needs_confluent_kafka:
+        environment = Environment(cache, binary)
+        ensure(environment, {"python"})
+        python = environment.path("python", "bin", "python")
+    command = ["setpriv", "--pdeathsig", "TERM", python, "-B", str(HERE / part.script)]
     command += ["--binary", binary, "--cache", cache, *(f"--only={case}" for case in part.cases)]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout, flush=True)
-    # upstream.py exits with 3 if it has run all cases and not met every target.
+    # A script exits with 3 if it has run all cases and not met every target.
     return whole_tables(done.stdout) if done.returncode in (0, 3) else None
 
 

@@ -27,6 +27,7 @@ from runner import batch, clients, direct, messages, setup
 from runner.cluster import Cluster, Listener, OptimisedServer
 from runner.context import Context, Pool
 from runner.errors import Failure
+from runner.figures import rounded, rounded_near
 from runner.link import DelayingLink
 from runner.node import PORTS, Node
 from runner.outages import Site
@@ -184,7 +185,7 @@ def split_rate(bench: Bench) -> Iterator[Figure]:
         theirs = rate(context, bootstrap=bench.cluster.bootstrap)
     with bench.node() as context:
         ours = rate(context)
-    measured = f"{ours:.0f} against {theirs:.0f} records/s"
+    measured = f"{rounded(ours)} against {rounded(theirs)} records/s"
     yield Figure("8 members, 1 partition, 1 ms a record: rate", measured, ours / theirs, "at least", 6.3)
 
 
@@ -225,9 +226,10 @@ def catch_up(bench: Bench) -> Iterator[Figure]:
     ours, cpu = map(statistics.median, zip(*runs, strict=True))
     # Kafka's best read counts, so that a cold JVM or page cache does not flatter the node.
     theirs = size / min(direct_seconds)
-    measured = f"{ours / MB:.0f} against {theirs / MB:.0f} MB/s"
+    # src/case/scripts.rs parses these numbers.
+    measured = f"{rounded(ours / MB)} against {rounded(theirs / MB)} MB/s".replace(",", "")
     yield Figure("unsplit catch-up: rate", measured, ours / theirs, "at least", 0.6)
-    measured = f"{cpu:.2f} s for {size / GB:.2f} GB"
+    measured = f"{rounded(cpu)} s for {size / GB:.2f} GB"
     yield Figure("unsplit catch-up: CPU-seconds per GB", measured, cpu / size * GB, "at most", 1)
 
 
@@ -258,7 +260,7 @@ def latency(bench: Bench) -> Iterator[Figure]:
         times = [[one(reader, writer, topic, n) for reader, topic in sides] for n in range(1, count)]
     # The first half warms up Kafka.
     ours, theirs = map(statistics.median, zip(*times[count // 2 :], strict=True))
-    measured = f"{ours:.2f} against {theirs:.2f} ms"
+    measured = f"{rounded(ours)} against {rounded(theirs)} ms"
     yield Figure("end-to-end latency, median", measured, ours / theirs, "at most", 2)
 
 
@@ -268,7 +270,7 @@ def _amplification(name: str, target: float, crew: Workers, work: Callable[[], N
     crew.drain(SLOW_SECONDS)
     read, delivered = (now - then for now, then in zip(traffic(crew.context.broker), before, strict=True))
     crew.check()
-    measured = f"{read / MB:.0f} MB for {delivered / MB:.0f} MB"
+    measured = f"{rounded(read / MB)} MB for {rounded(delivered / MB)} MB"
     return Figure(f"bytes read per byte delivered: {name}", measured, read / delivered, "at most", target)
 
 
@@ -324,7 +326,7 @@ def memory(bench: Bench) -> Iterator[Figure]:
         bench.cluster.delete_topic(topic)
         peak = int(status.split("VmHWM:")[1].split()[0]) * 1024
         name = f"MB of memory beyond the cache, {partitions:,} partitions"
-        measured = f"{peak / MB:.0f} MB with a cache of {CACHE_BYTES / MB:.0f} MB"
+        measured = f"{rounded(peak / MB)} MB with a cache of {CACHE_BYTES / MB:.0f} MB"
         yield Figure(name, measured, (peak - CACHE_BYTES) / MB, "at most", 100)
 
 
@@ -337,7 +339,7 @@ def produce(bench: Bench) -> Iterator[Figure]:
     ):
         with bench.topic(48) as (_, topic):
             ours, theirs = bench.compare(load, bench.far, topic, int(count * bench.scale))
-        measured = f"{ours:.1f} against {theirs:.1f} {unit}"
+        measured = f"{rounded(ours)} against {rounded(theirs)} {unit}"
         yield Figure(f"Kafka 10 ms away: {name}", measured, ours / theirs, bound, target)
 
 
@@ -347,7 +349,7 @@ def commit(bench: Bench) -> Iterator[Figure]:
         fill(kafka, topic, 3 * MB, 4)
         ours, theirs = bench.compare("commit", bench.far, topic, int(500 * bench.scale))
     name = "Kafka 10 ms away: time of an offset commit, median"
-    yield Figure(name, f"{ours:.1f} against {theirs:.1f} ms", ours / theirs, "at most", 1.5)
+    yield Figure(name, f"{rounded(ours)} against {rounded(theirs)} ms", ours / theirs, "at most", 1.5)
 
 
 def wide_catch_up(bench: Bench) -> Iterator[Figure]:
@@ -358,7 +360,9 @@ def wide_catch_up(bench: Bench) -> Iterator[Figure]:
         for prefix, address in (("", bench.cluster.bootstrap), ("Kafka 10 ms away: ", bench.far)):
             ours, theirs = bench.compare("read", address, topic, count)
             name = f"{prefix}catch-up over 400 partitions: rate"
-            yield Figure(name, f"{ours:.0f} against {theirs:.0f} MB/s", ours / theirs, "at least", 0.8)
+            yield Figure(
+                name, f"{rounded(ours)} against {rounded(theirs)} MB/s", ours / theirs, "at least", 0.8
+            )
 
 
 def idle(bench: Bench) -> Iterator[Figure]:
@@ -381,7 +385,7 @@ def idle(bench: Bench) -> Iterator[Figure]:
         after = bytes_per_second()
     for topic in others:
         bench.cluster.delete_topic(topic)
-    measured = f"{after:.0f} against {before:.0f} B/s before it"
+    measured = f"{rounded(after)} against {rounded(before)} B/s before it"
     yield Figure("idle traffic after a pattern subscription", measured, after / before, "at most", 3)
 
 
@@ -428,7 +432,7 @@ def group_pauses(bench: Bench) -> Iterator[Figure]:
                 subprocess.run(command, capture_output=True, check=True, timeout=SLOW_SECONDS)
                 for verb, seconds in (("taken", taken), ("released", _pause(crew, begun))):
                     name = f"seconds of pause when a group is {verb}, {protocol} protocol"
-                    yield Figure(name, f"{seconds:.1f} s", seconds, "at most", 10)
+                    yield Figure(name, f"{rounded(seconds)} s", seconds, "at most", 10)
 
 
 def frozen_owner(bench: Bench) -> Iterator[Figure]:
@@ -452,7 +456,9 @@ def frozen_owner(bench: Bench) -> Iterator[Figure]:
         context.until(180, "a member commits at the standby", has_committed)
         seconds = (now_us() - begun) / 1e6
     name = "seconds beyond the client's timeout until a commit after a frozen owner"
-    yield Figure(name, f"{seconds:.1f} against {client_seconds} s", seconds - client_seconds, "at most", 5)
+    yield Figure(
+        name, f"{rounded(seconds)} against {client_seconds} s", seconds - client_seconds, "at most", 5
+    )
 
 
 def _add_nodes(nodes: list[Node], count: int, upstream: str, stack: contextlib.ExitStack) -> None:
@@ -552,7 +558,12 @@ def main() -> int:
             try:
                 for row in CASES[name](bench):
                     is_met &= row.is_met()
-                    cells = (row.name, row.measured, f"{row.value:.2f}", f"{row.bound} {row.target}")
+                    cells = (
+                        row.name,
+                        row.measured,
+                        rounded_near(row.value, row.target),
+                        f"{row.bound} {row.target}",
+                    )
                     print("|", " | ".join(cells), "| met |" if row.is_met() else "| MISSED |", flush=True)
             except (Failure, subprocess.SubprocessError) as error:
                 is_met = False

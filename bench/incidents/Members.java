@@ -27,7 +27,7 @@ public final class Members {
             while (true) {
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
                     long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
-                    String[] parts = record.value().split(":");
+                    String[] parts = record.value().split("@");
                     Thread.sleep(parts.length == 1 ? workMs : Math.round(workMs * Double.parseDouble(parts[1])));
                     System.out.println(record.value() + " " + begun);
                 }

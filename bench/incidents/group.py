@@ -1,6 +1,7 @@
 """One group in one incident: its members, its load, and the check of every record."""
 
-import contextlib
+import hashlib
+import json
 import random
 import statistics
 import subprocess
@@ -9,10 +10,11 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
+from brokers import KAFKA, NODE, OWN_LOG, STANDING, WIDE, WIDE_PARTITIONS, Brokers
 from loads import JOIN_SECONDS, LAST_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
 
 from runner import batch, messages, setup
-from runner.context import Context
+from runner.figures import rounded
 from runner.scenarios import console
 from runner.scenarios.registry import check
 from runner.shown import Shown
@@ -26,6 +28,7 @@ SLICES_MAX = 64
 STANDING_SLICES_MAX = 512
 # The value of a record that comes before the incident, and is not measured.
 EARLIER = "earlier"
+JVM = ("java", "-Xmx512m", "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
 class Outcome(NamedTuple):
@@ -37,7 +40,7 @@ class Outcome(NamedTuple):
     def text(self, figure: int) -> str:
         """Formats the figure with this index."""
         seconds = self.seconds[figure]
-        shown = f"{seconds * 1000:.2f} ms" if seconds < 0.05 else f"{seconds:.1f} s"
+        shown = f"{rounded(seconds * 1000)} ms" if seconds < 0.05 else f"{rounded(seconds)} s"
         return shown + (f", {self.repeats} repeats" if self.repeats and figure == 0 else "")
 
 
@@ -56,22 +59,28 @@ def command(environment: setup.Environment, library: str, incident: Incident) ->
     """Returns the command that runs members of a library."""
     if library == LIBRDKAFKA:
         return [environment.path("python", "bin", "python"), str(HERE / "members.py")]
-    java = ["java", "-Xmx512m", "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
     threads, cores = incident.members, incident.cores or incident.members
     parallel = ["ParallelMember", str(threads), str(cores), incident.order]
     program = parallel if library == PARALLEL else ["Members"]
-    return [*java, "-cp", classpath(environment, library), *program]
+    return [*JVM, "-cp", classpath(environment, library), *program]
+
+
+def wide_partition(partition: int, key: bytes) -> int:
+    """Hashes a key to one of `WIDE_PARTITIONS`. Each partition of an incident has keys of its own."""
+    return hashlib.sha256(b"%d/%s" % (partition, key)).digest()[0] % WIDE_PARTITIONS
 
 
 class Group:
-    """The members of one library on a new topic. It is written at `log`, and they read it at `served`."""
+    """The members of one library on a new topic, which they read from one side."""
 
-    def __init__(
-        self, incident: Incident, library: str, log: Context, served: Context, stack: contextlib.ExitStack
-    ) -> None:
+    def __init__(self, incident: Incident, library: str, side: str, brokers: Brokers) -> None:
+        log = brokers.context(OWN_LOG if side == OWN_LOG else KAFKA)
+        served = brokers.context(side)
+        stack = brokers.stack
+        self._side = side
         self.incident, self._context = incident, served
         self._writer, self._wire, self._dice = log.wire(), served.wire(), random.Random(incident.title)
-        partitions = len(incident.stream) or incident.partitions
+        partitions = WIDE_PARTITIONS if side == WIDE else len(incident.stream) or incident.partitions
         self._topic = log.topic("incident", partitions)
         # Like a service that has run before.
         start = [(self._topic, partition, 0, "") for partition in range(partitions)]
@@ -85,22 +94,32 @@ class Group:
         self._members = 0
         errors = stack.enter_context(Path(served.file(f"{self._topic}-{library}.log")).open("w"))  # noqa: SIM115
         self._process = subprocess.Popen(
-            [*command(served.environment, library, incident), served.broker.bootstrap, self._topic],
+            [*self._command(served.environment), served.broker.bootstrap, self._topic],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=errors,
             text=True,
         )
-        stack.callback(self._process.kill)
+        stack.callback(self.stop)
         threading.Thread(target=self._listen, daemon=True).start()
         self._late = 0 if library == PARALLEL else incident.late
         self._first_members = incident.processes if library == PARALLEL else incident.members - self._late
+        if side in (NODE, STANDING):
+            self._enable()
 
-    def enable(self, *flags: str) -> None:
-        """Runs `group enable` at the node."""
+    def _command(self, environment: setup.Environment) -> list[str]:
+        return command(environment, self._library, self.incident)
+
+    def _enable(self) -> None:
         node = self._context.broker
-        options = ["--order", self.incident.order, "--admin", f"http://{node.host}:{node.port + 1}"]
-        console.run(self._context, "group", "enable", self._topic, *options, *flags)
+        options = ["--admin", f"http://{node.host}:{node.port + 1}"]
+        if self.incident.has_ordering_key:
+            options += ["--order-by", "value:/id"]
+        else:
+            options += ["--order", self.incident.order]
+        if self._side == STANDING:
+            options.append("--standing")
+        console.run(self._context, "group", "enable", self._topic, *options)
 
     def await_standing_split(self) -> None:
         """Waits until all partitions are spread over the members.
@@ -139,7 +158,10 @@ class Group:
         for line in self._process.stdout or ():
             value, begun_us = line.split()
             if value != EARLIER:
-                self._begun.append((int(begun_us) / 10**6, int(value.partition(":")[0])))
+                self._begun.append((int(begun_us) / 10**6, self._number(value)))
+
+    def _number(self, value: str) -> int:
+        return int(json.loads(value)["number"] if self.incident.has_ordering_key else value.partition("@")[0])
 
     def _start(self, count: int) -> None:
         for _ in range(count):
@@ -147,16 +169,23 @@ class Group:
             self._members += 1
             print(f"{self._topic}-{self._members} {work_ms}", file=self._process.stdin, flush=True)
 
-    def _value(self, number: int) -> bytes:
-        return b"%d:%.4f" % (number, self._costs[number]) if self._costs else b"%d" % number
+    def _record(self, number: int, key: int) -> tuple[bytes, bytes]:
+        if self.incident.has_ordering_key:
+            return b"tenant", b'{"id":%d,"number":%d}' % (key, number)
+        return b"%d" % key, b"%d@%.4f" % (number, self._costs[number]) if self._costs else b"%d" % number
 
     def _write(self, partition: int, count: int) -> None:
         keys = [self._dice.randrange(self.incident.keys) for _ in range(count)]
-        numbered = enumerate(keys, len(self._sent))
-        data = batch.build([(b"%d" % key, self._value(number)) for number, key in numbered])
+        records: dict[int, list[tuple[bytes, bytes]]] = {}
+        for number, key in enumerate(keys, len(self._sent)):
+            record = self._record(number, key)
+            target = wide_partition(partition, record[0]) if self._side == WIDE else partition
+            records.setdefault(target, []).append(record)
+        batches = {target: batch.build(part) for target, part in records.items()}
         now = time.time()
         self._sent.extend((partition, key, now) for key in keys)
-        self._produce(partition, data)
+        for target, data in batches.items():
+            self._produce(target, data)
 
     def _produce(self, partition: int, data: bytes) -> None:
         error, _ = messages.produce(self._writer, self._topic, partition, data)
@@ -181,7 +210,7 @@ class Group:
                 self._write(partition, rate // 2)
 
     def run(self) -> Outcome:
-        """Runs the incident until all records are done, and ends the members."""
+        """Runs the incident until all records are done."""
         incident, began = self.incident, time.time()
         if incident.backlog:
             for partition in range(incident.partitions):
@@ -195,11 +224,15 @@ class Group:
             check(self._process.poll() is None, f"the members of {self._topic} have ended")
             check(time.time() < began + LONGEST_SECONDS, f"records of {self._topic} are missing")
             time.sleep(1)
-        self._process.kill()
         return self._judge(began)
 
+    def stop(self) -> None:
+        """Ends the members."""
+        self._process.kill()
+
     def _judge(self, began: float) -> Outcome:
-        first = {number: at for at, number in sorted(self._begun, reverse=True)}
+        begun = sorted(self._begun, reverse=True)
+        first = {number: at for at, number in begun}
         latest: dict[tuple[int, int], float] = {}
         waits = []
         last_waits = []
@@ -218,4 +251,4 @@ class Group:
             seconds = [statistics.median(waits)]
         else:
             seconds = [p99(waits), p99(last_waits)]
-        return Outcome(seconds, len(self._begun) - len(first))
+        return Outcome(seconds, len(begun) - len(first))

@@ -25,6 +25,7 @@ from loads import JAVA
 from runner import messages, setup
 from runner.cluster import Cluster, OptimisedServer
 from runner.errors import Failure
+from runner.figures import rounded, rounded_near
 from runner.node import PORTS, Node
 from runner.scenarios.registry import check
 from runner.wire import Wire
@@ -172,11 +173,11 @@ def incident_table(bench: Bench, records: int) -> Iterator[list[str]]:
         speed = theirs[-1].seconds / ours[-1].seconds
         yield [
             f"{size:,}, {narrow.log_bytes / 1e6:,.0f} MB",
-            *(f"{last.seconds:.0f} s, {last.repeats:,} repeats" for last in (ours[-1], theirs[-1])),
-            f"{speed:.2f}" + ("" if speed >= SPEED_MIN else ", **missed**"),
-            f"{ours[-1].cpu_seconds:.0f} s",
-            f"{ours[-1].peak_bytes / 1e6:,.0f} MB",
-            f"{max(sample.spill_bytes for sample in ours) / 1e6:,.0f} MB",
+            *(f"{rounded(last.seconds)} s, {last.repeats:,} repeats" for last in (ours[-1], theirs[-1])),
+            rounded_near(speed, SPEED_MIN) + ("" if speed >= SPEED_MIN else ", **missed**"),
+            f"{rounded(ours[-1].cpu_seconds)} s",
+            f"{rounded(ours[-1].peak_bytes / 1e6)} MB",
+            f"{rounded(max(sample.spill_bytes for sample in ours) / 1e6)} MB",
         ]
 
 
@@ -193,7 +194,7 @@ def sizing_table(bench: Bench, records: int) -> Iterator[list[str]]:
                 done = last.records - first.records
                 per_core = done / (last.cpu_seconds - first.cpu_seconds)
                 sent = (last.sent_bytes - first.sent_bytes) / done / (topic.log_bytes / topic.records)
-                yield [str(producers), str(count), f"{round(per_core, -3):,.0f}", f"{sent:.2f}"]
+                yield [str(producers), str(count), rounded(per_core), rounded(sent)]
 
 
 TABLES = {"incident": incident_table, "sizing": sizing_table}

@@ -39,6 +39,8 @@ class Incident(NamedTuple):
     stage: int = 1
     # The records of the backlog take `work_ms` only on average.
     has_varying_cost: bool = False
+    # All records have one record key. The `keys` are ids in JSON values, and the group's ordering key.
+    has_ordering_key: bool = False
 
     def costs(self) -> list[float]:
         """Returns each record's time over `work_ms`, exponentially distributed; none if all take the same."""
@@ -119,6 +121,15 @@ INCIDENTS = {
     "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,), stage=2),
     "one-key": Incident(
         "the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none", stage=3
+    ),
+    "hot-tenant": Incident(
+        "a hot tenant with an ordering key: the backlog with one key and 5,000 ids",
+        8,
+        100,
+        backlog=3_600,
+        has_ordering_key=True,
+        libraries=(JAVA,),
+        stage=6,
     ),
 }
 # The backlogs of `--efficiency`, by their members.

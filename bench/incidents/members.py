@@ -2,7 +2,7 @@
 
 Each line of input starts a member, and has its client id and its milliseconds for a record. A member prints
 the value of each record that it has finished, and when it began it, in microseconds since 1970. A value is
-NUMBER or NUMBER:COST, where the cost multiplies the member's time.
+TEXT or TEXT@COST, where the cost multiplies the member's time.
 """
 
 import os
@@ -25,7 +25,7 @@ def consume(bootstrap: str, topic: str, name: str, work_ms: str) -> None:
             print(record.error(), file=sys.stderr)
             continue
         begun = time.time_ns() // 1000
-        cost = float((record.value() or b"").partition(b":")[2] or 1)
+        cost = float((record.value() or b"").partition(b"@")[2] or 1)
         time.sleep(round(int(work_ms) * cost) / 1000)
         os.write(sys.stdout.fileno(), b"%s %d\n" % (record.value() or b"", begun))
 

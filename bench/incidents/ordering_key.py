@@ -7,6 +7,7 @@ import json
 import multiprocessing
 import os
 import random
+import signal
 import statistics
 import subprocess
 import sys
@@ -18,7 +19,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "compat"))
+
+# ruff: noqa: E402
+from brokers import start_kafka
 from confluent_kafka import Consumer, KafkaException, Producer
+
+from runner import setup
+from runner.figures import rounded, rounded_near
 
 IDS = 1_000
 VALUE_BYTES = 470
@@ -188,9 +197,11 @@ class Bench:
 def report(name: str, ours: list[float], keyed: list[float], target: float) -> bool:
     """Prints a row with the ratio of the medians, and returns whether it meets its target."""
     ratio = statistics.median(ours) / statistics.median(keyed)
-    measured = " against ".join(", ".join(f"{value:.2f}" for value in side) for side in (ours, keyed))
+    measured = " against ".join(", ".join(map(rounded, side)) for side in (ours, keyed))
     verdict = "met" if ratio <= target else "MISSED"
-    print(f"| {name} | {measured} | {ratio:.2f} | at most {target} | {verdict} |", flush=True)
+    print(
+        f"| {name} | {measured} | {rounded_near(ratio, target)} | at most {target} | {verdict} |", flush=True
+    )
     return ratio <= target
 
 
@@ -233,15 +244,25 @@ def main() -> int:
     """Runs the cases and prints the table. The exit code is 3 if a row is missed."""
     cases = {"drain": drain, "cpu": cpu}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--binary", required=True, help="an optimised anabranch")
-    parser.add_argument("--kafka", required=True, help="a scratch Kafka: state topics stay there")
+    parser.add_argument("--binary", default=str(ROOT / "target" / "dist" / "anabranch"))
+    parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where Kafka is kept")
+    parser.add_argument("--kafka", help="a scratch Kafka, where state topics stay; by default one is started")
     parser.add_argument("--only", choices=list(cases))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1, help="a factor for the number of records")
     options = parser.parse_args()
-    bench = Bench(options.binary, options.kafka, options.rounds, options.scale)
-    print("| figure | with an ordering key against without | ratio | target | |\n|---|---|---|---|---|")
-    results = [case(bench) for name, case in cases.items() if options.only in (None, name)]
+    if not os.access(options.binary, os.X_OK):
+        parser.error(f"{options.binary} is no program: run `cargo build --profile dist -p anabranch`")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with contextlib.ExitStack() as stack:
+        kafka = options.kafka
+        if not kafka:
+            environment = setup.Environment(options.cache, options.binary, "ordering-key")
+            setup.ensure(environment, {"tools"})
+            kafka = start_kafka(environment, stack).bootstrap
+        bench = Bench(options.binary, kafka, options.rounds, options.scale)
+        print("| figure | with an ordering key against without | ratio | target | |\n|---|---|---|---|---|")
+        results = [case(bench) for name, case in cases.items() if options.only in (None, name)]
     return 0 if all(results) else 3
 
 

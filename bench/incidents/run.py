@@ -18,21 +18,13 @@ ROOT = HERE.parent.parent
 sys.path.insert(0, str(ROOT / "compat"))
 
 # ruff: noqa: E402
+from brokers import KAFKA, NODE, OWN_LOG, SETTLE_SECONDS, STANDING, WIDE, WIDE_PARTITIONS, Brokers
 from group import Group, Outcome, classpath
 from loads import BACKLOGS, INCIDENTS, JAVA, LIBRDKAFKA, PARALLEL, Incident
 
-from runner import clients, setup
-from runner.cluster import Cluster, OptimisedServer
-from runner.context import Context, Pool
+from runner import setup
 from runner.errors import Failure
-from runner.node import PORTS, Node
-from runner.target import Anabranch, Broker
 
-KAFKA, NODE, OWN_LOG = "kafka", "node", "own log"
-# The same node, for a group that is enabled with `--standing`.
-STANDING = "standing"
-# A node splits a group only after its members have used the node for 30 s.
-SETTLE_SECONDS = 35
 # The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
 EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
 
@@ -44,38 +36,33 @@ class Cell(NamedTuple):
     library: str
     side: str
 
+    def is_measured(self) -> bool:
+        """Returns whether the cell is run. More partitions are tried for Java groups that lag in order."""
+        if self.side != WIDE:
+            return True
+        return self.library == JAVA and not self.incident.is_healthy and self.incident.order != "none"
+
+    def is_awaited(self) -> bool:
+        """Returns whether the next stage waits for the cell. The others take minutes, and little CPU time."""
+        if self.library == PARALLEL:
+            return not self.incident.has_ordering_key
+        return self.side not in (KAFKA, WIDE)
+
     def stage(self) -> int:
-        """Returns the stage in which the cell starts."""
+        """Returns the stage in which the cell starts. The longest waits on Kafka alone start first."""
+        if self.incident.has_ordering_key and not self.is_awaited():
+            return 2
         if self.incident != INCIDENTS["200-members"] or self.library == PARALLEL:
             return self.incident.stage
         # On Kafka alone they outlast all stages, so they start right after the healthy group, which needs
         # a quiet machine. Two such groups at the node would slow each other.
-        return {KAFKA: 1, NODE: self.incident.stage, STANDING: self.incident.stage + 1}[self.side]
-
-
-def start_brokers(
-    environment: setup.Environment, sides: set[str], stack: contextlib.ExitStack
-) -> dict[str, Broker | Cluster]:
-    """Starts Kafka, and Anabranch for the other sides."""
-    logs, binary = environment.logs, environment.binary
-    jars = environment.path("tools", "jars")
-    cluster = Cluster(os.path.join(logs, KAFKA), jars, [PORTS.take()], server=OptimisedServer, heap="1g")
-    stack.callback(cluster.close)
-    cluster.start()
-    brokers: dict[str, Broker | Cluster] = {KAFKA: cluster}
-    for side in sides - {KAFKA, STANDING}:
-        place = (os.path.join(logs, "anabranch"), PORTS.take(), binary)
-        settings = {"upstream.name": "incidents", "elastic.mode": "off"}
-        brokers[side] = broker = Node(*place, settings, cluster) if side == NODE else Anabranch(*place)
-        stack.callback(broker.remove)
-        stack.callback(broker.stop)
-        broker.start()
-    return brokers
+        return {KAFKA: 1, WIDE: 3, NODE: self.incident.stage, STANDING: self.incident.stage + 1}[self.side]
 
 
 def run_cell(cell: Cell, group: Group) -> Outcome:
     """Runs a cell's incident, and logs its figure."""
     outcome = group.run()
+    group.stop()
     sys.stderr.write(f"{cell.incident.title}; {cell.library}, {cell.side}: {outcome.text(0)}\n")
     return outcome
 
@@ -90,24 +77,9 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
         subprocess.run([*javac, str(source)], check=True)
     runs: dict[Cell, Future[Outcome]] = {}
     with ThreadPoolExecutor(len(cells)) as pool, contextlib.ExitStack() as stack:
-        brokers = start_brokers(environment, {cell.side for cell in cells}, stack)
-
-        def context(side: str) -> Context:
-            client, drivers = clients.named(LIBRDKAFKA), Pool(environment, logs)
-            made = Context(client, brokers[side], False, drivers, logs, environment)
-            stack.callback(made.close)
-            return made
-
+        brokers = Brokers(environment, {cell.side for cell in cells}, stack)
         for stage in sorted({cell.stage() for cell in cells}):
-            groups = {}
-            for cell in (cell for cell in cells if cell.stage() == stage):
-                side = NODE if cell.side == STANDING else cell.side
-                log = context(KAFKA if side == NODE else side)
-                groups[cell] = Group(cell.incident, cell.library, log, context(side), stack)
-                if cell.side == STANDING:
-                    groups[cell].enable("--standing")
-                elif cell.side == NODE:
-                    groups[cell].enable()
+            groups = {cell: Group(*cell, brokers) for cell in cells if cell.stage() == stage}
             list(pool.map(Group.form, groups.values()))
             list(
                 pool.map(
@@ -116,9 +88,8 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
             )
             time.sleep(SETTLE_SECONDS)
             runs |= {cell: pool.submit(run_cell, cell, group) for cell, group in groups.items()}
-            # Members on Kafka alone can take a quarter of an hour, in which they use little CPU time.
             for cell in groups:
-                if cell.side != KAFKA or cell.library == PARALLEL:
+                if cell.is_awaited():
                     runs[cell].result()
         return {cell: run.result() for cell, run in runs.items()}
 
@@ -130,19 +101,23 @@ def print_table(environment: setup.Environment, names: list[str]) -> None:
             Cell(one, library, NODE),
             Cell(one, library, STANDING),
             Cell(one, library, KAFKA),
+            Cell(one, library, WIDE),
             Cell(one, PARALLEL, KAFKA),
         )
         for one in (INCIDENTS[name] for name in names)
         for library in one.libraries
     ]
-    outcomes = measure(environment, list(dict.fromkeys(cell for row in rows for cell in row)))
-    sides = "through a node | standing split | Kafka alone | Parallel Consumer"
+    cells = dict.fromkeys(cell for row in rows for cell in row if cell.is_measured())
+    outcomes = measure(environment, list(cells))
+    wide = f"Kafka, {WIDE_PARTITIONS} partitions"
+    sides = f"through a node | standing split | Kafka alone | {wide} | Parallel Consumer"
     print(f"| incident | consumers | figure | {sides} | ideal |")
-    print("|---" * 8 + "|")
+    print("|---" * 9 + "|")
     for row in rows:
         incident, library, _ = row[0]
         for index, (figure, ideal) in enumerate(incident.figures()):
-            shown = (incident.title, library, figure, *(outcomes[cell].text(index) for cell in row), ideal)
+            texts = (outcomes[cell].text(index) if cell.is_measured() else "not run" for cell in row)
+            shown = (incident.title, library, figure, *texts, ideal)
             print("|", " | ".join(shown), "|")
     print_targets(outcomes)
 

@@ -43,7 +43,7 @@ public final class ParallelMember {
         cores.acquireUninterruptibly();
         long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
         try {
-            String[] parts = value.split(":");
+            String[] parts = value.split("@");
             Thread.sleep(parts.length == 1 ? workMs : Math.round(workMs * Double.parseDouble(parts[1])));
         } catch (InterruptedException error) {
             throw new IllegalStateException(error);

@@ -166,6 +166,10 @@ def _tools(environment, part):
     _maven(environment, part, "tools-pom.xml", environment.path(part, "jars"), KAFKA_VERSION)
 
 
+def _jdbc(environment: Environment, part: str) -> None:
+    _maven(environment, part, "jdbc-pom.xml", environment.path(part, "jars"), KAFKA_VERSION)
+
+
 def _old_kafka(environment, part):
     _maven(environment, part, "tools-pom.xml", environment.path(part, "jars"), "3.9.1")
 
@@ -288,6 +292,7 @@ PARTS = {
     "java-old": (_java_old, lambda: [*_sources("java-old", ".java"), *_sources("java", "driver-pom.xml")]),
     "kafka-3.9": (_old_kafka, lambda: _sources("java", "tools-pom.xml")),
     "tools": (_tools, lambda: _sources("java", "tools-pom.xml")),
+    "jdbc": (_jdbc, lambda: _sources("java", "jdbc-pom.xml")),
     "kcat": (_kcat, _nothing),
     "guide-java": _guide("java"),
     "guide-python": _guide("python"),
