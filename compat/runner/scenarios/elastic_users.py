@@ -194,16 +194,33 @@ def slow_skipped(context, **options):
 def poison(context):
     """No member can work on a certain record: the other keys go on, nothing is divided again and again; skipped by an operator, the rest of
     its share follows in order, and no member was stopped for that."""
-    crew = Workers(context, record_us=500, work={"poison_key": "bad"}, settings=FINE)
-    count, at = 12_000, 8_000
-    crew.write(count, key_of=lambda number: "bad" if number == at else f"k{number % 500}")
-    crew.gather("m1", "m2", "m3", apart=True)
+    crew = Workers(context, work={"poison_key": "bad"}, settings=FINE)
+    drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
+    at = 12_000
+    crew.write(at, keys=500)
+    for name, driver in drivers.items():
+        crew.join(name, driver=driver)
     crew.spread(3)
-    innocent = {place for place, (key, _) in crew.written.items() if key != "bad"}
-    crew.until(20, "the other keys are done", lambda: len(innocent & crew.done()) > 0.95 * len(innocent))
+    crew.drain()
+
+    def splits() -> int:
+        return sum(row["kind"] in ("split", "steal", "isolate") for row in crew.decisions(done=True))
+
+    def slot_grants() -> int:
+        return sum(f"slot of the slow record at offset {at} " in row["text"] for row in crew.decisions(done=True))
+
+    # The record comes only now, or a member could reach it before the partition is split.
+    before = splits()
+    crew.write(4_000, key_of=lambda number: f"k{number % 500}" if number else "bad")
+    # Two other keys of 8 records each have its slot. The search takes a session timeout for each member that fails.
+    crew.until(FENCED_SECONDS, "only that record's slot is left", lambda: crew.remaining() == 17 and slot_grants())
     committed = lambda: crew.shown()["partitions"][0]["committed"]
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
-    check(crew.moves() <= 8, lambda: f"{crew.moves()} moves: {crew.story()}")
+    isolated = splits()
+    check(isolated - before <= 8, lambda: f"{isolated - before} splits: {crew.story()}")
+    grants = slot_grants()
+    crew.until(FENCED_SECONDS, "a member has failed at it again", lambda: slot_grants() > grants)
+    check(splits() == isolated, lambda: f"the partition was split again: {crew.story()}")
     admin = f"http://{context.broker.host}:{context.broker.port + 1}"
     console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
     crew.until(FENCED_SECONDS, "all but that record is done", lambda: crew.judge().missing() == [(0, at)])
