@@ -305,6 +305,8 @@ pub(super) const STEPS: &[Step] = &[
         simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;
         simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
+        // The broker stores an offset above 0 for a group that has never committed.
+        simulate(&["--first", "1000000001091", "--seeds", "1"])?;
         simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
         simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })

@@ -38,8 +38,10 @@ impl QueueResets {
             .get(&topic)
             .map(|counts| counts.write.cast_signed());
         for (id, group) in node.groups().groups() {
-            let mut cursors = group.cursors.range((topic, 0)..=(topic, i32::MAX));
-            if !cursors.any(|(_, cursor)| cursor.outside_view(None).offset > 0) {
+            let cursors = group.cursors.range((topic, 0)..=(topic, i32::MAX));
+            let mut stored = cursors.map(|(_, cursor)| cursor.outside_view(None));
+            // An offset without a time is no commit: the broker has stored the start of an empty queue.
+            if !stored.any(|commit| commit.offset > 0 && commit.commit_ms >= 0) {
                 continue;
             }
             for (queue, end) in
