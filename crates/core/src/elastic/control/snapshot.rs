@@ -107,6 +107,9 @@ impl Control {
                 ..load.work
             };
             let estimator = delivery.observe_member(now.mono_ms, view.id, &id, state, work);
+            if estimator.is_held_back(now.mono_ms) {
+                snapshot.memory.held_back.insert(id.clone());
+            }
             // The size of a backlog is no reason for a split if the broker sets the pace.
             let is_paced = view.brakes().rate.is_some() || estimator.is_held_back(now.mono_ms);
             let unwatched = if is_paced { 0 } else { load.unwatched };

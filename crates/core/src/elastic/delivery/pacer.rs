@@ -27,6 +27,9 @@ const RETRY_MS_MAX: u64 = 250;
 /// A reader keeps its turn for so long after it should have looked again.
 const TURN_GRACE_MS: u64 = 50;
 
+/// Parts stay equal for so long after a move. A client may still have a response in work, and one more prefetched.
+const SETTLE_MS: u64 = 3 * BURST_MS_MAX;
+
 /// A look shows a reader's state for so long: time for the commit of its next records.
 const RECENT_MS: u64 = 2 * COMMIT_INTERVAL_ASSUMED_MS;
 
@@ -44,8 +47,6 @@ pub(super) struct Demand<'a> {
     /// The open slices of its chain; none in an unsplit partition.
     pub(super) slices: Vec<SliceId>,
     pub(super) records: u64,
-    /// The members of a split partition while some of them have yet to start; otherwise 0.
-    pub(super) starting_sharers: u64,
 }
 
 /// What it gets.
@@ -105,11 +106,16 @@ pub(crate) struct Pacer {
     /// When the bucket last overflowed, because the group was slower than its limit.
     overflowed_ms: Option<u64>,
     turns: u64,
+    /// The slices that have yet to start, and when they are counted next.
+    starting: u64,
+    recount_ms: u64,
+    /// Until when no reader gets more than an equal part of the rate.
+    equal_until_ms: u64,
     readers: BTreeMap<(TopicPartition, Connection), Reader>,
 }
 
 impl Reader {
-    fn look(&mut self, demand: &Demand<'_>, limit: RateLimit, now_ms: u64) {
+    fn look(&mut self, demand: &Demand<'_>, now_ms: u64) {
         if std::mem::take(&mut self.is_away) {
             self.away_ms = [self.away_ms[1], now_ms.saturating_sub(self.looked_ms)];
         }
@@ -121,8 +127,6 @@ impl Reader {
         self.has_records = demand.records > 0;
         self.queued_until_ms = 0;
         self.blocked_ms = None;
-        // The first members of a split would otherwise prefetch the part of the others, and process it beside them.
-        self.pause_ms = demand.starting_sharers as f64 * 1e3 / limit.records_per_second as f64;
         self.uncommitted.retain(|Delivered { last, .. }| {
             let is_open = last
                 .slice()
@@ -142,6 +146,18 @@ fn is_recent(at_ms: Option<u64>, now_ms: u64) -> bool {
 }
 
 impl Pacer {
+    /// Notes how many slices have yet to start. The first members of a split would otherwise prefetch the part of the
+    /// others, and process it beside them.
+    pub(super) fn note_starting(&mut self, now_ms: u64, count: impl FnOnce() -> u64) {
+        if now_ms >= self.recount_ms {
+            self.starting = count();
+            self.recount_ms = now_ms + STEP_MS;
+        }
+        if self.starting > 0 {
+            self.equal_until_ms = now_ms + SETTLE_MS;
+        }
+    }
+
     /// Returns what each demand of one Fetch gets.
     pub(super) fn grant(
         &mut self,
@@ -201,7 +217,7 @@ impl Pacer {
         for demand in demands {
             let reader = self.readers.entry((demand.tp, connection)).or_default();
             self.tokens += std::mem::take(&mut reader.granted) as f64;
-            reader.look(demand, limit, now_ms);
+            reader.look(demand, now_ms);
             // A single pause must not end in a burst.
             batch_ms = batch_ms.max(reader.away_ms[0].min(reader.away_ms[1]));
         }
@@ -230,10 +246,14 @@ impl Pacer {
         let busy = self
             .readers
             .values()
-            .filter(|reader| reader.has_records && is_active(reader));
-        let part = limit
-            .records_in(limit.ahead_ms)
-            .div_ceil(busy.count().max(1) as u64);
+            .filter(|reader| reader.has_records && is_active(reader))
+            .count() as u64;
+        let part = limit.records_in(limit.ahead_ms).div_ceil(busy.max(1));
+        let parts = if now_ms < self.equal_until_ms {
+            busy + self.starting
+        } else {
+            0
+        };
         let room_of = |demand: &Demand<'_>| {
             // One of two readers of a log only looks like a member, and would wait for ever for the group's commits.
             let same = self
@@ -242,6 +262,7 @@ impl Pacer {
             let of_log = same.filter(|(_, reader)| reader.slice.is_none() && is_active(reader));
             let may_be_outsider = demand.slices.is_empty() && of_log.count() > 1;
             let reader = self.readers.entry((demand.tp, connection)).or_default();
+            reader.pause_ms = parts as f64 * 1e3 / limit.records_per_second as f64;
             if may_be_outsider {
                 reader.uncommitted.clear();
             }

@@ -36,7 +36,6 @@ fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
                 committed: (!client.is_stalled).then(|| at(client.offset)),
                 slices: Vec::new(),
                 records: u64::MAX,
-                starting_sharers: 0,
             };
             let now = Moment {
                 real_ms: now_ms,

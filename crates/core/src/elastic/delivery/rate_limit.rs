@@ -58,6 +58,7 @@ impl Elastic {
                 group_ms: step.now.mono_ms,
             };
             let pacer = self.delivery.pacers.entry(group.id.to_owned()).or_default();
+            pacer.note_starting(now.real_ms, || starting_slices(group));
             let grants = pacer.grant(limit, fetch.caller.connection, &demands, now);
             for (verdict, grant) in own.into_iter().zip(grants) {
                 match grant {
@@ -106,9 +107,17 @@ impl Elastic {
             } else {
                 0
             },
-            starting_sharers: 0,
         })
     }
+}
+
+/// Counts the slices of a group that are decided, and have yet to start.
+fn starting_slices(group: GroupView<'_>) -> u64 {
+    let shared = group.consumer().into_iter().flat_map(|consumer| &consumer.shared);
+    let sharers = shared.flat_map(|(tp, sharers)| sharers.iter().map(move |sharer| (*tp, sharer)));
+    sharers
+        .filter(|(tp, (id, sharing))| **sharing != Sharing::Holds || group.held_chain(*tp, id).is_none())
+        .count() as u64
 }
 
 /// Returns the demand of a read of a slice; `None` if that is another group's.
@@ -123,11 +132,6 @@ fn slice_demand<'a>(
         .split_cursor(tp)
         .filter(|_| read.group == group.id)?
         .chain(plan.chain)?;
-    let has_started =
-        |(id, sharing): (&String, &Sharing)| *sharing == Sharing::Holds && group.held_chain(tp, id).is_some();
-    let starting = group
-        .sharers(tp)
-        .filter(|sharers| !sharers.iter().all(has_started));
     let left = topics.log_end(tp.0, tp.1).saturating_sub(plan.scan_from);
     Some(Demand {
         tp,
@@ -136,6 +140,5 @@ fn slice_demand<'a>(
         committed: SliceOffset::new(Some(chain.position().slice), chain.position().offset),
         slices: chain.slices().iter().map(|slice| slice.id).collect(),
         records: u64::try_from(left).unwrap_or(0),
-        starting_sharers: starting.map_or(0, |sharers| sharers.len() as u64),
     })
 }

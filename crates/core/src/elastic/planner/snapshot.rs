@@ -68,6 +68,8 @@ pub struct Memory {
     pub(in crate::elastic) partitions: usize,
     /// The slots of hot keys that stay with their owners, since a move has not made them faster.
     pub(in crate::elastic) pinned: BTreeSet<((TopicId, i32), Slot)>,
+    /// The members that get through all that a rate limit or a quota lets them have.
+    pub(in crate::elastic) held_back: BTreeSet<MemberId>,
 }
 
 /// What a member is doing.

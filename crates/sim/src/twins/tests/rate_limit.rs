@@ -34,11 +34,6 @@ fn moves(history: &History) -> usize {
 
 /// Checks that a limited backlog runs at its rate without a burst, and has no more moves than the stream.
 fn compare(library: Library, partitions: i32, record_s: f64) {
-    compare_but_for(&[], library, partitions, record_s);
-}
-
-/// Checks that a limited backlog misses exactly the `known` goals of [`compare`], which TWINS.md lists.
-fn compare_but_for(known: &[&str], library: Library, partitions: i32, record_s: f64) {
     let flow = Arrivals::Flow {
         for_s: SECONDS,
         first_rate: RATE,
@@ -58,13 +53,9 @@ fn compare_but_for(known: &[&str], library: Library, partitions: i32, record_s: 
         moves(&backlog),
         moves(&stream)
     );
-    let goals = [
-        ("rate", rate >= 36.0),
-        ("burst", most <= 50),
-        ("moves", moves(&backlog) <= moves(&stream)),
-    ];
-    let missed = goals.into_iter().filter(|(_, is_met)| !is_met);
-    assert_eq!(Vec::from_iter(missed.map(|(goal, _)| goal)), known, "{figures}");
+    assert!(rate >= 36.0, "{figures}");
+    assert!(most <= 50, "{figures}");
+    assert!(moves(&backlog) <= moves(&stream), "{figures}");
 }
 
 #[test]
@@ -84,7 +75,7 @@ fn librdkafka_needs_four_members() {
 
 #[test]
 fn librdkafka_needs_more_members_than_its_three_partitions() {
-    compare_but_for(&["moves"], Library::Librdkafka, 3, 0.1);
+    compare(Library::Librdkafka, 3, 0.1);
 }
 
 #[test]
@@ -104,5 +95,5 @@ fn java_needs_four_members() {
 
 #[test]
 fn java_needs_more_members_than_its_three_partitions() {
-    compare_but_for(&["burst", "moves"], Library::Java4, 3, 0.1);
+    compare(Library::Java4, 3, 0.1);
 }

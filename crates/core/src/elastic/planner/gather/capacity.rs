@@ -143,7 +143,10 @@ impl<'g, 'a> Deal<'g, 'a> {
         }
         let others_busy = deal.others_busy();
         for holding in gather.holdings(|place| !gather.is_held(place)) {
-            deal.add_holding(holding, horizon_s, others_busy);
+            // Another member would be held back just as much.
+            if !snapshot.memory.held_back.contains(holding.owner) {
+                deal.add_holding(holding, horizon_s, others_busy);
+            }
         }
         for seat in deal.seats.values_mut() {
             seat.holdings.sort_by(|a, b| a.1.total_cmp(&b.1));
