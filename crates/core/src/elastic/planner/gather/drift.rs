@@ -24,8 +24,8 @@ const MEET_IN_S: f64 = 300.0;
 /// The drift that unequal speeds will cause in this part of that time counts already.
 const FORECAST_PART: f64 = 0.2;
 
-/// A speed that was measured for fewer milliseconds may be that of a member's start.
-const FORECAST_AFTER_MS: u64 = 8_000;
+/// A speed that was measured for fewer milliseconds may be that of a member's start. One default commit interval suffices.
+const FORECAST_AFTER_MS: u64 = 4_000;
 
 /// A member with so many revocations in the last hour is left alone, which keeps some for the end of the backlog.
 const REVOCATIONS_MAX: u64 = 15;
