@@ -3,6 +3,8 @@
 //! A few records compress badly, so consecutive batches are merged first where no consumer can tell: each record keeps
 //! its offset, timestamp, leader epoch, producer and sequence number.
 
+use zstd::zstd_safe::CParameter;
+
 use super::compress::Compression;
 use super::encoding::Encoding;
 use super::header::{BatchHeader, BatchIter, HEADER_LEN, LENGTH_END, seal};
@@ -17,6 +19,10 @@ const DISTANCE_MAX: u64 = 1 << 30;
 /// Fast levels, since every response is compressed. Level 1 of gzip has only fixed codes, and saves far less.
 const ZSTD_LEVEL: i32 = 1;
 const GZIP_LEVEL: i32 = 2;
+
+/// For fewer bytes of records, zstd spends most of its time on its Huffman table. The negative level builds none.
+const SHORT_RUN_BYTES: usize = 4 << 10;
+const ZSTD_SHORT_RUN_LEVEL: i32 = -1;
 
 /// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `codec`. Batches that would not
 /// shrink or do not parse are returned as they are, so the result is never longer.
@@ -110,7 +116,14 @@ impl Encoder {
             if self.zstd.is_none() {
                 self.zstd = zstd::bulk::Compressor::new(ZSTD_LEVEL).ok();
             }
-            self.zstd.as_mut()?.compress(&records).ok()?
+            let level = if records.len() < SHORT_RUN_BYTES {
+                ZSTD_SHORT_RUN_LEVEL
+            } else {
+                ZSTD_LEVEL
+            };
+            let zstd = self.zstd.as_mut()?;
+            zstd.set_parameter(CParameter::CompressionLevel(level)).ok()?;
+            zstd.compress(&records).ok()?
         } else {
             self.encoding.compress(Some(GZIP_LEVEL), &records).ok()?
         };
