@@ -50,7 +50,7 @@ rows! {
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
         "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members, when \
          one is behind and others have time. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
-         largest group, and only groups with a declared elastic.order are split; on a group it is as off.";
+         largest group, and only enabled groups are split; on a group it is as off.";
     ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key", "none"]),
         "What the application needs of a partition. auto: that is not known, so the broker does not split while it sees a sign \
          that a split could do harm. key: the order of each key and nothing else; the broker then looks for no such signs, and \

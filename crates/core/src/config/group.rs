@@ -18,7 +18,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::COMMIT_EVIDENCE.group,
     ConfigKey::new("elastic.connector", String, Some(""), Check::Any,
         "The connector.class of the Kafka Connect sink that the group belongs to, as `anabranch group enable --connector` \
-         sets it. Connect's tasks are split only with this and a declared elastic.order, and never if the connector is \
+         sets it. Connect's tasks are split only in an enabled group that has this, and never if the connector is \
          known to be unsafe with any settings."),
     elastic::FENCE_TIMEOUT.group,
     elastic::HANDOVER.group,
