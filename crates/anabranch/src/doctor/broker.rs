@@ -132,6 +132,10 @@ fn bottleneck(group: &str, cause: &str) -> Finding {
             "raise the quota of the node's service account and client id",
         ),
         "read-rate" => ("the node's read rate", "raise upstream.read.bytes.per.second"),
+        "cache" => (
+            "the size of the broker's cache",
+            "raise upstream.cache.disk.bytes at a node, or slice.spill.bytes, and check the free disk space",
+        ),
         "cpu" => (
             "the broker's CPU",
             "give it more cores, or a faster disk if its cores are idle",

@@ -186,12 +186,15 @@ fn unequal_members_cost_little_more_than_two_passes() {
         let cache = cache_on(&disk, PLENTY);
         let ratio = drain(&mut crew(count), &mut fake, &cache);
         assert!(ratio < 2.3, "{count} members: {ratio}");
+        assert!(!cache.is_too_small());
         assert!(cache.spill_usage().read > 0 && disk.files().is_empty());
         cache.tick(PLENTY, PLENTY);
         (0..SILENT_TICKS_MAX).for_each(|_| cache.tick(PLENTY, PLENTY));
         assert_eq!(cache.spill_usage().held, 0);
     }
-    let without = drain(&mut crew(8), &mut fake, &cache_on(&disk, 0));
+    let cache = cache_on(&disk, 0);
+    let without = drain(&mut crew(8), &mut fake, &cache);
+    assert!(cache.is_too_small());
     assert!((4.0..8.5).contains(&without), "at most a pass each: {without}");
 }
 

@@ -26,6 +26,9 @@ const LOAD_SHARE: usize = 4;
 /// What a stretch and a batch in it take beside their bytes, about.
 const STRETCH_OVERHEAD: usize = 256;
 
+/// With enough room a record is parsed in its batch, in the spill, and about once more for moves and counts.
+const PASSES_MAX: f64 = 4.0;
+
 /// What reading cost, in bytes. The ratio of the first two to the last is the read amplification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
@@ -222,7 +225,12 @@ impl ScanCache {
 
     /// Returns the bytes read for each byte delivered during the last 60 ticks ([`Self::tick`]); `None` if none was delivered.
     pub fn amplification(&self) -> Option<f64> {
-        self.totals.amplification()
+        self.totals.amplification(|cost| cost.read)
+    }
+
+    /// Returns whether readers have been further apart than the cache and the spill hold, during the last 60 ticks.
+    pub fn is_too_small(&self) -> bool {
+        self.totals.amplification(|cost| cost.opened) > Some(PASSES_MAX)
     }
 
     /// Notes what something cost. Whoever makes a [`Cost`] notes it, also if nothing comes of it.

@@ -38,7 +38,8 @@ impl Totals {
         recent.push_back(self.get());
     }
 
-    pub(super) fn amplification(&self) -> Option<f64> {
+    /// Returns one part of the recent cost for each byte delivered.
+    pub(super) fn amplification(&self, part: fn(Cost) -> u64) -> Option<f64> {
         let before = *self
             .recent
             .lock()
@@ -46,7 +47,7 @@ impl Totals {
             .front()?;
         let now = self.get();
         let delivered = now.delivered.saturating_sub(before.delivered);
-        (delivered > 0).then(|| now.read.saturating_sub(before.read) as f64 / delivered as f64)
+        (delivered > 0).then(|| part(now).saturating_sub(part(before)) as f64 / delivered as f64)
     }
 
     pub(super) fn get(&self) -> Cost {

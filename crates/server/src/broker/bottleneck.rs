@@ -12,6 +12,7 @@ pub(crate) enum Bottleneck {
     KafkaQuota,
     ReadRate,
     Cpu,
+    Cache,
     RateLimit,
     Quota,
 }
@@ -23,6 +24,7 @@ impl Bottleneck {
             Self::KafkaQuota => "kafka-quota",
             Self::ReadRate => "read-rate",
             Self::Cpu => "cpu",
+            Self::Cache => "cache",
             Self::RateLimit => "rate-limit",
             Self::Quota => "quota",
         }
@@ -55,14 +57,20 @@ impl Broker {
         limiter: Option<Limiter>,
         lags: impl IntoIterator<Item = PartitionLag>,
     ) -> Option<Bottleneck> {
-        let cpu = self.scan_pool.is_saturated().then_some(Bottleneck::Cpu);
+        let of_scans = self.scan_pool.is_saturated().then(|| {
+            if self.scans.is_too_small() {
+                Bottleneck::Cache
+            } else {
+                Bottleneck::Cpu
+            }
+        });
         let mut total = 0_u64;
         let mut held_up = 0_u64;
         let mut largest = None;
         for lag in lags.into_iter().filter(|lag| lag.records > 0) {
             total = total.saturating_add(lag.records);
             let of_source = lag.log.and_then(|log| self.backend.bottleneck(log));
-            if let Some(cause) = of_source.or(cpu.filter(|_| lag.is_split)) {
+            if let Some(cause) = of_source.or(of_scans.filter(|_| lag.is_split)) {
                 held_up = held_up.saturating_add(lag.records);
                 largest = largest.max(Some((lag.records, cause)));
             }

@@ -40,6 +40,10 @@ pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibilit
             "A quota delays the fetches of its members.",
             "Raise their quota with `anabranch quota`.",
         ),
+        Bottleneck::Cache => (
+            "Members are further apart than the broker's cache holds, so it decompresses each record several times.",
+            "Raise upstream.cache.disk.bytes at a node, or slice.spill.bytes, and check that the disk has free space.",
+        ),
         Bottleneck::Cpu => (
             "The broker's CPU is the limit: all threads that filter and compress slices are busy.",
             "Give the broker more cores, or a faster disk if its cores are idle.",

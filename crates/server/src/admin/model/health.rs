@@ -18,7 +18,7 @@ pub struct Health {
     pub summary: String,
     /// What helps; `None` if nothing needs to be done.
     pub action: Option<String>,
-    /// What keeps the broker from delivering the backlog faster: `rate-limit`, `quota`, `kafka-quota`, `read-rate` or `cpu`; else absent.
+    /// What keeps the broker from delivering the backlog faster: `rate-limit`, `quota`, `kafka-quota`, `read-rate`, `cache` or `cpu`; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bottleneck: Option<String>,
     /// Records that are not yet processed.
