@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use crate::cursor::Cursor;
-use crate::elastic::starts::keep_starts;
+use crate::elastic::starts::{keep_starts, store_start};
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -23,6 +23,16 @@ impl Coordinator {
     /// Notes that the node may make a group rebalance, which must not skip records of partitions without a commit.
     pub fn keep_starts(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         self.edit(now, topics, group, |_, group| keep_starts(group)).1
+    }
+
+    /// Notes that the leader of a partition has reported its bounds for the first time.
+    pub fn bounds_known(&mut self, now: Now, topics: &dyn Topics, key: (TopicId, i32)) -> Effects {
+        let mut step = Step::new(now, topics);
+        for group in self.inner.parts_mut().1.starts.take_awaiting(key) {
+            self.inner
+                .with_hooks(&mut step, &group, |_, group| store_start(group, key));
+        }
+        step.effects
     }
 
     /// Returns the topics in which a group has begun a partition without a commit. Its node must serve their lookups.

@@ -18,7 +18,7 @@
 
 mod ageing;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::clients::{Clients, is_same_client};
 use crate::cursor::{Cursor, Live};
@@ -36,6 +36,8 @@ pub(super) const KEEP_MARGIN_MS: i64 = 60_000;
 pub(crate) struct StartLookups {
     expected: BTreeMap<TopicPartition, Vec<Lookup>>,
     ageing: ageing::Ageing,
+    /// The groups whose start in a partition is the first end that its leader reports.
+    awaiting_end: BTreeMap<TopicPartition, BTreeSet<String>>,
     /// Set while the broker removes members that will join again.
     pub(crate) is_evicting: bool,
 }
@@ -104,6 +106,21 @@ pub(super) fn record(group: &mut GroupEdit<'_, '_>, mut change: StartsChange) {
     }
 }
 
+/// Returns the end of a log, unless that is a placeholder. As a start it would skip a record, or repeat the whole log.
+fn known_end(group: &GroupEdit<'_, '_>, tp: TopicPartition) -> Option<Offset> {
+    let topics = group.topics();
+    (!topics.has_unknown_bounds(tp.0, tp.1)).then(|| topics.log_end(tp.0, tp.1))
+}
+
+/// Stores the present end of a partition as its start.
+pub(crate) fn store_start(group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
+    let change = StartsChange {
+        offsets: BTreeMap::from([(tp, known_end(group, tp))]),
+        kept_until_ms: group.view().state.and_then(|state| state.starts.kept_until_ms),
+    };
+    record(group, change);
+}
+
 /// Stores the log start where it has passed some slices of a partition, and not all. If that split ends at its lowest
 /// offset, `latest` must not skip the backlog of the others.
 fn store_overtaken_slices(group: &mut GroupEdit<'_, '_>) {
@@ -155,9 +172,7 @@ pub(crate) fn keep_starts(group: &mut GroupEdit<'_, '_>) {
     let unknown =
         owned.filter(|tp| !state.cursors.contains_key(tp) && !state.starts.offsets.contains_key(tp));
     let change = StartsChange {
-        offsets: unknown
-            .map(|tp| (*tp, Some(group.topics().log_end(tp.0, tp.1))))
-            .collect(),
+        offsets: unknown.map(|tp| (*tp, known_end(group, *tp))).collect(),
         kept_until_ms: Some(needed_ms.saturating_add(KEEP_MARGIN_MS)),
     };
     record(group, change);
@@ -183,13 +198,23 @@ impl StartLookups {
             match known.filter(|_| view.keeps_starts(group.now())) {
                 Some(start) => self.expect(view, tp, start, group.now(), false),
                 None => {
-                    change
-                        .offsets
-                        .insert(tp, Some(group.topics().log_end(tp.0, tp.1)));
+                    let end = known_end(group, tp);
+                    change.offsets.insert(tp, end);
+                    if end.is_none() {
+                        self.awaiting_end
+                            .entry(tp)
+                            .or_default()
+                            .insert(view.id.to_owned());
+                    }
                 }
             }
         }
         record(group, change);
+    }
+
+    /// Returns the groups that need [`store_start`] now that the end of a partition is known.
+    pub(crate) fn take_awaiting(&mut self, tp: TopicPartition) -> BTreeSet<String> {
+        self.awaiting_end.remove(&tp).unwrap_or_default()
     }
 
     /// Expects the lookups that a restart of the broker may have interrupted.
@@ -295,6 +320,10 @@ impl StartLookups {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.ageing.forget_group(group);
+        self.awaiting_end.retain(|_, groups| {
+            groups.remove(group);
+            !groups.is_empty()
+        });
         self.expected.retain(|_, lookups| {
             lookups.retain(|lookup| lookup.group != group);
             !lookups.is_empty()

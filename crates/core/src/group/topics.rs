@@ -76,6 +76,10 @@ pub trait Topics {
     fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> u64 {
         self.records_between(topic, partition, from, self.log_end(topic, partition))
     }
+    /// Returns whether the offsets of a partition are placeholders, because its leader in Kafka has not reported yet.
+    fn has_unknown_bounds(&self, _topic: TopicId, _partition: i32) -> bool {
+        false
+    }
     /// Returns whether a partition has records of an open transaction.
     fn has_open_transaction(&self, _topic: TopicId, _partition: i32) -> bool {
         false

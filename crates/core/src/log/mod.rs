@@ -110,6 +110,8 @@ pub struct Log {
     transactions: Option<Box<transactions::LogTransactions>>,
     /// The last stable offset of a log that another cluster stores; volatile.
     observed_stable: Option<Offset>,
+    /// Set until the leader of such a log has reported its bounds; volatile.
+    has_unknown_bounds: bool,
 }
 
 impl Log {
@@ -131,6 +133,7 @@ impl Log {
             sightings: retention::Sightings::default(),
             transactions: None,
             observed_stable: None,
+            has_unknown_bounds: false,
         }
     }
 

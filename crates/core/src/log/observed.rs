@@ -43,5 +43,20 @@ impl Log {
         (self.high_watermark, self.next_offset) = (bounds.high_watermark, bounds.end);
         self.observed_stable = Some(bounds.last_stable);
         self.epochs = super::LeaderEpochs::NONE;
+        self.has_unknown_bounds = false;
+    }
+
+    /// Lets the log seem to have one record until its leader reports. If it looked empty, a split could skip it.
+    pub(crate) fn observe_unknown(&mut self) {
+        self.observe(ObservedBounds {
+            last_stable: 1,
+            ..ObservedBounds::default()
+        });
+        self.has_unknown_bounds = true;
+    }
+
+    /// Returns whether another cluster stores the log, and its leader has not reported yet.
+    pub fn has_unknown_bounds(&self) -> bool {
+        self.has_unknown_bounds
     }
 }

@@ -62,6 +62,13 @@ impl Node {
             log.observe(bounds);
         }
     }
+
+    /// Notes that the leader of such a log has not reported its bounds yet.
+    pub fn observe_unknown(&mut self, log: LogId) {
+        if let Some(log) = self.logs.get_mut(&log) {
+            log.observe_unknown();
+        }
+    }
 }
 
 #[cfg(test)]

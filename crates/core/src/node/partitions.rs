@@ -133,6 +133,10 @@ impl Topics for Partitions<'_> {
             .map_or(0, |log| log.records_between(from, upto))
     }
 
+    fn has_unknown_bounds(&self, topic: TopicId, partition: i32) -> bool {
+        self.log(topic, partition).is_some_and(Log::has_unknown_bounds)
+    }
+
     fn has_open_transaction(&self, topic: TopicId, partition: i32) -> bool {
         self.log(topic, partition)
             .is_some_and(|log| log.open_transactions().next().is_some())

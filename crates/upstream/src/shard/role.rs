@@ -339,9 +339,10 @@ impl<D: Driver> Supervisor<'_, D> {
         super::lease::keep_formats(&shard, &view);
         shard.host.with(|core| {
             for log in logs.list(false) {
-                let bounds = logs.bounds(log).or(unknown_bounds);
-                core.engine
-                    .observe_at_start(log, bounds.unwrap_or(topics::UNKNOWN_BOUNDS));
+                match logs.bounds(log).or(unknown_bounds) {
+                    Some(bounds) => core.engine.observe_at_start(log, bounds),
+                    None => core.engine.observe_unknown_at_start(log),
+                }
             }
             // From here on, every response that shows state waits for the lease.
             let journaled = |update: &mut anabranch_engine::Update<'_, _>| {

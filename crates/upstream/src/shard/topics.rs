@@ -11,7 +11,7 @@ use std::time::Duration;
 use anabranch_core::config::Values;
 use anabranch_core::group::Kind;
 use anabranch_core::ids::{LogId, Offset, TopicId};
-use anabranch_core::log::{Log, ObservedBounds};
+use anabranch_core::log::Log;
 use anabranch_core::meta::{Command, Topic};
 use anabranch_core::node::Node;
 use anabranch_engine::Update;
@@ -38,14 +38,6 @@ const DELETED_AFTER: Duration = Duration::from_secs(60);
 
 /// How often the topics are looked at that are not watched.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
-
-/// What groups see of a log until its leader has reported. It must not look empty, or a split could skip it.
-pub(super) const UNKNOWN_BOUNDS: ObservedBounds = ObservedBounds {
-    start: 0,
-    last_stable: 1,
-    high_watermark: 1,
-    end: 1,
-};
 
 /// What is not known for sure yet.
 #[derive(Default)]
@@ -244,7 +236,10 @@ pub(super) async fn add_all(shard: &Shard<impl Host>, news: News) -> Result<(), 
             let known = |index| bounds.get(&(name.clone(), index)).and_then(|found| found.clone().ok());
             register(&shard.logs, &topic, first, known);
             for (index, log) in (0..).zip(&topic.logs).skip(first) {
-                update.node_mut().observe(*log, known(index).map_or(UNKNOWN_BOUNDS, |report| report.bounds));
+                match known(index) {
+                    Some(report) => update.node_mut().observe(*log, report.bounds),
+                    None => update.node_mut().observe_unknown(*log),
+                }
             }
         }
         shard.tenure().into_iter().for_each(|tenure| tenure.merge_settings(update));

@@ -120,6 +120,24 @@ fn an_owner_that_first_asks_after_a_restart_gets_a_start_too() {
 }
 
 #[test]
+fn an_owner_that_asks_before_the_leader_has_reported_starts_at_the_first_known_end() {
+    for first_end in [0, 2_000] {
+        let mut bench = Bench::new(&[("t", 2)]);
+        bench.topics.has_unknown_bounds = true;
+        let mut world = quiet_on(bench);
+        let key = world.key();
+        let bench = &mut world.bench;
+        bench.topics.has_unknown_bounds = false;
+        bench.topics.ends.insert(key, first_end);
+        let effects = bench.coordinator.bounds_known(bench.now, &bench.topics, key);
+        bench.take(effects);
+        bench.topics.ends.insert(key, first_end + 1);
+        world.revoke_all();
+        assert_eq!(world.list_end(&fetcher("a")), first_end);
+    }
+}
+
+#[test]
 fn a_rebalance_that_kafka_has_too_begins_at_the_end() {
     let mut rolled = quiet();
     rolled.join("b");

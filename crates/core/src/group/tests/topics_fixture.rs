@@ -10,6 +10,8 @@ pub(crate) struct TestTopics {
     pub(crate) leader_epoch: i32,
     /// Ends of logs.
     pub(crate) ends: std::collections::BTreeMap<(TopicId, i32), i64>,
+    /// Whether those are placeholders.
+    pub(crate) has_unknown_bounds: bool,
     /// The start of all logs.
     pub(crate) start: i64,
     /// The read queue count of all topics, if they are in queue mode.
@@ -68,6 +70,10 @@ impl TestTopics {
 }
 
 impl Topics for TestTopics {
+    fn has_unknown_bounds(&self, _: TopicId, _: i32) -> bool {
+        self.has_unknown_bounds
+    }
+
     fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }

@@ -242,7 +242,7 @@ async fn adopt_topics(shard: &Shard<impl Host>, parcel: &Parcel) -> Result<(), F
                 topics::register(&shard.logs, &topic, first, |_| None);
                 topic.logs[first..]
                     .iter()
-                    .for_each(|log| update.node_mut().observe(*log, topics::UNKNOWN_BOUNDS));
+                    .for_each(|log| update.node_mut().observe_unknown(*log));
             }
         }
     });
