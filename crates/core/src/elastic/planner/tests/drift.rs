@@ -35,7 +35,12 @@ fn one_plan_gives_all_members_slots_in_proportion_to_their_speeds() {
 #[test]
 fn equal_members_and_slices_that_are_still_together_are_left_alone() {
     assert_eq!(kinds(&after(600, [1; 4]).plan()), []);
-    assert_eq!(kinds(&after(5, [1, 1, 2, 10]).plan()), []);
+    assert_eq!(kinds(&after(3, [1, 1, 2, 10]).plan()), []);
+}
+
+#[test]
+fn a_much_slower_member_is_relieved_after_one_commit_interval() {
+    assert!(kinds(&after(5, [1, 1, 2, 10]).plan()).contains(&Kind::Steal));
 }
 
 #[test]
