@@ -109,6 +109,8 @@ pub(crate) struct Pacer {
     /// The slices that have yet to start, and when they are counted next.
     starting: u64,
     recount_ms: u64,
+    /// When that count last changed.
+    progress_ms: u64,
     /// Until when no reader gets more than an equal part of the rate.
     equal_until_ms: u64,
     readers: BTreeMap<(TopicPartition, Connection), Reader>,
@@ -147,13 +149,15 @@ fn is_recent(at_ms: Option<u64>, now_ms: u64) -> bool {
 
 impl Pacer {
     /// Notes how many slices have yet to start. The first members of a split would otherwise prefetch the part of the
-    /// others, and process it beside them.
+    /// others, and process it beside them. A handover that hangs loses its part.
     pub(super) fn note_starting(&mut self, now_ms: u64, count: impl FnOnce() -> u64) {
         if now_ms >= self.recount_ms {
-            self.starting = count();
+            if std::mem::replace(&mut self.starting, count()) != self.starting {
+                self.progress_ms = now_ms;
+            }
             self.recount_ms = now_ms + STEP_MS;
         }
-        if self.starting > 0 {
+        if self.starting > 0 && is_recent(Some(self.progress_ms), now_ms) {
             self.equal_until_ms = now_ms + SETTLE_MS;
         }
     }

@@ -13,8 +13,8 @@ struct Client {
     next_ms: u64,
 }
 
-/// Runs for a minute, and returns the records that were delivered in each millisecond.
-fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
+/// Runs for a minute beside `starting` slices that never start, and returns the records that were delivered in each millisecond.
+fn run(records_per_second: u64, starting: u64, clients: &mut [Client]) -> Vec<u64> {
     let limit = RateLimit {
         records_per_second,
         ahead_ms: 30_000,
@@ -41,6 +41,7 @@ fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
                 real_ms: now_ms,
                 group_ms: now_ms,
             };
+            pacer.note_starting(now_ms, || starting);
             client.next_ms = match pacer.grant(limit, connection, &[demand], now)[0] {
                 Grant::Records(records) => {
                     client.offset += records as i64;
@@ -59,7 +60,7 @@ fn run(records_per_second: u64, clients: &mut [Client]) -> Vec<u64> {
 fn readers_share_the_rate_evenly_and_no_second_has_a_burst() {
     for (rate, count) in [(1, 3), (40, 1), (40, 8), (10, 20), (40, 100), (100_000, 8)] {
         let mut clients = vec![Client::default(); count];
-        let delivered = run(rate, &mut clients);
+        let delivered = run(rate, 0, &mut clients);
         let total: u64 = delivered.iter().sum();
         assert!(
             (rate * 58..=rate * 60).contains(&total),
@@ -83,6 +84,7 @@ fn readers_share_the_rate_evenly_and_no_second_has_a_burst() {
 fn a_client_that_works_in_batches_reaches_the_rate() {
     let total: u64 = run(
         1_000,
+        0,
         &mut [Client {
             away_ms: 800,
             ..Client::default()
@@ -97,7 +99,16 @@ fn a_client_that_works_in_batches_reaches_the_rate() {
 fn a_stalled_reader_prefetches_only_its_part_and_stops_no_other() {
     let mut clients = vec![Client::default(); 2];
     clients[0].is_stalled = true;
-    run(40, &mut clients);
+    run(40, 0, &mut clients);
     assert_eq!(clients[0].offset, 600);
     assert!(clients[1].offset > 1_750, "{}", clients[1].offset);
+}
+
+#[test]
+fn a_handover_that_hangs_keeps_no_part_of_the_rate() {
+    let delivered = run(40, 7, &mut [Client::default()]);
+    let early: u64 = delivered[..10_000].iter().sum();
+    let late: u64 = delivered[20_000..].iter().sum();
+    assert!(early <= 60, "{early}");
+    assert!(late >= 39 * 40, "{late}");
 }
