@@ -73,10 +73,23 @@ impl Coordinator {
         } else if view.was_suspended() {
             self.inner.parts_mut().1.forget_measurements(group);
             if is_assigned_here {
-                self.inner.rebalance(step, group);
+                self.assign_again(step, group);
             }
             self.inner
                 .with_hooks(step, group, |_, group| release_starts(group));
+        }
+    }
+
+    /// Ends the empty assignment of a suspension. A group that is to be Kafka's or its leader's goes there first, since
+    /// its members would otherwise get their partitions only to revoke them again.
+    fn assign_again(&mut self, step: &mut Step<'_>, group: &str) {
+        let is_for_kafka = self.model().view(group).is_adopted()
+            && self.is_released(step.topics, group)
+            && !self.has_own_state(group);
+        if is_for_kafka && self.has_revoked_all(group) {
+            self.inner.set_returning(step, group, true);
+        } else if !self.inner.hand_back_if_due(step, group) {
+            self.inner.rebalance(step, group);
         }
     }
 

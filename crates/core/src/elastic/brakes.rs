@@ -4,7 +4,7 @@
 //! [starts](super::starts) are kept without a deadline, which also shows after a crash that it has yet to continue.
 
 use super::Elastic;
-use super::starts::{KEEP_MARGIN_MS, record};
+use super::starts::{KEEP_MARGIN_MS, StartLookups, record};
 use crate::group::RateLimit;
 use crate::group::assign::Topic;
 use crate::group::hooks::Rebalance;
@@ -26,16 +26,14 @@ impl GroupView<'_> {
 }
 
 /// Keeps the starts of a suspended group, and adds those that its members would have looked up by now.
-pub(super) fn hold_starts(group: &mut GroupEdit<'_, '_>, subscribed: &[Topic]) {
+pub(super) fn hold_starts(group: &mut GroupEdit<'_, '_>, lookups: &mut StartLookups, subscribed: &[Topic]) {
     let Some(state) = group.view().state else { return };
     let all = subscribed
         .iter()
         .flat_map(|topic| (0..topic.partitions).map(|partition| (topic.id, partition)));
     let unknown = all.filter(|tp| !state.cursors.contains_key(tp) && !state.starts.offsets.contains_key(tp));
     let change = StartsChange {
-        offsets: unknown
-            .map(|tp| (tp, Some(group.topics().log_end(tp.0, tp.1))))
-            .collect(),
+        offsets: unknown.map(|tp| (tp, lookups.end_or_await(group, tp))).collect(),
         kept_until_ms: NO_DEADLINE,
     };
     record(group, change);

@@ -105,7 +105,7 @@ impl Hooks for Elastic {
             || view.is_returning()
             || problem.topics.iter().any(|topic| topic.is_queued);
         if view.brakes().is_suspended {
-            super::brakes::hold_starts(group, &problem.topics);
+            super::brakes::hold_starts(group, &mut self.starts, &problem.topics);
         } else if differs_from_kafka {
             starts::keep_starts(group);
         }

@@ -198,18 +198,23 @@ impl StartLookups {
             match known.filter(|_| view.keeps_starts(group.now())) {
                 Some(start) => self.expect(view, tp, start, group.now(), false),
                 None => {
-                    let end = known_end(group, tp);
-                    change.offsets.insert(tp, end);
-                    if end.is_none() {
-                        self.awaiting_end
-                            .entry(tp)
-                            .or_default()
-                            .insert(view.id.to_owned());
-                    }
+                    change.offsets.insert(tp, self.end_or_await(group, tp));
                 }
             }
         }
         record(group, change);
+    }
+
+    /// Returns the end of a log as a group's start. If it is not known yet, the first one that is will be stored.
+    pub(super) fn end_or_await(&mut self, group: &GroupEdit<'_, '_>, tp: TopicPartition) -> Option<Offset> {
+        let end = known_end(group, tp);
+        if end.is_none() {
+            self.awaiting_end
+                .entry(tp)
+                .or_default()
+                .insert(group.id.to_owned());
+        }
+        end
     }
 
     /// Returns the groups that need [`store_start`] now that the end of a partition is known.

@@ -36,10 +36,22 @@ impl<H: Hooks> GroupCoordinator<H> {
             if !consumer.shared.is_empty() {
                 self.take_over(step, group);
             }
-        } else if self.is_at_rest(group, consumer) && self.wants_leader(step.topics, group) {
-            self.hand_back(step, group);
+        } else {
+            self.hand_back_if_due(step, group);
         }
         self.answer_adopted(step, group);
+    }
+
+    /// Hands back if the group is at rest and does not need the broker. Returns whether it has.
+    pub(crate) fn hand_back_if_due(&mut self, step: &mut Step<'_>, group: &str) -> bool {
+        let is_due = self
+            .consumer(group)
+            .is_some_and(|consumer| self.is_at_rest(group, consumer))
+            && self.wants_leader(step.topics, group);
+        if is_due {
+            self.hand_back(step, group);
+        }
+        is_due
     }
 
     /// Rejects a ConsumerGroupHeartbeat to a group with a client leader, unless it joins and the broker can take over.
