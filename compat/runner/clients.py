@@ -212,6 +212,7 @@ CLIENTS_TABLE = [
             "validate_only": "its topic creation has no such option",
             "max_poll": "has no limit on the time between polls",
             "aborts": "keeps only the last aborted transaction of each producer in a response",
+            "revoke_callback": "gives a partition up without waiting for the application's batch",
             "shares": "hands out records of a partition after it has given it up, so that its groups are not divided",
         },
         eager=None,

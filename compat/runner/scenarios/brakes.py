@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 from ..context import Context
-from ..workers import FENCED_SECONDS, Workers
+from ..workers import BATCH, FENCED_SECONDS, Workers
 from . import console
 from .elastic import NEEDS, RECORDS, _family, elastic
 from .registry import check, scenario
@@ -25,6 +25,9 @@ def _unsplit(context: Context, records: int, **options: Any) -> Workers:
 
 def _suspend_and_rewind(context: Context, crew: Workers) -> None:
     console.run(context, "group", "suspend", crew.group)
+    if not context.client.can("revoke_callback"):
+        most = len(crew.judge().deliveries) + BATCH
+        context.stays(2, "only the batch in work is finished", lambda: len(crew.judge().deliveries) <= most)
     worked = len(crew.judge().deliveries)
     crew.write(100)
     context.stays(3, "no member works", lambda: len(crew.judge().deliveries) == worked)
