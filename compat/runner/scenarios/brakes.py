@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 from ..context import Context
-from ..workers import BATCH, FENCED_SECONDS, Workers
+from ..workers import BATCH, FENCED_SECONDS, SOON_SECONDS, Workers
 from . import console
 from .elastic import NEEDS, RECORDS, _family, elastic
 from .registry import check, scenario
@@ -93,6 +93,24 @@ def rate_limit(context: Context) -> None:
     done = crew.done_by("first")
     seconds = time.monotonic() - began
     check(done <= RATE * (seconds + 1) + 1, f"{done} records in {seconds:.1f} s")
+    console.run(context, "group", "limit", crew.group, "--records-per-second", "none")
+    crew.drain()
+    crew.check()
+
+
+@scenario("group-rate-limit-prefetched", who=("java-4.3", "librdkafka"), beyond_kafka=NO_BRAKES)
+def rate_limit_prefetched(context: Context) -> None:
+    """A new limit also slows a member that is still in its first response, with 40 s of work."""
+    crew = _unsplit(context, 100)
+    crew.write(20_000, codec="gzip")
+    crew.gather("first")
+    console.run(context, "group", "limit", crew.group, "--records-per-second", "40")
+    crew.until(SOON_SECONDS, "the member drops its records", lambda: crew.log_of("first").given_up)
+    began = time.monotonic()
+    done = crew.done_by("first")
+    context.stays(
+        3, "the limit holds", lambda: crew.done_by("first") - done <= 40 * (time.monotonic() - began + 2)
+    )
     console.run(context, "group", "limit", crew.group, "--records-per-second", "none")
     crew.drain()
     crew.check()

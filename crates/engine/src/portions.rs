@@ -1,17 +1,43 @@
-//! Responses whose records a rate limit or the search for a failing record must know of.
+//! Responses whose records a rate limit, a handover or the search for a failing record must know of.
 
 use std::ops::Range;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Caller;
 use anabranch_core::group::elastic::Sent;
-use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_wire::batch::BatchIter;
 
 use crate::Engine;
-use crate::fetch::{Look, Reads};
+use crate::fetch::{Fetch, Look, Reads};
 use crate::journal::Appender;
 use crate::share::redriven_for;
 use crate::slice_fetch::Part;
+
+/// A response is long if it spans more offsets than one default poll of a Java consumer takes. Reporting shorter ones
+/// would cost every reader at the end of a log another turn at the lock.
+const SHORT_RESPONSE_OFFSETS_MAX: Offset = 500;
+
+/// Returns the long responses of unsplit partitions, each from its requested offset to its end. Call it without the lock.
+pub(crate) fn long_responses(fetch: &Fetch, look: &Look, reads: &Reads) -> Vec<(LogId, Range<Offset>)> {
+    let each = fetch
+        .wants()
+        .zip(look)
+        .zip(reads)
+        .filter_map(|((want, seen), read)| {
+            let is_long = |end: Offset| end.saturating_sub(want.offset) > SHORT_RESPONSE_OFFSETS_MAX;
+            let seen = seen
+                .as_ref()
+                .ok()
+                .filter(|seen| seen.part == Part::Whole && is_long(seen.end()))?;
+            let (_, last) = BatchIter::new(read.as_ref().ok()?.batches.last()?)
+                .map_while(Result::ok)
+                .last()?;
+            let end = last.last_offset().saturating_add(1);
+            is_long(end).then_some((seen.log, want.offset..end))
+        });
+    each.collect()
+}
 
 /// An unsplit partition that is read without a limit, perhaps for a group with a dead-letter topic.
 #[derive(Debug)]
@@ -60,6 +86,18 @@ impl<J: Appender> Engine<J> {
             {
                 let (groups, topics) = self.node.groups_mut();
                 groups.search_delivered(&topics, caller, one.key, at, &Sent::Offsets(offsets));
+            }
+        }
+    }
+
+    /// Reports the result of [`long_responses`].
+    pub(crate) fn note_long_responses(&mut self, caller: &Caller, responses: &[(LogId, Range<Offset>)]) {
+        for (log, offsets) in responses {
+            if let Some(key) = self.node.log(*log).map(|log| (log.topic(), log.partition())) {
+                self.node
+                    .groups_mut()
+                    .0
+                    .log_delivered(caller, key, offsets.clone());
             }
         }
     }

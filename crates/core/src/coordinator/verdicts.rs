@@ -1,12 +1,14 @@
 //! The one place that decides how much a Fetch gets. Each [`Limiter`] can only lower a [`FetchVerdict`].
 
+use std::ops::Range;
+
 use super::Coordinator;
 use crate::cursor::{Record, SliceId, SliceOffset};
 use crate::group::elastic::{FetchAttempt, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, PartitionRequest, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, Offset};
 
 impl Coordinator {
     /// Returns how much each partition of a Fetch gets, and why no more, in the order of the request. A partition
@@ -71,6 +73,13 @@ impl Coordinator {
                 pacer.delivered(caller.connection, key, last, records.len() as u64);
             }
         }
+    }
+
+    /// Notes a long response of an unsplit partition, from the requested offset to its end. A Java consumer shows that end
+    /// only when it has worked through the response.
+    pub fn log_delivered(&mut self, caller: &Caller, key: TopicPartition, offsets: Range<Offset>) {
+        let steering = &mut self.inner.parts_mut().1.steering;
+        steering.log_delivered(caller.connection, key, offsets);
     }
 
     /// Notes that a quota delays a client's next Fetch by `delay_ms`. The delay is known only with the response.

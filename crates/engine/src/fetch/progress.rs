@@ -13,16 +13,17 @@
 //!
 //! A Fetch that finds records of unsplit partitions takes the lock once, and one that reads slices twice.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::cursor::Fault;
 use anabranch_core::group::Caller;
-use anabranch_core::ids::{LogId, Lsn, Now};
+use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_wire::ErrorCode;
 
 use super::{Fetch, Look, Reads, size};
 use crate::journal::Appender;
-use crate::portions::Watched;
+use crate::portions::{Watched, long_responses};
 use crate::rights::{Denied, Permissions};
 use crate::slice_fetch::Part;
 use crate::verdicts::ScreenedFetch;
@@ -96,6 +97,7 @@ pub struct Progress {
     withheld: Option<Denied>,
     look: Look,
     watched: Vec<Watched>,
+    long_responses: Vec<(LogId, Range<Offset>)>,
     looked_ms: u64,
     /// When a rate limit may allow more than at the latest look.
     retry_ms: Option<u64>,
@@ -116,6 +118,7 @@ impl Progress {
             withheld: None,
             look: Look::new(),
             watched: Vec::new(),
+            long_responses: Vec::new(),
             looked_ms: now_ms,
             retry_ms: None,
             fault: None,
@@ -156,6 +159,7 @@ impl Progress {
             }
             State::Reporting(reads) => {
                 engine.note_watched(at.caller, &self.watched);
+                engine.note_long_responses(at.caller, &self.long_responses);
                 return (Step::Respond(reads, Lsn(0)), None);
             }
             State::Rechecking(wake_ms) => wake_ms,
@@ -249,10 +253,13 @@ impl Progress {
 
     fn conclude(&mut self, reads: Reads, verdict: Verdict) -> Step {
         self.watched.retain_mut(|one| one.inspect(&self.look, &reads));
+        self.long_responses = long_responses(&self.fetch, &self.look, &reads);
         self.state = match verdict {
             _ if Fetch::has_slices(&self.look) => State::Reserving(reads, verdict),
             Verdict::WaitUntil(wake_ms) => State::Rechecking(wake_ms),
-            Verdict::Respond if !self.watched.is_empty() => State::Reporting(reads),
+            Verdict::Respond if !self.watched.is_empty() || !self.long_responses.is_empty() => {
+                State::Reporting(reads)
+            }
             Verdict::Respond | Verdict::Unloaded => return self.respond(reads, verdict, Lsn(0)),
         };
         Step::Advance
@@ -277,6 +284,7 @@ impl Progress {
         match engine.reserve(now, &self.look, &reads) {
             Some(outcome) => {
                 engine.note_watched(caller, &self.watched);
+                engine.note_long_responses(caller, &self.long_responses);
                 engine.note_portions(caller, &self.look, &reads);
                 (self.respond(reads, verdict, outcome.after), Some(outcome))
             }

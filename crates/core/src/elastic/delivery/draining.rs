@@ -279,11 +279,11 @@ impl Elastic {
             let signs = self
                 .steering
                 .signs(group, &self.ownership, &state.member, tp, now_ms);
-            match positions.lowest(tp).zip(signs.fetched_at) {
-                Some((lowest, fetched)) if lowest < fetched => {
-                    group.is_returning() || !is_futile(fetched.abs_diff(lowest))
+            match positions.lowest(tp).zip(signs.delivered_to) {
+                Some((lowest, end)) if lowest < end => {
+                    group.is_returning() || !is_futile(end.abs_diff(lowest))
                 }
-                // Unless its latest Fetch got no records, it has more than that offset shows.
+                // Unless its latest Fetch got no records, it may have more than that offset shows.
                 Some(_) => signs.waits_at.is_none(),
                 None => true,
             }

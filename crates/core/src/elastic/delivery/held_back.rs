@@ -19,7 +19,7 @@ impl Elastic {
             let signs = self
                 .steering
                 .signs(group, &self.ownership, &state.member, tp, now_ms);
-            u64::try_from(signs.fetched_at?.saturating_sub(positions.lowest(tp)?)).ok()
+            u64::try_from(signs.delivered_to?.saturating_sub(positions.lowest(tp)?)).ok()
         });
         each.fold(0, u64::saturating_add)
     }

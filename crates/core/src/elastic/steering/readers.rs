@@ -72,6 +72,8 @@ pub(super) struct Reader {
 pub(super) struct Watched {
     /// The latest Fetch, with the log end that it saw.
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
+    /// The offset of the latest Fetch that got a long response of the log, and where that ended.
+    pub(super) response: Option<(Offset, Offset)>,
     /// When the latest Fetch of another offset arrived.
     pub(super) fetched_elsewhere_ms: Option<u64>,
     /// Whether the latest Fetch would pass over records of a slice that were deleted unread.

@@ -1,7 +1,10 @@
 //! What a member's latest requests were, for those who judge whether it consumes.
 
+use std::ops::Range;
+
 use super::Steering;
 use crate::elastic::ownership::Ownership;
+use crate::group::Connection;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Member;
 use crate::ids::Offset;
@@ -27,6 +30,8 @@ pub(in crate::elastic) struct Signs {
     pub(in crate::elastic) waits_at: Option<Offset>,
     /// The log offset of its latest Fetch. It has the records below that.
     pub(in crate::elastic) fetched_at: Option<Offset>,
+    /// The end of the response to that Fetch if it was a long one, and otherwise the same.
+    pub(in crate::elastic) delivered_to: Option<Offset>,
 }
 
 impl Steering {
@@ -34,6 +39,18 @@ impl Steering {
     pub(crate) fn slice_fetched(&mut self, group: &str, tp: TopicPartition, member_id: &str, until_ms: u64) {
         let progress = self.progress.get_or_default(group, tp, member_id);
         progress.slice_fetched_ms = progress.slice_fetched_ms.max(until_ms);
+    }
+
+    /// Notes a long response of an unsplit partition, from the requested offset to its end.
+    pub(crate) fn log_delivered(
+        &mut self,
+        connection: Connection,
+        tp: TopicPartition,
+        offsets: Range<Offset>,
+    ) {
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            watched.response = Some((offsets.start, offsets.end));
+        }
     }
 
     pub(in crate::elastic) fn signs(
@@ -57,6 +74,7 @@ impl Steering {
             fetched_ms: None,
             waits_at: None,
             fetched_at: None,
+            delivered_to: None,
         };
         let mut latest_ms = None;
         for (reader, watched) in self.readers.like(member, tp) {
@@ -77,6 +95,10 @@ impl Steering {
             if latest_ms < Some(request.arrived_ms) {
                 latest_ms = Some(request.arrived_ms);
                 signs.fetched_at = chain.is_none().then_some(request.offset);
+                let response = watched
+                    .response
+                    .filter(|(from, _)| !waits && *from == request.offset);
+                signs.delivered_to = response.map(|(_, end)| end).or(signs.fetched_at);
                 signs.fetched_ms = Some(if waits {
                     request.until_ms
                 } else {

@@ -6,7 +6,7 @@ use super::client_fixture::Room;
 use super::moves::World;
 use super::planning::Log;
 use super::sharers::{half, moves};
-use super::steering::fetch_at;
+use super::steering::{fetch_at, fetcher};
 use crate::cursor::SliceOffset;
 use crate::elastic::How;
 use crate::group::Token;
@@ -132,6 +132,27 @@ fn a_member_whose_buffer_is_too_full_for_another_fetch_is_told_at_once_too() {
         room.bench.now.mono_ms += 3_000;
         commit(&mut room, &a, committed);
         assert_eq!(is_told(&mut room, &a), expected, "{committed}");
+    }
+}
+
+#[test]
+fn a_long_response_counts_before_the_next_fetch_shows_its_end() {
+    for (end, is_too_long) in [(700, false), (5_000, true)] {
+        let (mut room, [a, b]) = with_two_members("cooperative-sticky");
+        fetch_at(&mut room.bench, "a", (room.t, 0), 100);
+        room.bench
+            .coordinator
+            .log_delivered(&fetcher("a"), (room.t, 0), 100..end);
+        let coordinator = &room.bench.coordinator;
+        let group = coordinator.model().view("g");
+        let exceeds_limit = coordinator
+            .elastic()
+            .has_prefetched(group, 100, room.bench.now.mono_ms);
+        assert_eq!(exceeds_limit, is_too_long);
+        share(&mut room, How::Divide, [&a, &b]);
+        room.bench.now.mono_ms += 3_000;
+        commit(&mut room, &a, 400);
+        assert_eq!(is_told(&mut room, &a), is_too_long);
     }
 }
 
