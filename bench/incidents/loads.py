@@ -36,7 +36,7 @@ class Incident(NamedTuple):
     is_healthy: bool = False
     libraries: tuple[str, ...] = (JAVA, LIBRDKAFKA)
     # The incidents of one stage run at the same time. More of them would use up two cores.
-    stage: int = 1
+    stage: int = 4
     # The records of the backlog take `work_ms` only on average.
     has_varying_cost: bool = False
     # All records have one record key. The `keys` are ids in JSON values, and the group's ordering key.
@@ -72,7 +72,7 @@ INCIDENTS = {
         100,
         backlog=3_600,
         has_varying_cost=True,
-        stage=3,
+        stage=6,
     ),
     "hot-partition": Incident(
         "a hot partition: 4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6), stage=2
@@ -87,7 +87,7 @@ INCIDENTS = {
         stream=(4, 6) * 4,
         slowness=5,
         processes=4,
-        stage=2,
+        stage=1,
     ),
     "200-members": Incident(
         "200 members: 24,000 records of 500 ms on 12 partitions",
@@ -98,7 +98,7 @@ INCIDENTS = {
         partitions=12,
         start_seconds=10,
         libraries=(JAVA,),
-        stage=4,
+        stage=7,
     ),
     "process-limit": Incident(
         "one process is the limit: 7,200 records of 100 ms of CPU, 4 machines of 4 cores",
@@ -117,10 +117,10 @@ INCIDENTS = {
         is_healthy=True,
         stage=0,
     ),
-    "burst": Incident("a burst: 32 jobs of 2 s, 8 members", 8, 2_000, backlog=32, stage=3),
-    "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,), stage=2),
+    "burst": Incident("a burst: 32 jobs of 2 s, 8 members", 8, 2_000, backlog=32, stage=5),
+    "surge": Incident("a surge: a stream for 3 members, with 5", 5, 100, stream=(30,), stage=3),
     "one-key": Incident(
-        "the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none", stage=3
+        "the backlog with one key, and no order", 8, 100, 3_600, keys=1, order="none", stage=5
     ),
     "hot-tenant": Incident(
         "a hot tenant with an ordering key: the backlog with one key and 5,000 ids",

@@ -27,6 +27,8 @@ from runner.errors import Failure
 
 # The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
 EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
+# On a busier machine, members and brokers also wait for a core.
+BUSY_MAX = 0.8
 
 
 class Cell(NamedTuple):
@@ -46,17 +48,41 @@ class Cell(NamedTuple):
         """Returns whether the next stage waits for the cell. The others take minutes, and little CPU time."""
         if self.library == PARALLEL:
             return not self.incident.has_ordering_key
-        return self.side not in (KAFKA, WIDE)
+        if self.side == WIDE:
+            return self.incident == INCIDENTS["200-members"]
+        return self.side != KAFKA
 
     def stage(self) -> int:
-        """Returns the stage in which the cell starts. The longest waits on Kafka alone start first."""
-        if self.incident.has_ordering_key and not self.is_awaited():
-            return 2
+        """Returns the stage in which the cell starts."""
         if self.incident != INCIDENTS["200-members"] or self.library == PARALLEL:
             return self.incident.stage
-        # On Kafka alone they outlast all stages, so they start right after the healthy group, which needs
-        # a quiet machine. Two such groups at the node would slow each other.
-        return {KAFKA: 1, WIDE: 3, NODE: self.incident.stage, STANDING: self.incident.stage + 1}[self.side]
+        # Even idle, so many members take CPU time that the other groups need.
+        return self.incident.stage + {NODE: 0, STANDING: 1, WIDE: 2, KAFKA: 2}[self.side]
+
+
+class CpuTime(NamedTuple):
+    """The clock ticks of all cores since the machine started."""
+
+    idle: int
+    total: int
+
+    @classmethod
+    def now(cls) -> "CpuTime":
+        """Reads the kernel's counters."""
+        ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+        idle, waiting_for_io = ticks[3:5]
+        return cls(idle + waiting_for_io, sum(ticks))
+
+    def busy_since(self, earlier: "CpuTime") -> float:
+        """Returns the part of the cores' time in which they worked."""
+        return 1 - (self.idle - earlier.idle) / (self.total - earlier.total)
+
+
+class Measured(NamedTuple):
+    """The outcome of each cell, and how busy the machine was in the busiest stage."""
+
+    outcomes: dict[Cell, Outcome]
+    busy: float
 
 
 def run_cell(cell: Cell, group: Group) -> Outcome:
@@ -67,7 +93,7 @@ def run_cell(cell: Cell, group: Group) -> Outcome:
     return outcome
 
 
-def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Outcome]:
+def measure(environment: setup.Environment, cells: list[Cell]) -> Measured:
     """Runs the cells of each stage at once, since the members mostly sleep."""
     logs = environment.logs
     sources = {JAVA: HERE / "Members.java", PARALLEL: HERE.parent / "parallel" / "ParallelMember.java"}
@@ -76,6 +102,7 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
         javac = ["javac", "-proc:none", "-cp", classpath(environment, library), "-d", logs]
         subprocess.run([*javac, str(source)], check=True)
     runs: dict[Cell, Future[Outcome]] = {}
+    busy: list[float] = []
     with ThreadPoolExecutor(len(cells)) as pool, contextlib.ExitStack() as stack:
         brokers = Brokers(environment, {cell.side for cell in cells}, stack)
         for stage in sorted({cell.stage() for cell in cells}):
@@ -87,11 +114,14 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> dict[Cell, Out
                 )
             )
             time.sleep(SETTLE_SECONDS)
+            began = CpuTime.now()
             runs |= {cell: pool.submit(run_cell, cell, group) for cell, group in groups.items()}
             for cell in groups:
                 if cell.is_awaited():
                     runs[cell].result()
-        return {cell: run.result() for cell, run in runs.items()}
+            busy.append(CpuTime.now().busy_since(began))
+            sys.stderr.write(f"stage {stage} kept the machine {busy[-1]:.0%} busy\n")
+        return Measured({cell: run.result() for cell, run in runs.items()}, max(busy))
 
 
 def print_table(environment: setup.Environment, names: list[str]) -> None:
@@ -108,7 +138,7 @@ def print_table(environment: setup.Environment, names: list[str]) -> None:
         for library in one.libraries
     ]
     cells = dict.fromkeys(cell for row in rows for cell in row if cell.is_measured())
-    outcomes = measure(environment, list(cells))
+    outcomes, busy = measure(environment, list(cells))
     wide = f"Kafka, {WIDE_PARTITIONS} partitions"
     sides = f"through a node | standing split | Kafka alone | {wide} | Parallel Consumer"
     print(f"| incident | consumers | figure | {sides} | ideal |")
@@ -120,6 +150,12 @@ def print_table(environment: setup.Environment, names: list[str]) -> None:
             shown = (incident.title, library, figure, *texts, ideal)
             print("|", " | ".join(shown), "|")
     print_targets(outcomes)
+    print_target(f"no stage uses more than {BUSY_MAX} of the machine", "all", busy, busy <= BUSY_MAX)
+
+
+def print_target(target: str, consumers: str, value: float, is_met: bool) -> None:
+    """Prints a row of the table of targets."""
+    print(f"| {target} | {consumers} | {value:.2f} | {'yes' if is_met else '**no**'} |")
 
 
 def print_targets(outcomes: dict[Cell, Outcome]) -> None:
@@ -135,7 +171,7 @@ def print_targets(outcomes: dict[Cell, Outcome]) -> None:
             is_met = value <= ADDED_MS_MAX
         else:
             continue
-        print(f"| {target} | {cell.library} | {value:.2f} | {'yes' if is_met else '**no**'} |")
+        print_target(target, cell.library, value, is_met)
 
 
 def print_efficiency(environment: setup.Environment) -> None:
@@ -143,7 +179,7 @@ def print_efficiency(environment: setup.Environment) -> None:
     sides = ((LIBRDKAFKA, OWN_LOG), (PARALLEL, KAFKA))
     names = {Cell(one, *side): f"{name}.{side[0]}" for name, one in BACKLOGS.items() for side in sides}
     numbers = {}
-    for cell, outcome in measure(environment, list(names)).items():
+    for cell, outcome in measure(environment, list(names)).outcomes.items():
         numbers[names[cell]] = cell.incident.ideal_seconds() / outcome.seconds[0]
         numbers[f"{names[cell]}_repeats"] = outcome.repeats
     print(json.dumps(numbers))
