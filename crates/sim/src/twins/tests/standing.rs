@@ -102,3 +102,23 @@ fn a_costly_hot_key_stays_and_its_neighbours_leave_it() {
         );
     }
 }
+
+#[test]
+fn a_slow_machine_with_more_slices_than_takers_is_relieved_by_one_move() {
+    let application = Application {
+        is_declared: true,
+        settings: vec![Setting::new(STANDING, "true")],
+        merge_delay_s: Some(5.0),
+        slowdowns: vec![Slowdown {
+            member: Some(1),
+            from_s: 0.0,
+            to_s: f64::INFINITY,
+            factor: 5.0,
+        }],
+        ..cases::group(1, 4, 8, vec![stream(8, 120.0, 40.0, 0.05)])
+    };
+    let history = history_of(&application, Twin::Elastic);
+    assert_eq!(history.revocations.len(), application.members);
+    let p99_wait_s = Figures::of(&application, &input::records(&application), &history).p99_wait_s;
+    assert!(p99_wait_s < 12.0, "{p99_wait_s}");
+}

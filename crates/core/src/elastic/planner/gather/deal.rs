@@ -229,7 +229,13 @@ impl<'g, 'a> Deal<'g, 'a> {
 
     /// Returns whether the takers of a holding take no other in this plan.
     fn has_own_takers(&self, holding: &Holding<'_>, level_s: f64) -> bool {
-        !self.is_complete && (holding.share.is_some() || level_s > LONG_S)
+        // In a standing split an owner has a slice of every partition, which may be more than there are takers.
+        let has_more_slices = self.gather.snapshot.settings.is_standing
+            && self
+                .seats
+                .get(holding.owner)
+                .is_some_and(|owner| !owner.holdings.is_empty());
+        !self.is_complete && ((holding.share.is_some() && !has_more_slices) || level_s > LONG_S)
     }
 
     /// Sets the parts of the takers so that they and the owner need the same time, as far as `records` go.
