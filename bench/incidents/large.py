@@ -10,7 +10,6 @@ import sys
 import time
 import uuid
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -163,13 +162,12 @@ def incident_table(bench: Bench, records: int) -> Iterator[list[str]]:
         "its peak memory",
         "its largest spill",
     ]
+    members = Members(8, PARTITIONS, 1_000)
     for size in (records // 10, records):
-        with (
-            bench.backlog(size) as narrow,
-            bench.backlog(size, PARTITIONS) as wide,
-            ThreadPoolExecutor() as pool,
-        ):
-            ours, theirs = pool.map(bench.drain, (narrow, wide), [Members(8, PARTITIONS, 1_000)] * 2)
+        with bench.backlog(size) as narrow:
+            ours = bench.drain(narrow, members)
+        with bench.backlog(size, PARTITIONS) as wide:
+            theirs = bench.drain(wide, members)
         speed = theirs[-1].seconds / ours[-1].seconds
         yield [
             f"{size:,}, {narrow.log_bytes / 1e6:,.0f} MB",
