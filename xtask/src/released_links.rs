@@ -14,6 +14,7 @@ const LINKS: &[&str] = &[
     "docs/operate/monitoring.md",
     "docs/operate/schemas.md",
     "docs/operate/security.md",
+    "docs/operate/upgrades.md",
     "docs/operations.md#alerts",
     "docs/reference/limits.md",
     "docs/reference/programs.md",

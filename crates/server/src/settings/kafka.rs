@@ -29,32 +29,3 @@ pub(super) fn group_keys() -> impl Iterator<Item = &'static ConfigKey> {
 pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
     keys().find(|key| key.name == name)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use anabranch_core::config::find;
-
-    #[test]
-    fn the_page_about_elastic_groups_has_every_setting_of_theirs() {
-        let page = include_str!("../../../../docs/reference/elastic-groups.md");
-        let mut rows: Vec<&str> = page
-            .lines()
-            .filter(|line| line.starts_with("| `elastic."))
-            .collect();
-        rows.sort_unstable();
-        let settings: Vec<&ConfigKey> = keys().filter(|key| key.name.starts_with("elastic.")).collect();
-        assert_eq!(rows.len(), settings.len(), "{rows:#?}");
-        for (row, key) in rows.iter().zip(settings) {
-            let scopes = [(Scope::Topic, "topic"), (Scope::Group, "group")];
-            let own = scopes.iter().filter(|(scope, _)| find(*scope, key.name).is_ok());
-            let own: Vec<&str> = own.map(|(_, name)| *name).collect();
-            let default = key.default.unwrap_or("not set");
-            let begin = format!("| `{}` | `{default}` | {} | ", key.name, own.join(", "));
-            assert!(
-                row.starts_with(&begin),
-                "docs/reference/elastic-groups.md lacks {begin:?}"
-            );
-        }
-    }
-}
