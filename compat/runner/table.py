@@ -13,6 +13,7 @@ PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 # Nothing was lost or out of order, but records were repeated without a fault.
 REPEATS = "REPEATS"
 _SECOND_TRY = " at the second try; the first: "
+_REMARKS = "These rows failed, needed a second try, passed with a remark, or ran at another commit. The totals count all rows."
 
 
 class Result:
@@ -32,6 +33,11 @@ class Result:
         """The cell of the matrix."""
         sign = {PASSED: "ok", REPEATS: "REPEATS", FAILED: "FAILED", NOT_APPLICABLE: "n/a"}[self.outcome]
         return f"{sign} (2nd try)" if self.first_try else sign
+
+    def has_remark(self, commit: str) -> bool:
+        """Returns whether the page of this commit lists the row under "Failures and remarks". Repeats have a section of their own."""
+        has_passed_with_remark = self.outcome == PASSED and bool(self.detail)
+        return self.outcome == FAILED or has_passed_with_remark or bool(self.first_try) or self.commit != commit
 
 
 class Table:
@@ -94,7 +100,10 @@ class Table:
         return [f"{result.client} {result.scenario}: {result.detail}".replace("\n", "\n        ") for result in failed]
 
     def write(self, path, target, depth, not_run=0, about=""):
-        """Writes the results as a document that says what it is `about`. It names the commit of most rows; the others name theirs."""
+        """Writes the totals, and the rows that did not simply pass, as a document that says what it is `about`.
+
+        It names the commit of most rows; the others name theirs.
+        """
         commit = Counter(sorted(r.commit for r in self.results)).most_common(1)[0][0]
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
         versions = {r.client: r.version for r in self.results if r.version}
@@ -123,12 +132,13 @@ class Table:
             lines += ["", "## Not right", "", "These repeated records without a fault. None lost a record or broke key order.", "", *sorted(repeating)]
         ran = [r for r in self.results if r.outcome != NOT_APPLICABLE]
         verdicts = {(r.client, r.scenario): {PASSED: "yes", REPEATS: f"**no**: {r.detail}", FAILED: FAILED}[r.outcome] for r in ran}
-        sections = [*frameworks.page(verdicts, can_split=target.startswith("anabranch")), *self._divided(clients)]
-        lines += [*sections, "", "## All results"] if sections else []
-        lines += ["", "| client | version | scenario | result | seconds |", "|---|---|---|---|---|"]
+        lines += [*frameworks.page(verdicts, can_split=target.startswith("anabranch")), *self._divided(clients)]
+        listed = [r for r in self.results if r.has_remark(commit)]
+        if listed:
+            lines += ["", "## Failures and remarks", "", _REMARKS, "", "| client | version | scenario | result | seconds |", "|---|---|---|---|---|"]
         order = {name: number for number, name in enumerate(self._scenarios)}
         for client in clients:
-            rows = sorted((r for r in self.results if r.client == client), key=lambda r: order[r.scenario])
+            rows = sorted((r for r in listed if r.client == client), key=lambda r: order[r.scenario])
             for r in rows:
                 outcome = f"{r.outcome}: {r.detail}" if r.detail and r.outcome != FAILED else r.outcome
                 if r.first_try:

@@ -68,5 +68,5 @@ class Resume(unittest.TestCase):
         page = Path(self.directory, "RESULTS.md")
         table.write(page, "anabranch", "full")
         self.assertIn("Commit: `aaaaaaa`.", page.read_text())
-        self.assertIn("| two | passed |", page.read_text())
+        self.assertNotIn("| two |", page.read_text())
         self.assertIn("| three | passed (run at `bbbbbbb`", page.read_text())
