@@ -7,7 +7,7 @@
 //! | `standing` | what nodes announce, and which get work; pure |
 //! | `routes` | the table as clients and operators see it |
 //! | `log` | which writes count; pure |
-//! | `mailbox` | requests between nodes, which never connect to each other |
+//! | `mailbox` | requests between nodes, which pass through Kafka |
 //!
 //! [`crate::shard::spread`] makes a node act on it.
 
