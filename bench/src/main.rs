@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The load is a raw driver over prepared bytes (`drive`), since ordinary clients are slower than the brokers; they
-//! are a case of their own (`case::clients`). Elastic groups (E1–E12) are measured with ordinary clients: `elastic`.
+//! are a case of their own (`case::clients`). Elastic groups are measured with ordinary clients: `elastic`.
 
 mod broker;
 mod case;
@@ -37,7 +37,7 @@ use std::process::ExitCode;
 /// The version of Apache Kafka in `kafka/pom.xml`.
 const KAFKA: &str = "4.3.1";
 
-/// What a quick run measures if nothing is named: all but elastic groups and queues, which take as long again.
+/// What a quick run measures if nothing is named: all but elastic groups, which take as long again.
 const QUICK: [&str; 7] = ["P", "C", "L", "S", "M", "U", "R"];
 
 #[derive(Parser)]

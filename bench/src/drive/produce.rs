@@ -39,8 +39,6 @@ pub(crate) struct Load {
     pub(crate) bytes_max: Option<u64>,
     /// At most so many bytes of values a second, spread evenly.
     pub(crate) bytes_per_second: Option<u64>,
-    /// Whether errors in answers are counted; else the first ends the load.
-    pub(crate) counts_errors: bool,
     /// How to connect, if the listener has TLS. Not for idempotent producers.
     pub(crate) tls: Option<Tls>,
 }
@@ -60,7 +58,6 @@ impl Load {
             measured,
             bytes_max: None,
             bytes_per_second: None,
-            counts_errors: false,
             tls: None,
         }
     }
@@ -91,8 +88,6 @@ pub(crate) struct Achieved {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) seconds: f64,
-    /// Batches that were refused, where that does not end the load.
-    pub(crate) errors: u64,
     /// Answer times in microseconds.
     pub(crate) answer_us: Histogram<u64>,
 }
@@ -120,17 +115,6 @@ struct Producer {
 
 /// Runs a load against a topic that exists; `on_measured` is called when counting begins.
 pub(crate) fn run(address: &str, topic: &str, load: &Load, on_measured: impl FnOnce()) -> Result<Achieved> {
-    run_until(address, topic, load, &|| false, on_measured)
-}
-
-/// The same, until something else is over if that is earlier.
-pub(crate) fn run_until(
-    address: &str,
-    topic: &str,
-    load: &Load,
-    is_over: &dyn Fn() -> bool,
-    on_measured: impl FnOnce(),
-) -> Result<Achieved> {
     let mut poll = Poll::new()?;
     let mut producers = connect(address, topic, load)?;
     for (token, producer) in producers.iter_mut().enumerate() {
@@ -159,7 +143,7 @@ pub(crate) fn run_until(
         {
             begin();
         }
-        if meter.done() || is_over() {
+        if meter.done() {
             return Ok(meter.achieved());
         }
         ensure!(
@@ -223,7 +207,6 @@ impl Producer {
             let (begin, partition) = sent.pop_front().context("an answer without a request")?;
             match error {
                 0 => meter.count(load, partition, begin.elapsed()),
-                _ if load.counts_errors => meter.errors += 1,
                 _ => bail!("a produce failed with error {error}"),
             }
             Ok(())
@@ -280,7 +263,6 @@ struct Meter {
     total_bytes: u64,
     records: u64,
     bytes: u64,
-    errors: u64,
     answer_us: Histogram<u64>,
 }
 
@@ -298,7 +280,6 @@ impl Meter {
             total_bytes: 0,
             records: 0,
             bytes: 0,
-            errors: 0,
             answer_us: Histogram::new_with_bounds(1, ANSWER_US_MAX, 3).expect("the bounds are allowed"),
         }
     }
@@ -352,7 +333,6 @@ impl Meter {
             records: self.records,
             bytes: self.bytes,
             seconds,
-            errors: self.errors,
             answer_us: self.answer_us,
         }
     }

@@ -99,8 +99,6 @@ impl Clock {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     deliveries: Mutex<Vec<Delivery>>,
-    /// When it was given partitions, or had to give some up.
-    changes_us: Mutex<Vec<u64>>,
 }
 
 impl Journal {
@@ -114,10 +112,6 @@ impl Journal {
 
     pub(crate) fn first_us(&self) -> Option<u64> {
         Self::lock(&self.deliveries).first().map(|one| one.start_us)
-    }
-
-    pub(crate) fn changes_us(&self) -> Vec<u64> {
-        Self::lock(&self.changes_us).clone()
     }
 }
 
@@ -177,11 +171,6 @@ impl Crew {
             thread: Some(std::thread::spawn(move || work(consumer, &told))),
         });
         Ok(self.members.len() - 1)
-    }
-
-    /// Sets the time that a record takes the members that join from now on.
-    pub(crate) fn set_cost(&mut self, cost: Duration) {
-        self.job.cost = cost;
     }
 
     pub(crate) fn delivered(&self) -> u64 {
@@ -403,6 +392,5 @@ impl ConsumerContext for Worker {
                 let _ = consumer.commit_consumer_state(CommitMode::Sync);
             }
         }
-        Journal::lock(&self.journal.changes_us).push(self.clock.now_us());
     }
 }

@@ -11,8 +11,8 @@ use super::raw::{GROUP, RawMember};
 use super::{Site, Stage, insert_times, quantile};
 use crate::case::Numbers;
 use anyhow::{Result, anyhow, ensure};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ const IN_VAIN: Duration = Duration::from_secs(5);
 const BETWEEN: Duration = Duration::from_millis(1200);
 
 /// Asked for at once: a few records, as many as are worked on in some milliseconds.
-pub(super) const READ_BYTES: i32 = 2_000;
+const READ_BYTES: i32 = 2_000;
 
 pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
     if stage.contender.is_kafka() {
@@ -147,60 +147,46 @@ fn of_the_broker(stage: Stage<'_>, cpu: &mut f64) -> Result<Vec<f64>> {
 }
 
 /// A raw member at work in a thread: reads a few records, works on them, commits, sends a heartbeat, and so on.
-pub(super) struct Owner {
+struct Owner {
     stop: Arc<AtomicBool>,
     thread: thread::JoinHandle<Result<()>>,
-    /// Keys of the records that came, and when.
-    came: Arc<Mutex<Vec<(Instant, u32)>>>,
 }
 
 impl Owner {
     /// Returns once it has committed something.
-    pub(super) fn start(address: &str, topic: &str) -> Result<Self> {
+    fn start(address: &str, topic: &str) -> Result<Self> {
         let mut member = RawMember::join(address, topic, "owner")?;
         let begin = Instant::now();
-        let came = Arc::new(Mutex::default());
-        while !work(&mut member, &came)? {
+        while !work(&mut member)? {
             ensure!(begin.elapsed() < LIMIT, "the owner got nothing");
         }
         let stop = Arc::new(AtomicBool::new(false));
-        let (told, noted) = (Arc::clone(&stop), Arc::clone(&came));
+        let told = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             while !told.load(Ordering::Relaxed) {
-                work(&mut member, &noted)?;
+                work(&mut member)?;
             }
             Ok(())
         });
-        Ok(Self { stop, thread, came })
-    }
-
-    /// When it got the first record behind a moment whose key is one of some.
-    pub(super) fn first_of(&self, since: Instant, is_wanted: impl Fn(u32) -> bool) -> Option<Instant> {
-        let came = self.came.lock().unwrap_or_else(PoisonError::into_inner);
-        let wanted = |(at, key): &&(Instant, u32)| *at >= since && is_wanted(*key);
-        came.iter().find(wanted).map(|(at, _)| *at)
+        Ok(Self { stop, thread })
     }
 
     /// An error if it has ended.
-    pub(super) fn check(&self) -> Result<()> {
+    fn check(&self) -> Result<()> {
         ensure!(!self.thread.is_finished(), "the owner has ended");
         Ok(())
     }
 
-    pub(super) fn stop(self) -> Result<()> {
+    fn stop(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow!("the owner panicked"))?
     }
 }
 
 /// One turn of a member's work; whether there was any.
-fn work(member: &mut RawMember, noted: &Mutex<Vec<(Instant, u32)>>) -> Result<bool> {
+fn work(member: &mut RawMember) -> Result<bool> {
     member.beat()?;
     let came = member.read(READ_BYTES)?;
-    let now = Instant::now();
-    let mut notes = noted.lock().unwrap_or_else(PoisonError::into_inner);
-    notes.extend(came.iter().map(|(key, _)| (now, *key)));
-    drop(notes);
     thread::sleep(COST * u32::try_from(came.len().max(1))?);
     member.commit()?;
     Ok(!came.is_empty())

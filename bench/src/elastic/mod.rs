@@ -1,25 +1,17 @@
-//! E1–E12: how a backlog divides itself among members, what that costs, and what Kafka does in the same place. Q1, Q2: queue
-//! mode.
+//! How a backlog is split among members, what that costs, and what Kafka does in the same place.
 //!
 //! | file | ids |
 //! |---|---|
 //! | `join` | E1: from joining to the first record |
 //! | `drain` | E2: a backlog drained by 1, 2, 4, 8 members; Kafka with 1, 8, 64 partitions, as a share group, and with Parallel Consumer (`parallel`) |
 //! | `split` | E3: what a split costs, against the size of the backlog |
-//! | `evenness` | E4: how evenly the cut deals, over random workloads |
-//! | `churn` | E5: gaps while members come and go; E11: what is delivered again |
 //! | `amplification` | E6: bytes read and opened for each byte delivered |
 //! | `tax` | E7: what it costs a topic that is not divided |
-//! | `merge` | E8: from leaving to the first record elsewhere; how long lineage grows |
-//! | `flapping` | E9: splits and merges while members come and go at random |
-//! | `load` | E10: a producer at full speed while shares are divided |
 //! | `exactly_once` | E12: a backlog copied in transactions by 1 and 8 members |
-//! | `drift` | E13: bytes read for each byte delivered to unequal members of a large backlog |
 //! | `crowd` | E14: acknowledgements during scrapes and snapshots, with many partitions and groups |
-//! | `queues` | Q1: what queue mode costs a producer; Q2: whether one notices that the write queue count changes |
 //! | `share_groups` | G1–G5: share groups, with the members of `share_crew` |
 //!
-//! E4, E9 and the lineage of E8 are pure functions of the core, measured without a clock. All else runs against brokers:
+//! All run against brokers:
 //! `backlog` writes, `crew` are members as users run them (librdkafka), `raw` are members without any timers, `share`
 //! is Kafka's share group (Java, as librdkafka has none), `verdict` checks every record, `api` asks Anabranch what it did,
 //! `rows` and `report` are the table.
@@ -27,19 +19,12 @@
 mod amplification;
 pub(crate) mod api;
 pub(crate) mod backlog;
-mod churn;
 pub(crate) mod crew;
 mod crowd;
 mod drain;
-mod drift;
-mod evenness;
 mod exactly_once;
-mod flapping;
 mod join;
-mod load;
-mod merge;
 mod parallel;
-mod queues;
 mod raw;
 pub(crate) mod rows;
 mod share;
@@ -53,13 +38,12 @@ use crate::broker::{Broker, Contender, Places};
 use crate::case::{Numbers, Scale};
 use crate::drive::admin::Admin;
 use crate::machine::{Foreign, own_cpu_seconds};
-use anyhow::Result;
+use anyhow::{Result, bail};
 use backlog::Backlog;
 
 /// All ids, in order.
-pub(crate) const IDS: [&str; 21] = [
-    "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "E12", "E13", "E14", "Q1", "Q2",
-    "G1", "G2", "G3", "G4", "G5",
+pub(crate) const IDS: [&str; 12] = [
+    "E1", "E2", "E3", "E6", "E7", "E12", "E14", "G1", "G2", "G3", "G4", "G5",
 ];
 
 /// A value of `elastic.handover`.
@@ -110,7 +94,6 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
     match id {
         "E1" => join::run(stage, numbers, cpu),
         "E2" => drain::run(stage, numbers, cpu),
-        "E5" => churn::gaps(stage, numbers, cpu),
         "E12" => exactly_once::run(stage, numbers, cpu),
         "G1" => share_groups::eight_members(stage, numbers, cpu),
         "G2" => share_groups::many_members(stage, numbers, cpu),
@@ -119,17 +102,10 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
         "G3" => share_groups::hot_key(stage, numbers, cpu),
         "G5" => share_groups::bytes_read(stage, numbers, cpu),
         "E3" => split::run(stage, numbers, cpu),
-        "E4" => evenness::run(numbers),
         "E6" => amplification::run(stage, numbers, cpu),
         "E7" => tax::run(stage, numbers, cpu),
-        "E8" => merge::run(stage, numbers, cpu),
-        "E9" => flapping::run(numbers),
-        "E10" => load::run(stage, numbers, cpu),
-        "E13" => drift::run(stage, numbers, cpu),
         "E14" => crowd::run(stage, numbers, cpu),
-        "Q1" => queues::throughput(stage, numbers, cpu),
-        "Q2" => queues::changes(stage, numbers, cpu),
-        _ => churn::duplicates(stage, numbers, cpu),
+        _ => bail!("there is no measurement with the id {id}"),
     }
 }
 

@@ -2,39 +2,12 @@
 //! remains of a measured time is the broker's.
 
 use super::backlog::identity;
-use anabranch_peer::{Connection, Member, Told};
-use anabranch_wire::msg::*;
-use anyhow::{Context, Result, bail, ensure};
+use anabranch_peer::{Member, Told};
+use anyhow::{Result, bail};
 use std::time::Duration;
 
 /// The group of all raw members.
 pub(crate) const GROUP: &str = "raw";
-
-/// Sets a configuration key of [`GROUP`].
-pub(crate) fn configure_group(address: &str, key: &str, value: &str) -> Result<()> {
-    /// Number of the resource type "group".
-    const OF_A_GROUP: i8 = 32;
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![incremental_alter_configs::AlterConfigsResource {
-            resource_type: OF_A_GROUP,
-            resource_name: GROUP.into(),
-            configs: vec![incremental_alter_configs::AlterableConfig {
-                name: key.into(),
-                config_operation: 0,
-                value: Some(value.into()),
-            }],
-        }],
-        validate_only: false,
-    };
-    let answer = Connection::open(address, GROUP)?.call(1, &request)?;
-    let answer = answer.responses.first().context("no resource in the answer")?;
-    ensure!(
-        answer.error_code == 0,
-        "{key} cannot be set: {:?}",
-        answer.error_message
-    );
-    Ok(())
-}
 
 /// A member of [`GROUP`] that reads partition 0 of a topic; what it has read counts as worked off.
 pub(crate) struct RawMember(Member);

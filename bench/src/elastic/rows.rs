@@ -1,4 +1,4 @@
-//! The rows of E1–E12, Q1 and Q2 in the table of results.
+//! The rows of elastic groups in the table of results.
 
 use crate::broker::Contender::{Durable, KafkaStock};
 use crate::table::{Against, Row, row};
@@ -111,44 +111,6 @@ pub(crate) const ROWS: &[Row] = &[
         "e3.state_bytes",
         4096.0,
     ),
-    least(
-        "E4",
-        "halves even within 2 % or the hottest slot, share of 1,000 workloads",
-        "e4.even_share",
-        0.99,
-    ),
-    most(
-        "E5",
-        "gap of an unaffected member, KIP-848, p99, ms",
-        "e5_consumer.unaffected_p99_ms",
-        50.0,
-    ),
-    most(
-        "E5",
-        "gap of an unaffected member, classic eager, p99, ms",
-        "e5_eager.unaffected_p99_ms",
-        50.0,
-    ),
-    row(
-        "E5",
-        "gap of any member, classic eager, p99",
-        "e5_eager.gap_p99_ms",
-        Durable,
-        Against::AtMost(KafkaStock, 1.0),
-    ),
-    row(
-        "E5",
-        "gap of any member, KIP-848, p99",
-        "e5_consumer.gap_p99_ms",
-        Durable,
-        Against::AtMost(KafkaStock, 1.0),
-    ),
-    most(
-        "E5",
-        "seamless, gap of an unaffected member, KIP-848, p99, ms",
-        "e5_seamless_consumer.unaffected_p99_ms",
-        50.0,
-    ),
     most("E6", "bytes read for each delivered, 2 members", "e6_2.read", 1.3),
     most(
         "E6",
@@ -169,66 +131,6 @@ pub(crate) const ROWS: &[Row] = &[
         "e7.group_read",
         0.97,
     ),
-    most(
-        "E8",
-        "leave to first record elsewhere, the broker's part, p99, ms",
-        "e8.leave_p99_ms",
-        100.0,
-    ),
-    most(
-        "E8",
-        "death to first record elsewhere, less the session timeout, p99, ms",
-        "e8.death_p99_ms",
-        100.0,
-    ),
-    most(
-        "E8",
-        "slices of a member after 10,000 splits and merges, most",
-        "e8.lineage_slices_max",
-        16.0,
-    ),
-    most(
-        "E9",
-        "splits for each join, worst of 8 half hours",
-        "e9.splits_a_join",
-        1.0,
-    ),
-    most(
-        "E9",
-        "merges for each leave, worst of 8 half hours",
-        "e9.merges_a_leave",
-        1.0,
-    ),
-    most(
-        "E9",
-        "slices beyond the number of members, most",
-        "e9.shares_beyond_members",
-        1.0,
-    ),
-    most(
-        "E10",
-        "rise of the producers' p99 in a second with a split, ms",
-        "e10.rise_ms",
-        10.0,
-    ),
-    most(
-        "E10",
-        "the same, 64 synchronous producers, ms",
-        "e10_lone.rise_ms",
-        10.0,
-    ),
-    most(
-        "E11",
-        "delivered again, automatic commits every 5 s",
-        "e11_auto_5s.again",
-        0.0,
-    ),
-    most(
-        "E11",
-        "delivered again, a commit after each piece of work",
-        "e11_manual.again",
-        0.0,
-    ),
     least(
         "E12",
         "exactly once, 8 members on one partition, times one member",
@@ -240,35 +142,5 @@ pub(crate) const ROWS: &[Row] = &[
         "exactly once, 8 members on one partition, records/s",
         "e12.records_s",
         6.0,
-    ),
-    most(
-        "E13",
-        "bytes read for each delivered, 4 unequal members, 2 GB",
-        "e13_4.read",
-        2.5,
-    ),
-    most(
-        "E13",
-        "bytes read for each delivered, 8 unequal members, 2 GB",
-        "e13_8.read",
-        2.5,
-    ),
-    least(
-        "Q1",
-        "produce, queue mode to plain, all queues in use",
-        "q1.all_in_use",
-        0.95,
-    ),
-    least(
-        "Q1",
-        "produce, queue mode to plain, one queue in use",
-        "q1.one_in_use",
-        0.95,
-    ),
-    most(
-        "Q2",
-        "errors of producers during 100 changes of the write queue count",
-        "q2.errors",
-        0.0,
     ),
 ];
