@@ -8,13 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use anyhow::{Context, Result};
-use rustdoc_types::{Generics, Id, Impl, ItemEnum, StructKind, Trait, Type, VariantKind, Visibility};
+use rustdoc_types::{
+    Attribute, Generics, Id, Impl, ItemEnum, StructKind, Trait, Type, VariantKind, Visibility,
+};
 
 use crate::exports::{Definition, Export, Exports};
 use crate::signature::{Printer, join, wrap};
 
 /// Starts a fact that names a trait item without a default. Adding one breaks every implementation.
 pub(crate) const REQUIRES: &str = "requires ";
+
+/// Starts a fact that names all fields or variants of a type, where a program can rely on having seen them all: in a
+/// struct literal, a pattern without `..`, or a `match` without a wildcard.
+pub(crate) const EXHAUSTIVE: &str = "exhaustive";
 
 /// Traits that the compiler implements and that stable Rust cannot name.
 const UNSTABLE_TRAITS: [&str; 4] = ["Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"];
@@ -30,19 +36,37 @@ impl Listing {
     /// Lists everything that the crates export.
     pub(crate) fn of(exports: &Exports<'_>) -> Self {
         let mut listing = Self::default();
-        let mut add = |path: &str, (kind, facts): (&str, Facts)| {
-            listing.0.insert((path.to_owned(), kind.to_owned()), facts);
-        };
         for (path, export) in exports.paths() {
-            match export {
-                Export::Own(definition) => add(path, describe(exports, path, *definition)),
-                Export::Foreign(name) => add(path, ("use", [format!("= {name}")].into())),
-            }
+            let (kind, facts) = match export {
+                Export::Own(definition) => describe(exports, path, *definition),
+                Export::Foreign(name) => ("use", [format!("= {name}")].into()),
+            };
+            listing.add(kind, path, facts);
         }
-        for (name, definition) in exports.unnameable_types() {
-            add(name, describe(exports, name, definition));
+        // A type without a path is public only if a listed signature leads to it. The others are behind hidden items.
+        let mut unlisted = Vec::from_iter(exports.unnameable_types());
+        while let Some(index) = unlisted.iter().position(|(name, _)| listing.mentions(name)) {
+            let (name, definition) = unlisted.swap_remove(index);
+            let (kind, facts) = describe(exports, name, definition);
+            listing.add(kind, name, facts);
         }
         listing
+    }
+
+    /// Adds facts to an entry, which is created if it is new.
+    pub(crate) fn add(&mut self, kind: &str, path: &str, facts: Facts) {
+        self.0
+            .entry((path.to_owned(), kind.to_owned()))
+            .or_default()
+            .extend(facts);
+    }
+
+    /// Returns whether a fact has this path as a whole word.
+    fn mentions(&self, path: &str) -> bool {
+        let facts = self.0.values().flatten().filter(|fact| fact.contains(path));
+        facts
+            .flat_map(|fact| fact.split(|c| !is_in_path(c)))
+            .any(|word| word.trim_end_matches(':') == path)
     }
 
     /// Reads the format that [`fmt::Display`] writes. Lines that start with `#` are comments.
@@ -96,6 +120,11 @@ impl fmt::Display for Listing {
         }
         Ok(())
     }
+}
+
+/// Returns whether a character can be part of a path.
+pub(crate) fn is_in_path(c: char) -> bool {
+    c.is_alphanumeric() || c == '_' || c == ':'
 }
 
 /// Returns the kind and the facts of the item at a path.
@@ -161,10 +190,21 @@ impl<'a> Entry<'a> {
             ItemEnum::Struct(structure) => {
                 let printer = self.declare(printer, &structure.generics);
                 match &structure.kind {
-                    StructKind::Unit => self.add("constructor Self".to_owned()),
-                    StructKind::Plain { fields, .. } => self.add_fields(&printer, "", fields),
+                    StructKind::Unit => {
+                        self.add("constructor Self".to_owned());
+                        self.add_exhaustive(self.definition, "", &[], false);
+                    }
+                    StructKind::Plain {
+                        fields,
+                        has_stripped_fields,
+                    } => {
+                        self.add_fields(&printer, "", fields);
+                        self.add_exhaustive(self.definition, "", fields, *has_stripped_fields);
+                    }
                     StructKind::Tuple(fields) => {
-                        self.add_fields(&printer, "", fields.iter().flatten());
+                        let visible = Vec::from_iter(fields.iter().flatten().copied());
+                        self.add_fields(&printer, "", &visible);
+                        self.add_exhaustive(self.definition, "", &visible, visible.len() < fields.len());
                     }
                 }
                 &structure.impls
@@ -179,6 +219,8 @@ impl<'a> Entry<'a> {
                 for variant in self.children(&enumeration.variants) {
                     self.add_item(&printer, variant, name(variant), "");
                 }
+                let is_partial = enumeration.has_stripped_variants;
+                self.add_exhaustive(self.definition, "", &enumeration.variants, is_partial);
                 &enumeration.impls
             }
             ItemEnum::Trait(declaration) => {
@@ -202,6 +244,21 @@ impl<'a> Entry<'a> {
                 self.add(format!("field {prefix}{}: {}", name(field), printer.ty(ty)));
             }
         }
+    }
+
+    /// Adds the names of all members of a type or of the variant `label`, unless it is `#[non_exhaustive]` or also has
+    /// private or hidden members.
+    fn add_exhaustive(&mut self, owner: Definition<'a>, label: &str, members: &[Id], has_others: bool) {
+        if has_others || is_non_exhaustive(owner) {
+            return;
+        }
+        let members = members.iter().filter_map(|id| owner.sibling(id));
+        let names = Vec::from_iter(BTreeSet::from_iter(members.map(name)));
+        self.add(format!(
+            "{EXHAUSTIVE}{}: [{}]",
+            wrap(" ", label, ""),
+            names.join(", ")
+        ));
     }
 
     fn add_trait(&mut self, printer: &Printer<'a>, declaration: &'a Trait) {
@@ -325,12 +382,21 @@ impl<'a> Entry<'a> {
                         self.add_fields(printer, &prefix, fields.iter().flatten());
                         format!("({})", join(fields.iter().map(|_| "_".to_owned()), ", "))
                     }
-                    VariantKind::Struct { fields, .. } => {
+                    VariantKind::Struct {
+                        fields,
+                        has_stripped_fields,
+                    } => {
                         self.add_fields(printer, &prefix, fields);
+                        self.add_exhaustive(item, label, fields, *has_stripped_fields);
                         " { .. }".to_owned()
                     }
                 };
-                self.add(format!("variant {label}{shape}"));
+                let openness = if is_non_exhaustive(item) {
+                    " non_exhaustive"
+                } else {
+                    ""
+                };
+                self.add(format!("variant {label}{shape}{openness}"));
                 if let Some(discriminant) = &variant.discriminant {
                     self.add(format!("discriminant {label} = {}", discriminant.value));
                 }
@@ -342,6 +408,10 @@ impl<'a> Entry<'a> {
             _ => {}
         }
     }
+}
+
+fn is_non_exhaustive(definition: Definition<'_>) -> bool {
+    definition.item.attrs.contains(&Attribute::NonExhaustive)
 }
 
 fn name(definition: Definition<'_>) -> &str {

@@ -1,5 +1,6 @@
 //! Runs rustdoc and reads its JSON output.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
@@ -23,13 +24,26 @@ const PACKAGES: [&str; 12] = [
     "anabranch-wire-derive",
 ];
 
-/// Flags for rustdoc. Hidden items count, since programs can import them. Lints are the job of another step.
-pub(crate) const FLAGS: [&str; 4] = [
-    "-Zunstable-options",
-    "--output-format=json",
-    "--document-hidden-items",
-    "--cap-lints=allow",
-];
+/// Flags for rustdoc. It leaves out hidden items, which are not public. Lints are the job of another step.
+pub(crate) const FLAGS: [&str; 3] = ["-Zunstable-options", "--output-format=json", "--cap-lints=allow"];
+
+/// Is set when Cargo runs this program in place of rustdoc.
+const STAND_IN_VARIABLE: &str = "ANABRANCH_API_CHECK_IS_RUSTDOC";
+
+/// Replaces this process by rustdoc if Cargo has started it as that, and otherwise does nothing.
+///
+/// JSON output needs `RUSTC_BOOTSTRAP` on a stable toolchain. Build scripts watch that variable, so if Cargo had it,
+/// Cargo would compile every dependency again. This way only rustdoc has it.
+pub(crate) fn stand_in() -> Result<()> {
+    if env::var_os(STAND_IN_VARIABLE).is_none() {
+        return Ok(());
+    }
+    let error = Command::new("rustdoc")
+        .args(env::args_os().skip(1))
+        .env("RUSTC_BOOTSTRAP", "1")
+        .exec();
+    Err(error).context("cannot start rustdoc")
+}
 
 /// Documents the library crates of a workspace, with their default features.
 pub(crate) fn document(checkout: &Path) -> Result<Vec<Crate>> {
@@ -38,15 +52,19 @@ pub(crate) fn document(checkout: &Path) -> Result<Vec<Crate>> {
         "{} has no Cargo.toml; name the root directory of an Anabranch checkout",
         checkout.display()
     );
-    // JSON output needs RUSTC_BOOTSTRAP on a stable toolchain. Build scripts watch that variable, so sharing
-    // the target directory would make the next ordinary build start over.
-    let target = Path::new("target/api-check");
+    let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["doc", "--locked", "--quiet", "--no-deps", "--lib", "--target-dir"])
-        .arg(target)
+        .arg(&target)
+        // The CLI has no library. It gives the dependencies the features with which Clippy has checked them.
+        .args(["--package", "anabranch"])
         .args(PACKAGES.iter().flat_map(|package| ["--package", package]))
         .current_dir(checkout)
-        .env("RUSTC_BOOTSTRAP", "1")
+        .env(
+            "RUSTDOC",
+            env::current_exe().context("cannot find this program's own path")?,
+        )
+        .env(STAND_IN_VARIABLE, "1")
         .env("RUSTDOCFLAGS", FLAGS.join(" "))
         .status()
         .context("cannot start cargo")?;

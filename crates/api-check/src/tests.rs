@@ -23,6 +23,9 @@ const RELEASE: &str = "
         pub trait Sink { fn write(&mut self, kind: Kind); fn flush(&mut self) {} }
         pub const LIMIT: usize = 1;
         pub struct Writer { count: u32 }
+        pub struct Id(pub u8);
+        #[non_exhaustive] pub struct Budget { pub bytes: u32 }
+        #[non_exhaustive] pub enum Mode { Fast, }
     }
     pub use log::Kind;
     pub fn read(from: i64) -> Option<log::Entry<Kind>> { None }
@@ -92,22 +95,36 @@ fn compare_with_listing(released: &str, after: &[(&str, &str)]) -> Vec<String> {
     )
 }
 
-/// Compares `RELEASE` with what these replacements make of it.
-fn after(edits: &[(&str, &str)]) -> Vec<String> {
-    let edited = edits.iter().fold(RELEASE.to_owned(), |source, (old, new)| {
+static LISTING: LazyLock<String> = LazyLock::new(|| list(&[("lib", RELEASE)]));
+
+fn edited(edits: &[(&str, &str)]) -> String {
+    edits.iter().fold(RELEASE.to_owned(), |source, (old, new)| {
         assert!(source.contains(old), "{old}");
         source.replace(old, new)
-    });
-    static LISTING: LazyLock<String> = LazyLock::new(|| list(&[("lib", RELEASE)]));
-    compare_with_listing(&LISTING, &[("lib", &edited)])
+    })
+}
+
+/// Compares `RELEASE` with what these replacements make of it.
+fn after(edits: &[(&str, &str)]) -> Vec<String> {
+    compare_with_listing(&LISTING, &[("lib", &edited(edits))])
+}
+
+/// Runs the whole check on what these replacements make of `RELEASE`, and returns its error, or nothing.
+fn verdict(edits: &[(&str, &str)], intended: &str) -> String {
+    let crates = document(&[("lib", &edited(edits))]);
+    let exports = Exports::new(&crates);
+    let released = Listing::parse(&LISTING).unwrap();
+    let intended = Listing::parse(intended).unwrap();
+    let result = crate::check(&released, &intended, &Listing::of(&exports), &exports);
+    result.err().map(|error| error.to_string()).unwrap_or_default()
 }
 
 #[test]
-fn additions_are_allowed() {
+fn additions_break_no_program() {
     let breaks = after(&[
-        ("pub offset: i64,", "pub offset: i64, pub size: u32,"),
-        ("Data(u8),", "Data(u8), Marker,"),
-        ("epoch: i32", "epoch: i32, id: u8"),
+        ("count: u32", "count: u32, pub size: u32"),
+        ("pub bytes: u32", "pub bytes: u32, pub records: u32"),
+        ("Fast,", "Fast, Slow,"),
         ("fn flush", "fn close(&mut self) {} fn flush"),
         (
             "pub fn merge",
@@ -120,6 +137,98 @@ fn additions_are_allowed() {
         ),
     ]);
     assert_eq!(breaks, [""; 0]);
+}
+
+#[test]
+fn an_exhaustive_type_may_not_gain_a_member() {
+    for (old, new, owner) in [
+        (
+            "pub offset: i64,",
+            "pub offset: i64, pub size: u32,",
+            "struct lib::log::Entry",
+        ),
+        (
+            "pub offset: i64,",
+            "pub offset: i64, size: u32,",
+            "struct lib::log::Entry",
+        ),
+        (
+            "pub offset: i64,",
+            "pub offset: i64, #[doc(hidden)] pub size: u32,",
+            "struct lib::log::Entry",
+        ),
+        (
+            "pub struct Entry",
+            "#[non_exhaustive] pub struct Entry",
+            "struct lib::log::Entry",
+        ),
+        ("Id(pub u8)", "Id(pub u8, pub u8)", "struct lib::log::Id"),
+        ("Id(pub u8)", "Id(pub u8, u8)", "struct lib::log::Id"),
+        ("Data(u8),", "Data(u8), Marker,", "enum lib::Kind"),
+        ("Data(u8),", "Data(u8), #[doc(hidden)] Marker,", "enum lib::Kind"),
+        ("epoch: i32", "epoch: i32, id: u8", "enum lib::Kind"),
+    ] {
+        let breaks = after(&[(old, new)]);
+        let expected = format!("{owner} breaks struct literals or exhaustive matches");
+        assert!(
+            breaks.len() == 1 && breaks[0].starts_with(&expected),
+            "{new}: {breaks:#?}"
+        );
+    }
+}
+
+#[test]
+fn a_new_item_is_hidden_or_listed() {
+    assert_eq!(verdict(&[], ""), "");
+    for (old, new, lines) in [
+        (
+            "pub fn read",
+            "pub fn write() {} pub fn read",
+            "fn lib::write\n  fn ()\n",
+        ),
+        ("pub fn read", "pub mod more {} pub fn read", "mod lib::more\n"),
+        ("Fast,", "Slow, Fast,", "enum lib::log::Mode\n  variant Slow\n"),
+        (
+            "pub const LIMIT",
+            "impl Writer { pub fn open() {} } pub const LIMIT",
+            "struct lib::log::Writer\n  fn open()\n",
+        ),
+    ] {
+        let error = verdict(&[(old, new)], "");
+        assert!(
+            error.contains("new and visible") && error.contains(lines),
+            "{error}"
+        );
+        assert_eq!(verdict(&[(old, new)], lines), "");
+        assert_eq!(verdict(&[(old, &format!("#[doc(hidden)] {new}"))], ""), "");
+        assert!(verdict(&[], lines).contains("remove them"));
+    }
+}
+
+#[test]
+fn a_type_behind_a_hidden_path_is_not_public() {
+    let hidden =
+        "mod inner { pub struct View { pub size: u8 } } #[doc(hidden)] pub use inner::View; pub fn read";
+    assert_eq!(verdict(&[("pub fn read", hidden)], ""), "");
+}
+
+#[test]
+fn a_released_item_may_not_become_hidden() {
+    let error = verdict(&[("pub fn read", "#[doc(hidden)] pub fn read")], "");
+    assert!(error.contains("fn lib::read is gone"), "{error}");
+}
+
+#[test]
+fn a_new_type_must_be_able_to_grow() {
+    for declaration in ["pub struct New { pub size: u8 }", "pub enum New { Only }"] {
+        for (attribute, expected) in [("", true), ("#[non_exhaustive]", false)] {
+            let new = format!("{attribute} {declaration} pub fn read");
+            let edits = [("pub fn read", new.as_str())];
+            let error = verdict(&edits, &list(&[("lib", &edited(&edits))]));
+            assert_eq!(error.contains("mark them #[non_exhaustive]"), expected, "{error}");
+            assert_eq!(error.is_empty(), !expected, "{error}");
+        }
+    }
 }
 
 #[test]
@@ -147,7 +256,7 @@ fn every_removal_is_named() {
         );
     }
     assert_eq!(
-        after(&[("Data(u8),", "")]),
+        after(&[("Data(u8),", "")])[1..],
         [
             "enum lib::Kind lost `field Data.0: u8`",
             "enum lib::Kind lost `variant Data(_)`"
@@ -200,7 +309,7 @@ fn a_moved_module_keeps_its_paths_by_re_export() {
     for old_path in [
         "pub use storage::wal as log;",
         "pub mod log { pub use crate::storage::wal::*; }",
-        "#[doc(hidden)] pub mod log { pub use crate::storage::wal::{Entry, Kind, LIMIT, Sink, Writer}; }",
+        "pub mod log { pub use crate::storage::wal::{Budget, Entry, Id, Kind, LIMIT, Mode, Sink, Writer}; }",
     ] {
         let breaks = after(&[
             ("pub mod log {", "mod storage { pub mod wal {"),
@@ -280,7 +389,7 @@ fn a_type_without_a_path_keeps_its_members() {
     let changed = |after: String| compare(&[("lib", before)], &[("lib", &after)]);
     assert_eq!(changed(before.replace("mod inner", "pub mod inner")), [""; 0]);
     assert_eq!(
-        changed(before.replace("pub size", "size")),
+        changed(before.replace("pub size", "size"))[1..],
         ["struct lib::_::View lost `field size: u8`"]
     );
 }
