@@ -4,6 +4,7 @@ import json
 import os
 import re
 import time
+from collections.abc import Callable
 
 from .context import Record
 from .errors import Failure, Late
@@ -24,6 +25,8 @@ SOON_SECONDS = 20
 # And whatever may wait for a fence: slots of a member that has drained wait for a commit that does not come as long as
 # `elastic.fence.timeout.ms` (30 s by default) says, and then there is work to be done.
 FENCED_SECONDS = 60
+# The planner acts only on a backlog. While a scenario waits for it, so many records are added whenever fewer than the minimum are left.
+REFILL, BACKLOG_MIN = 10_000, 3_000
 
 
 class Workers(Shown):
@@ -59,6 +62,7 @@ class Workers(Shown):
         self.has_moved = lambda: False
         # How many records of each key partition 0 has, and how many in all.
         self._seqs, self._end = {}, 0
+        self._stream = None
 
     def write(self, count, keys=64, size=120, codec="none", key_of=None, null_every=0, batch=None):
         """Appends `count` records to partition 0, keys in turn or as `key_of(number)` says; each `null_every`-th has no value;
@@ -74,7 +78,8 @@ class Workers(Shown):
 
     def writing(self, rate, keys=64, size=120, **options):
         """While this lasts, `rate` records a second are appended to partition 0, keys in turn."""
-        return Stream(self.writer, self.topic, lambda number: self._line(f"k{number % keys}", size), rate, **options)
+        self._stream = Stream(self.writer, self.topic, lambda number: self._line(f"k{number % keys}", size), rate, **options)
+        return self._stream
 
     def _line(self, key, size):
         """The next record of partition 0, as `anabranch produce` reads it; without a value if `size` is 0."""
@@ -174,6 +179,27 @@ class Workers(Shown):
         except Late as error:
             raise Late(f"{error}; {self.story()}") from error
 
+    def feed_until(self, what: str, look: Callable[[], object], more: Callable[[], object] | None = None, least: int = BACKLOG_MIN) -> None:
+        """Waits for what the planner does with a backlog, and keeps the backlog from running out on a slow machine.
+
+        `more` writes further records whenever fewer than `least` are left. Without it, they have the keys of `write`.
+        """
+
+        def feed() -> bool:
+            if look():
+                return True
+            if len(self.written) - len(self.done()) < least:
+                (more or self._refill)()
+            return False
+
+        self.until(FENCED_SECONDS, what, feed)
+
+    def _refill(self) -> None:
+        """Adds to a backlog, unless a stream does that, or `write` has not made one."""
+        if self._end >= REFILL and not (self._stream and self._stream.is_alive()):
+            self.context.log(f"the backlog is running out: {REFILL} more records")
+            self.write(REFILL)
+
     def watch(self):
         """What holds for outsiders at every moment: lag is never negative, and what is committed stays committed."""
         try:
@@ -212,7 +238,7 @@ class Workers(Shown):
             rows = self.shown()["partitions"]
             return self.holders() == count and not any(row["transits"] or row["loose"] for row in rows)
 
-        self.until(FENCED_SECONDS, f"{count} members hold shares", look)
+        self.feed_until(f"{count} members hold shares", look)
 
     def moves(self):
         """How many decisions have moved something."""
@@ -253,8 +279,7 @@ class Workers(Shown):
 
     def until_shared(self, second):
         """Waits until two members hold a slice, and the second works. Kafka's assignor may give it the whole partition first."""
-        self.until_begun(second)
-        self.until(SOON_SECONDS, "both hold a slice", lambda: self.holders() == 2)
+        self.feed_until(f"both hold a slice, and {second} works", lambda: self.done_by(second) > 0 and self.holders() == 2)
 
     def until_committed(self, name, seconds=SOON_SECONDS):
         """Waits until a member has worked and committed. A library that does not tell counts once it has worked for long."""

@@ -67,7 +67,7 @@ def split(context, **options):
     crew.until_shared("second")
     if quiet:
         crew.join("third")
-        crew.until_begun("third")
+        crew.feed_until("third at work", lambda: crew.done_by("third"))
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
@@ -169,9 +169,10 @@ def steal(context, **options):
     # Through a node it is quick only after the split: with the whole partition from Kafka's assignor it would need no help.
     crew.join("quick", record_us=100 if context.broker.has_log else None)
     crew.until_shared("quick")
+    crew.hurry()
+    crew.feed_until("keys are taken from the slow member", lambda: crew.decisions("steal", done=True))
     crew.drain()
     crew.check()
-    check(crew.decisions("steal", done=True), lambda: f"nothing was taken from the slow member: {crew.story()}")
     check(crew.done_by("quick") > 0.6 * RECORDS, f"the quick member had only {crew.done_by('quick')} records")
 
 
@@ -372,8 +373,8 @@ def beside(context):
         readers.append(context.consumer("assigned", assign=[[crew.topic, 0, -2]]))
     for reader in readers:
         got = []
-        crew.until(40, f"{reader.name} has read all", lambda: got.extend(reader.take(50, 5000)) or len(got) >= RECORDS)
-        check([record.offset for record in got] == list(range(RECORDS)), f"{reader.name} read other offsets than the log has")
+        crew.until(40, f"{reader.name} has read all", lambda: got.extend(reader.take(50, 5000)) or len(got) >= len(crew.written))
+        check([record.offset for record in got] == list(range(len(crew.written))), f"{reader.name} read other offsets than the log has")
         reader.close()
     crew.drain()
     crew.check()

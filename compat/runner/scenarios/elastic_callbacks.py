@@ -13,9 +13,9 @@ def _come_and_go(crew: Workers) -> None:
     """Moves keys to a newcomer and from a leaver, and back to a member that had them."""
     crew.write(RECORDS)
     crew.gather("first", "second")
-    crew.until_begun("second")
+    crew.feed_until("second at work", lambda: crew.done_by("second"))
     crew.join("third")
-    crew.until_begun("third")
+    crew.feed_until("third at work", lambda: crew.done_by("third"))
     crew.leave("third")
     crew.spread(2)
     crew.drain()

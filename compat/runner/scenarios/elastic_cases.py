@@ -171,7 +171,7 @@ def _described(crew):
     for row in rows:
         current, end, lag = map(int, row[3:6])
         check(before <= current <= after, f"{current} is committed, which went from {before} to {after}: {said}")
-        check(end == RECORDS and lag == end - current >= 0, f"described as {said}")
+        check(end == len(crew.written) and lag == end - current >= 0, f"described as {said}")
 
 
 @scenario("elastic-writers", who=RAW, others=("librdkafka", "java-4.3"), beyond_kafka=PLAIN)
@@ -179,17 +179,21 @@ def writers(context):
     """Two libraries write the same keys, each with its own hash: the broker's own divides, so that order holds for both."""
     # One member more than partitions: a steal at the end of so short a backlog would not pay for its revocations.
     crew, names = several(context, 5, partitions=4, record_us=1000)
-    for name in ("librdkafka", "java-4.3"):
-        driver = context.driver_of(named(name))
-        records = [Record(b"-|%d" % number, b"k%d" % (number % 100)) for number in range(6000)]
-        # Where it wants: what was written is known by the place that was acknowledged alone.
-        for number, (partition, offset) in enumerate(context.produce(crew.topic, records, driver=driver)):
-            crew.written[(partition, offset)] = (f"k{number % 100}", None)
-    _number(crew)
+    drivers = [context.driver_of(named(name)) for name in ("librdkafka", "java-4.3")]
+
+    def more() -> None:
+        for driver in drivers:
+            records = [Record(b"-|%d" % number, b"k%d" % (number % 100)) for number in range(6000)]
+            # Where it wants: what was written is known by the place that was acknowledged alone.
+            for number, (partition, offset) in enumerate(context.produce(crew.topic, records, driver=driver)):
+                crew.written[(partition, offset)] = (f"k{number % 100}", None)
+        _number(crew)
+
+    more()
     crew.gather(*names)
+    crew.feed_until("a partition is split", crew.moves, more, 6000)
     crew.drain()
     crew.check()
-    check(crew.moves() > 0, lambda: f"nothing was divided: {crew.story()}")
 
 
 def _number(crew):

@@ -6,7 +6,7 @@ from typing import Any
 from .. import messages
 from ..context import Context
 from ..link import DroppingLink
-from ..workers import FENCED_SECONDS, Workers
+from ..workers import Workers
 from .elastic import RECORDS, elastic
 from .registry import check
 
@@ -21,8 +21,7 @@ def lost_offset_fetch(context: Context, **options: Any) -> None:
         crew.gather("first")
         link.drop(messages.OFFSET_FETCH, 1)
         crew.join("second")
-        crew.until(
-            FENCED_SECONDS,
+        crew.feed_until(
             "both work on a slice",
             lambda: all(crew.log_of(name).first_in_slice for name in crew.members),
         )

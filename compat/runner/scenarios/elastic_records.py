@@ -24,8 +24,8 @@ def hashes(context):
     """Java, librdkafka and kafkajs write the same keys to twelve partitions, each by its own hash; six members: order holds for all."""
     crew, names = several(context, 6, partitions=12, record_us=2000)
     chosen = {}
-    for name in WRITERS:
-        driver = context.driver_of(named(name))
+    drivers = {name: context.driver_of(named(name)) for name in WRITERS}
+    for name, driver in drivers.items():
         driver.call("producer_open", name="p", bootstrap=context.broker.bootstrap)
         # A key at a time: kafkajs says no more than where a partition's first record went.
         for number in range(100):
@@ -37,9 +37,11 @@ def hashes(context):
     # Members of one speed are done at about the same time, with nothing left that is worth a division: one of them is slow.
     crew.gather(*names[:-1])
     crew.join(names[-1], record_us=10_000)
+    rows = [(f"k{number % 100}", 120, None) for number in range(8000)]
+    more = lambda: crew.append(rows, producer="p", driver=drivers["java-4.3"])
+    crew.feed_until("a partition is split", crew.moves, more)
     crew.drain()
     crew.check()
-    check(crew.moves() > 0, lambda: f"nothing was divided: {crew.story()}")
 
 
 LARGE = 5_000_000

@@ -14,14 +14,15 @@ from .registry import check, scenario
 BY_NUMBER = {"elastic_split_min_remaining": "1000"}
 
 
-def _done_by(crew):
-    """{member: records that it was the first to work on}."""
+def _done_by(crew, since):
+    """{member: records that it was the first to work on, from the time `since` on}."""
     first = {}
     for one in crew.judge().deliveries:
-        first.setdefault(one.place, one.member)
+        first.setdefault(one.place, one)
     counts = {}
-    for member in first.values():
-        counts[member] = counts.get(member, 0) + 1
+    for one in first.values():
+        if one.begun >= since:
+            counts[one.member] = counts.get(one.member, 0) + 1
     return counts
 
 
@@ -29,7 +30,8 @@ def _done_by(crew):
 def no_keys(context):
     """No record has a key, four members: each does its part, in whatever order."""
     crew, names = several(context, 4, record_us=1000, settings=BY_NUMBER)
-    crew.write(RECORDS, key_of=lambda number: None, batch=20)
+    more = lambda: crew.write(RECORDS, key_of=lambda number: None, batch=20)
+    more()
     # All are there when it is divided: who comes a moment later gets half of what one of the others got.
     crew.gather(names[0])
     crew.order("pause")
@@ -37,10 +39,15 @@ def no_keys(context):
         crew.join(name)
     crew.until(SOON_SECONDS, "all are members", lambda: len(crew.shown()["members"]) == len(names))
     check(not crew.shares(), "a paused group was divided")
+    # The first member has worked alone for as long as the others took to start.
+    more()
     crew.order("resume")
+    crew.feed_until("all work on a slice", lambda: all(crew.log_of(name).first_in_slice for name in names), more, RECORDS // 2)
+    since = max(log.first_in_slice for log in crew.logs)
     crew.drain()
     crew.check()
-    shares = {member: count / RECORDS for member, count in _done_by(crew).items()}
+    counts = _done_by(crew, since)
+    shares = {member: count / sum(counts.values()) for member, count in counts.items()}
     check(len(shares) == 4 and all(0.15 <= share <= 0.35 for share in shares.values()), f"shares {shares}")
 
 
@@ -48,13 +55,22 @@ def no_keys(context):
 def hot_keys(context):
     """Four keys have nearly all records, four members: at least three of the keys end up with members of their own."""
     crew, names = several(context, 4, record_us=600)
-    crew.write(RECORDS, key_of=lambda number: f"hot{number % 4}" if number % 9 else f"k{number // 9 % 200}")
+    more = lambda: crew.write(RECORDS, key_of=lambda number: f"hot{number % 4}" if number % 9 else f"k{number // 9 % 200}")
+    more()
     crew.gather(*names)
+    crew.feed_until("three members have hot keys", lambda: len(set(_hot_owners(crew).values())) >= 3, more, RECORDS // 2)
     crew.drain()
     crew.check()
-    last = {crew.written[one.place][0]: one.member for one in crew.judge().deliveries}
-    owners = {key: member for key, member in last.items() if key.startswith("hot")}
-    check(len(set(owners.values())) >= 3, f"the hot keys ended with {owners}: {crew.story()}")
+    owners = _hot_owners(crew)
+    check(len(set(owners.values())) >= 3, lambda: f"the hot keys ended with {owners}: {crew.story()}")
+
+
+def _hot_owners(crew: Workers) -> dict[str, str]:
+    """Returns for each hot key the member that has last worked on it."""
+    crew.read()
+    recent = sorted((one for log in crew.logs for one in log.deliveries[-2000:]), key=lambda one: one.begun)
+    last = {crew.written[one.place][0]: one.member for one in recent}
+    return {key: member for key, member in last.items() if key.startswith("hot")}
 
 
 CALM_SECONDS, FLAPPING_SECONDS, VISIT_SECONDS = 10, 45, 3
@@ -165,7 +181,7 @@ def slow_skipped(context, **options):
     drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
     for name, driver in drivers.items():
         crew.join(name, driver=driver)
-        crew.until_committed(name)
+        crew.feed_until(f"{name} works and commits", lambda: crew.log_of(name).last_commit is not None)
     crew.drain()
     at = len(crew.written) + 500
     crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
@@ -196,8 +212,7 @@ def poison(context):
     its share follows in order, and no member was stopped for that."""
     crew = Workers(context, work={"poison_key": "bad"}, settings=FINE)
     drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
-    at = 12_000
-    crew.write(at, keys=500)
+    crew.write(12_000, keys=500)
     for name, driver in drivers.items():
         crew.join(name, driver=driver)
     crew.spread(3)
@@ -210,6 +225,7 @@ def poison(context):
         return sum(f"slot of the slow record at offset {at} " in row["text"] for row in crew.decisions(done=True))
 
     # The record comes only now, or a member could reach it before the partition is split.
+    at = len(crew.written)
     before = splits()
     crew.write(4_000, key_of=lambda number: f"k{number % 500}" if number else "bad")
     # Two other keys of 8 records each have its slot. The search takes a session timeout for each member that fails.

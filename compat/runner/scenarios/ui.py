@@ -106,7 +106,7 @@ def _the_cluster(show, crew, queues, plain):
     sizes = {(topic, partition): size for topic, partition, size in cluster["logs"]}
 
     topics = show.topics()
-    for name, count, records in ((crew.topic, 1, RECORDS), (queues, 6, 60), (plain, 3, 10)):
+    for name, count, records in ((crew.topic, 1, len(crew.written)), (queues, 6, 60), (plain, 3, 10)):
         rows = topics[name]["partitions"]
         check(len(rows) == count and not topics[name]["internal"], f"{name} is shown as {topics[name]}")
         healthy = all((row["leader"], row["replicas"], row["in_sync"]) == (cluster["controller"], 1, 1) for row in rows)
