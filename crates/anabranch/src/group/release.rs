@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use anabranch_core::config::group::RELEASED;
 use anabranch_server::admin::model::{Custody, Health};
 use anabranch_server::upstream::Unlocked;
+use anabranch_wire::ErrorCode;
 use serde_json::json;
 
 use super::uncommitted::{self, Uncommitted, WATCH_TIME};
@@ -101,13 +103,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         await_release(&api, url, args, format)?;
         return print_released(group, repeated, &uncommitted(), args, format);
     }
-    let off = ConfigChange {
-        name: "elastic.mode".to_owned(),
-        value: Some("off".to_owned()),
-    };
-    admin
-        .alter_configs_of(ConfigOwner::Group(group), &[off])?
-        .map_err(|error| error.failure(&format!("release group \"{group}\"")))?;
+    store_release(&admin, group)?;
     if before.split_partitions > 0 && api.group(group)?.elastic.paused {
         api.switch(group, "resume")?;
         output::note("resumed the group, since a paused one does not merge", format);
@@ -185,6 +181,22 @@ fn await_release(api: &AdminApi, url: &AdminUrl, args: &Args, format: Format) ->
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Turns a group's mode off, and marks it as released.
+fn store_release(admin: &Admin, group: &str) -> Outcome {
+    let changes = [("elastic.mode", "off"), (RELEASED, "true")].map(|(name, value)| ConfigChange {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+    });
+    let stored = match admin.alter_configs_of(ConfigOwner::Group(group), &changes)? {
+        // A node of 0.5.1 or older does not know the mark.
+        Err(error) if error.code == ErrorCode::InvalidConfig.code() => {
+            admin.alter_configs_of(ConfigOwner::Group(group), &changes[..1])?
+        }
+        stored => stored,
+    };
+    stored.map_err(|error| error.failure(&format!("release group \"{group}\"")))
 }
 
 /// A record at which a member holds up the release.

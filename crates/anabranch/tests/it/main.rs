@@ -34,6 +34,7 @@ mod queues;
 #[cfg(test)]
 mod redrive;
 #[cfg(test)]
+mod release;
 mod released;
 #[cfg(test)]
 mod running;

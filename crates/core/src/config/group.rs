@@ -1,8 +1,25 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
 use super::ConfigType::{Boolean, Int, String};
-use super::{Check, ConfigKey, elastic, share};
+use super::{Check, ConfigKey, Values, elastic, share};
 use crate::group::Brakes;
+
+/// The setting by which `group release` marks a group.
+#[doc(hidden)]
+pub const RELEASED: &str = "elastic.released";
+
+/// Returns whether a group's own settings are those that `group release` leaves.
+pub(crate) fn is_released(own: &Values) -> bool {
+    let has = |name: &str, value: &str| own.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+    has(RELEASED, "true") && has("elastic.mode", "off")
+}
+
+/// Removes the mark of a release from a group's new settings if they turn its mode on again.
+pub(crate) fn end_release(before: &Values, after: &mut Values) {
+    if is_released(before) && !is_released(after) {
+        after.remove(RELEASED);
+    }
+}
 
 /// All group keys, in name order.
 pub const KEYS: &[ConfigKey] = &[
@@ -37,6 +54,9 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new(Brakes::RATE, Int, None, Check::AtLeast(1),
         "The most records that all members of a consumer group get in a second, as `anabranch group limit` sets it. \
          While this is not set, there is no limit."),
+    ConfigKey::new(RELEASED, Boolean, Some("false"), Check::Any,
+        "Whether the group was given back to Kafka, as `anabranch group release` sets it. A node then has no metrics of the \
+         group while it has no members. It applies only while elastic.mode is off, and is removed when that ends."),
     share::ORDER,
     share::OUTAGE_LETTERS,
     share::OUTAGE_REJECTIONS,

@@ -243,7 +243,7 @@ impl Coordinator {
         let Some(passed) = view.passed() else {
             return false;
         };
-        let is_early = !(passed.has_committed || snapshot.is_standing_idle()) || !self.is_settled(group);
+        let is_early = !passed.has_committed || !self.is_settled(group);
         if is_early {
             *plan = Plan::default();
         }

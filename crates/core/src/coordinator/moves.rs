@@ -63,15 +63,12 @@ impl Coordinator {
     /// Returns whether the planner would consider a split if it saw the members of a passed group fetch.
     pub fn would_split(&mut self, now: Now, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
-        let has_committed = view.passed().is_some_and(|passed| passed.has_committed);
-        let is_ready = view.passed().is_some()
-            && (has_committed || topics.elastic_group(group).is_standing)
+        let is_ready = view.passed().is_some_and(|passed| passed.has_committed)
             && view.members().count() > 1
             && self.is_settled(group);
         let Some(mut snapshot) = is_ready
             .then(|| self.snapshot(&mut Step::new(now, topics), group, &Uncounted))
             .flatten()
-            .filter(|snapshot| has_committed || snapshot.is_standing_idle())
         else {
             return false;
         };

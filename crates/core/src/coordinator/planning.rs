@@ -177,8 +177,7 @@ impl Coordinator {
                 .combine(group, &elastic.ownership, &mut snapshot, false);
         });
         let passed = self.model().view(group).passed();
-        let awaits_commit =
-            passed.is_some_and(|passed| !passed.has_committed) && !snapshot.is_standing_idle();
+        let awaits_commit = passed.is_some_and(|passed| !passed.has_committed);
         let for_commit = || "The standing split waits for a member to commit through this node.".to_owned();
         snapshot
             .standing_wait()

@@ -229,9 +229,12 @@ impl Node {
         })
     }
 
-    fn changed(&self, resource: &Resource, configs: Values) -> Result<Vec<Command>, Refused> {
+    fn changed(&self, resource: &Resource, mut configs: Values) -> Result<Vec<Command>, Refused> {
         self.check_data_format(&configs)?;
         if let Resource::Group(id) = resource {
+            if let Some(before) = self.state.group_configs(id) {
+                crate::config::group::end_release(before, &mut configs);
+            }
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
             self.check_ordering_keys(id, &configs)?;

@@ -2,38 +2,29 @@
 
 use super::Node;
 use crate::Refused;
-use crate::config::Values;
-use crate::elastic::{Mode, RecordOrder};
-use crate::group::Topics;
+use crate::config::{Values, group as group_keys};
 use crate::ids::{LogId, Now, TopicId};
 use crate::log::ObservedBounds;
 use crate::meta::Command;
 
-/// How long a group that is not enabled is reported without members. It covers a crash loop, and ends before the alert fires.
-const EMPTY_GROUP_REPORTED_MS: u64 = 600_000;
-
 impl Node {
-    /// Returns whether a node reports a group that has had no members for `empty_ms`, and has offsets in `topics`. An enabled
-    /// group is expected back, a released one is the other cluster's, and any other may have come only once.
+    /// Returns whether `group release` has given a group back to the other cluster, and its mode has been `off` since.
+    #[doc(hidden)]
+    pub fn is_group_released(&self, group: &str) -> bool {
+        self.state
+            .group_configs(group)
+            .is_some_and(group_keys::is_released)
+    }
+
+    /// Returns whether a node reports a group without members, which it does until the group is released. Neither the
+    /// group's topics nor the time since its last member left matter.
     pub fn reports_empty_group(
         &self,
         group: &str,
-        mut topics: impl Iterator<Item = TopicId>,
-        empty_ms: u64,
+        _topics: impl Iterator<Item = TopicId>,
+        _empty_ms: u64,
     ) -> bool {
-        if let Some(mode) = self
-            .state
-            .group_configs(group)
-            .and_then(|own| own.get("elastic.mode"))
-        {
-            return mode == "slices";
-        }
-        let settings = self.partitions();
-        let is_enabled = |topic| {
-            settings.elastic_mode(group, topic) != Mode::Off
-                && settings.record_order(group, topic) != RecordOrder::Auto
-        };
-        empty_ms < EMPTY_GROUP_REPORTED_MS || topics.any(is_enabled)
+        !self.is_group_released(group)
     }
 
     /// Decides about a topic of another cluster that the state does not have yet. No topic may have its name or id.
@@ -77,11 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_enabled_group_is_reported_for_long_without_members() {
-        for (order, expected) in [("auto", [true, false]), ("key", [true, true])] {
-            let node = node(&[("elastic.order", order)]);
-            let is_reported = |ms| node.reports_empty_group("g", [TopicId::default()].into_iter(), ms);
-            assert_eq!([599_000, 600_000].map(is_reported), expected);
-        }
+    fn a_group_that_is_not_enabled_is_reported_through_a_long_outage() {
+        let day_ms = 86_400_000;
+        assert!(node(&[]).reports_empty_group("g", [TopicId::default()].into_iter(), day_ms));
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anabranch_core::Refused;
+use anabranch_core::config::group::RELEASED;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use axum::Json;
@@ -117,7 +118,7 @@ pub(super) async fn release(
         );
         return Err(refused(StatusCode::CONFLICT, "suspended", &text).into());
     }
-    configure(&broker, &group, &[("elastic.mode", "off")]).await?;
+    configure(&broker, &group, &[("elastic.mode", "off"), (RELEASED, "true")]).await?;
     if request.force {
         let forced = broker.backend.force_release(&group).await;
         let after = forced.map_err(|why| unavailable("unavailable", &why))?;

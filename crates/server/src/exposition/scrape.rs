@@ -138,9 +138,8 @@ impl Scrape {
             broker.with(|core| scrape.add_offsets_in_kafka(core.node(), id, &offsets));
         }
         if broker.backend.has_other_coordinators() {
-            let now_ms = broker.clock.now().wall_ms;
             scrape.groups.retain(|group| {
-                group.members > 0 || broker.with(|core| group.is_reported_empty(core.node(), now_ms))
+                group.members > 0 || !broker.with(|core| core.node().is_group_released(&group.id))
             });
         }
         scrape
@@ -282,18 +281,6 @@ impl Scrape {
 }
 
 impl Group {
-    /// Returns whether a node in upstream mode reports this group, which has no members.
-    fn is_reported_empty(&self, node: &Node, now_ms: i64) -> bool {
-        let empty_ms = self
-            .empty_since_ms
-            .and_then(|since_ms| u64::try_from(now_ms - since_ms).ok());
-        let topics = self
-            .places
-            .iter()
-            .filter_map(|place| node.topic_by_name(&place.topic));
-        node.reports_empty_group(&self.id, topics.map(|topic| topic.id), empty_ms.unwrap_or(0))
-    }
-
     fn add_room(&mut self, node: &Node, topic: TopicId) {
         let more = room(node, &node.partitions(), &self.id, topic, self.members == 0);
         let limit = node.groups().downstream_limit(&self.id);

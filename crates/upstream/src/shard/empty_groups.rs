@@ -46,12 +46,10 @@ impl EmptyGroup {
             asked_at: None,
         }
     }
+}
 
-    fn is_reported(&self, node: &Node, id: &str, now: Instant) -> bool {
-        let empty_ms = (now - self.left_at).as_millis() as u64;
-        node.groups().has_members(id)
-            || node.reports_empty_group(id, self.offsets.keys().map(|key| key.0), empty_ms)
-    }
+fn is_reported(node: &Node, group: &str) -> bool {
+    node.groups().has_members(group) || !node.is_group_released(group)
 }
 
 /// Copies the offsets of a group without members. Call it before its cursors are dropped.
@@ -80,8 +78,7 @@ pub(super) fn remember(shard: &Shard<impl Host>, group: &str) {
 /// Returns the copied offsets by group. A cursor that the engine has for the same partition is newer.
 pub fn offsets(shard: &Shard<impl Host>) -> Vec<(String, Arc<Offsets>)> {
     let mut all = lock(&shard.empty_groups.0).clone();
-    let now = shard.now();
-    shard.read(|node| all.retain(|id, entry| entry.is_reported(node, id, now)));
+    shard.read(|node| all.retain(|id, _| is_reported(node, id)));
     all.into_iter()
         .filter(|(id, entry)| !entry.offsets.is_empty() && !is_elsewhere(shard, id))
         .map(|(id, entry)| (id, entry.offsets))
@@ -94,7 +91,7 @@ pub async fn watch(shard: Shard<impl Host>) {
         shard.runtime.wait(ROUND_INTERVAL).await;
         review(&shard);
         let mut due = Vec::from_iter(lock(&shard.empty_groups.0).clone());
-        shard.read(|node| due.retain(|(id, entry)| entry.is_reported(node, id, shard.now())));
+        shard.read(|node| due.retain(|(id, _)| is_reported(node, id)));
         due.sort_by_key(|(_, entry)| entry.asked_at);
         for (group, before) in due.into_iter().take(ROUND_GROUPS_MAX) {
             let asked = ask_kafka(&shard, &group).await;
@@ -132,8 +129,7 @@ fn review(shard: &Shard<impl Host>) {
                     .any(|key| groups.cursor_of(id, *key).is_none())
             } else {
                 // While the engine has the group, a removed entry would be added again.
-                groups.groups().contains_key(id)
-                    || (!entry.offsets.is_empty() && entry.is_reported(node, id, shard.now()))
+                groups.groups().contains_key(id) || (!entry.offsets.is_empty() && is_reported(node, id))
             };
             is_needed && !is_elsewhere(shard, id)
         });

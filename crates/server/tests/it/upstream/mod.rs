@@ -3,6 +3,7 @@
 mod admin;
 mod brakes;
 mod data_format;
+mod empty_groups;
 mod fitness;
 mod groups;
 mod journal;
@@ -15,6 +16,7 @@ mod records;
 mod requests;
 mod restrictions;
 pub(crate) mod spread;
+mod standing;
 mod start;
 mod state_topics;
 mod truncation;

@@ -6,7 +6,6 @@ use super::data_format::{format, upgraded};
 use super::restrictions::{SHARDS, STATE, faults, until_both_serve};
 use super::spread::{spreading, start_spreading};
 use super::*;
-use crate::common::group::{LIBRDKAFKA, Member};
 
 const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
 
@@ -70,19 +69,4 @@ async fn a_single_node_restores_its_deleted_state_topic() {
     let second = spreading(&kafka).await;
     assert_eq!(spread::get(&second, "overview").await["topics"][0]["mode"], "off");
     assert_eq!(format(&second).await, 7);
-}
-
-#[tokio::test]
-async fn a_released_group_without_members_leaves_the_metrics() {
-    let kafka = spread::with_topics(&["t"]).await;
-    kafka.client().await.produce("t", 0, batch(&["a", "b"])).await;
-    let node = node(&kafka).await;
-    let mut member = Member::enter(&node, LIBRDKAFKA).await;
-    member.commit(1).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
-    let members = r#"kafka_consumergroup_members{consumergroup="g"}"#;
-    until(async || find_metric(&node, members).await == Some(0.0)).await;
-    let off = request::set_config(32, "g", "elastic.mode", "off");
-    client(&node).await.call(1, &off).await;
-    assert_eq!(find_metric(&node, members).await, None);
 }

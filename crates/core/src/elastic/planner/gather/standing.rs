@@ -71,11 +71,6 @@ impl Holding<'_> {
 }
 
 impl Snapshot {
-    /// Returns whether the operator has asked for a standing split of a group that has nothing to commit.
-    pub(crate) fn is_standing_idle(&self) -> bool {
-        self.settings.is_standing && self.most_remaining() == Some(0)
-    }
-
     /// Returns the partitions of a standing split that have become even.
     pub(in crate::elastic) fn newly_even(&self) -> Vec<Place> {
         let pending = Gather::new(self).pending().into_iter();
