@@ -1,4 +1,4 @@
-# Every push to a branch and every pull request: all default tests on Linux, and a build that stores and serves on macOS.
+# Every push to a branch and every pull request: the short and the extended test run on Linux, and a build that stores and serves on macOS.
 name: test
 on:
   push:

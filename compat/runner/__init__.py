@@ -4,7 +4,7 @@ How the parts play together, from the command line inwards:
 
   run.py         reads the command line, asks `jobs` for the work, prints the verdict
   jobs.py        pairs every client with every scenario that concerns it; runs the pairs on a few lanes
-  sample.py      the pairs of --sample, which `cargo xtask test` runs
+  sample.py      the pairs of --sample, which `cargo xtask test --extended` runs
   clients.py     the table of clients: how each is started, its version, what it cannot do and why
   frameworks.py  the table of frameworks and their expected outcomes; application.py runs one
   setup.py       installs what the clients need into the cache folder, from the ordinary package clients

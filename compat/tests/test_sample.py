@@ -1,4 +1,4 @@
-"""The pairs that `cargo xtask test` runs. Run: python3 -m unittest discover compat/tests"""
+"""The pairs that CI runs. Run: python3 -m unittest discover compat/tests"""
 
 import os
 import subprocess

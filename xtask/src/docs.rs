@@ -96,7 +96,7 @@ pub(crate) fn run(args: &[String]) -> Result<String> {
         }
         // The tests that hold the generated documents against the program rewrite them under this variable.
         finish(
-            unit::cargo_test()?
+            unit::product()?
                 .args([
                     "--quiet",
                     "--tests",

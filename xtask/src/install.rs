@@ -23,7 +23,7 @@ pub(crate) fn check(binary: &str) -> Result<()> {
     checked
 }
 
-/// Builds and starts the broker as the README's first command does. It must name the commit that is checked out.
+/// Builds and starts the broker with the profile `quick`. It must name the commit that is checked out.
 pub(crate) fn quick_build() -> Result<()> {
     let commit = Checkout::own().head()?;
     let output = command("cargo")

@@ -1,6 +1,6 @@
 //! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | soak | faults | kafka | sim | explore | bench | docs`.
 //!
-//! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
+//! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs the checks
 //! (docs/internals/testing.md); the others run one part of it, usually longer.
 
 mod checkout;
@@ -31,9 +31,10 @@ use results::Pass;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND [ARGS]
 
-  test     format, lints, tidy, tests, documents, alerts, the service unit, fuzz corpus,
-           simulator, crash cycles, the console in a browser, real clients; installs what they need
-             --full               also the whole client matrix, the chart, rustdoc, fuzzing and the long runs
+  test     the product's own tests, the README's commands, format and documents; installs what they need
+             --extended           the other steps of CI: real clients, the simulator, the console in a browser,
+                                  crash cycles, linters, the public Rust items, and the tests of the tools
+             --full               both, and the whole client matrix, the chart, rustdoc, fuzzing and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
              --changed            reuse what has passed with the same inputs; fails on untracked files
@@ -63,7 +64,7 @@ fn main() -> ExitCode {
     let done = match command.as_str() {
         "test" => suite::test(&rest),
         "step" => return exit_code(suite::step(&rest)),
-        "test-executable" => return exit_code(unit::run_executable(&rest).map(|()| Pass::Ran)),
+        "test-executable" => return exit_code(unit::executable::run(&rest).map(|()| Pass::Ran)),
         "compat" => tasks::compat(&rest),
         "guides" => tasks::guides(&rest),
         "crash" => tasks::crash(&rest),

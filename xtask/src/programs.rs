@@ -22,6 +22,8 @@ pub(crate) const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
 /// A way to build the programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
+    /// The profile `dev`, as `cargo run` builds it.
+    Dev,
     /// The profile `dev` with `xtask/programs.toml`: assertions and overflow checks are on, and faults can be planted.
     Test,
     /// The profile `release`, as users build it.
@@ -42,6 +44,7 @@ impl Build {
     /// Returns the path of a program that [`build`] has built.
     pub(crate) fn path(self, program: &str) -> String {
         let directory = match self {
+            Build::Dev => "programs-dev",
             Build::Test => "programs",
             Build::Release => "programs-release",
         };
@@ -55,7 +58,7 @@ impl Build {
     /// Returns the commit that its broker names: Git's null id, or the last one that changed the product.
     pub(crate) fn commit(self) -> Result<String> {
         match self {
-            Build::Test => Ok("0000000".into()),
+            Build::Dev | Build::Test => Ok("0000000".into()),
             Build::Release => Checkout::own().product_commit(),
         }
     }
@@ -63,6 +66,7 @@ impl Build {
     /// Returns a Cargo command of this build, to which the caller adds the packages and targets.
     pub(crate) fn cargo(self, subcommand: &str) -> Result<Command> {
         let flags: &[&str] = match self {
+            Build::Dev => &[],
             Build::Test => &[
                 "--config",
                 "xtask/programs.toml",
@@ -85,13 +89,12 @@ impl Build {
 /// Cargo chooses the features of dependencies by the packages of a command, and builds a dependency again for each
 /// choice. So the packages do not depend on which programs are wanted.
 pub(crate) fn build(build: Build, programs: &[&str]) -> Result<()> {
-    let directory = match build {
-        Build::Test => {
+    match build {
+        Build::Dev | Build::Test => {
             let mut cargo = build.cargo("build")?;
             // With an example among the targets, dev-dependencies count for features as they do in `cargo test`.
             cargo.args(["--workspace", "--example", "wal_bench"]);
             finish(cargo.args(programs.iter().flat_map(|program| ["--bin", program])))?;
-            "debug"
         }
         Build::Release => {
             for program in programs {
@@ -102,8 +105,16 @@ pub(crate) fn build(build: Build, programs: &[&str]) -> Result<()> {
                 let packages = tools.chain([BROKER]).flat_map(|package| ["--package", package]);
                 finish(build.cargo("build")?.args(packages).args(["--bin", program]))?;
             }
-            "release"
         }
+    }
+    keep(build, programs)
+}
+
+/// Copies programs that Cargo has just built to [their paths](Build::path).
+pub(crate) fn keep(build: Build, programs: &[&str]) -> Result<()> {
+    let directory = match build {
+        Build::Dev | Build::Test => "debug",
+        Build::Release => "release",
     };
     for program in programs {
         let built = target().join(directory).join(program);

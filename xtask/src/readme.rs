@@ -10,8 +10,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::step::{command, root, say};
 
-/// What the page begins with: the main job, and all tests.
-const FIRST: [&str; 2] = ["cargo run --profile quick -- demo", "cargo xtask test"];
+/// What the page begins with: the main job, and the tests.
+const FIRST: [&str; 2] = ["cargo run -- demo", "cargo xtask test"];
 
 /// The page with the commands for a standalone broker.
 const QUICKSTART: &str = "docs/standalone/quickstart.md";
@@ -77,7 +77,7 @@ pub(crate) fn run(binary: &str) -> Result<()> {
 }
 
 /// Checks that the page's `cargo run`, which names no package, has the broker as its only choice. `--bin` without a
-/// name lists the choices and builds nothing; the step `release` of `--full` builds and runs it.
+/// name lists the choices and builds nothing.
 fn runs_the_broker() -> Result<()> {
     let output = command("cargo")
         .args(["run", "--locked", "--color=never", "--bin"])

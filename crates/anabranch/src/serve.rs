@@ -55,9 +55,16 @@ const WORKERS: (usize, usize) = (2, 16);
 /// How long threads may take to end after the server has.
 const THREADS_END_TIME: std::time::Duration = std::time::Duration::from_millis(500);
 
+/// Is logged by a build of the profile `dev`.
+const UNOPTIMISED: &str = "this build is not optimised, so it is many times slower than a release; \
+    for real work or measurements, run `cargo install --locked --path crates/anabranch` in the checkout";
+
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let resolved = args.sourcing.resolve(&args.flags)?;
     start_logging(resolved.settings.log_level, resolved.settings.log_format);
+    if cfg!(debug_assertions) {
+        tracing::warn!("{UNOPTIMISED}");
+    }
     for warning in &resolved.warnings {
         tracing::warn!("{warning}");
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::steps::{Depth, Load, Step};
+use super::steps::{Depth, Load, Step, Suite};
 use crate::results::Reuse;
 
 /// At most this many timing-sensitive steps run at once. More would take CPU time from each other, which
@@ -22,6 +22,7 @@ pub(super) struct Choice<'a> {
 
 pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a>> {
     let mut depth = Depth::Default;
+    let mut suite = Suite::Short;
     let mut is_listing = false;
     let mut reuse = Reuse::Nothing;
     let mut keeps_going = false;
@@ -30,6 +31,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--full" => depth = Depth::Full,
+            "--extended" => suite = Suite::Extended,
             "--list" => is_listing = true,
             "--changed" => reuse = Reuse::Changed,
             "--resume" => reuse = Reuse::Resume,
@@ -45,7 +47,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
             other => bail!("unknown argument `{other}`; see `cargo xtask`"),
         }
     }
-    chosen.retain(|step| depth == Depth::Full || !step.is_full_only || named.contains(&step.name));
+    chosen.retain(|step| depth == Depth::Full || step.suite == suite || named.contains(&step.name));
     if chosen.is_empty() {
         bail!("--only and --skip leave no step to run");
     }
@@ -121,6 +123,7 @@ pub(super) fn niceness(step: &Step, chosen: &[&Step]) -> i32 {
 mod tests {
     use super::super::steps::STEPS;
     use super::*;
+    use crate::setup::tools::{CHROMIUM, GO, JDK, MAVEN, NODE};
 
     fn chosen(line: &str) -> Result<Vec<&'static str>> {
         let args: Vec<String> = line.split_whitespace().map(String::from).collect();
@@ -138,14 +141,27 @@ mod tests {
 
     #[test]
     fn the_default_run_has_every_kind_of_check_and_the_full_run_has_all_steps() {
-        let default = chosen("").unwrap();
-        for name in
-            "fmt tidy clippy unit docs build readme alerts systemd sim crash console compat".split(' ')
+        let short = chosen("").unwrap();
+        assert_eq!(short, ["fmt", "tidy", "unit-build", "docs", "readme", "unit"]);
+        let extended = chosen("--extended").unwrap();
+        for name in "clippy lint public-api unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
+            .split(' ')
         {
-            assert!(default.contains(&name), "{name}");
+            assert!(extended.contains(&name), "{name}");
         }
-        assert!(!default.contains(&"mutants"));
+        assert!(!extended.contains(&"mutants"));
+        // The second time, Cargo has nothing to build.
+        let twice = Vec::from_iter(short.into_iter().filter(|name| extended.contains(name)));
+        assert_eq!(twice, ["unit-build"]);
         assert_eq!(chosen("--full").unwrap().len(), STEPS.len());
+    }
+
+    #[test]
+    fn the_short_run_installs_no_runtime_of_a_client_and_no_browser() {
+        let steps = choose(STEPS, &[]).unwrap().steps;
+        for tool in steps.iter().flat_map(|step| step.tools) {
+            assert!(![JDK, MAVEN, GO, NODE, CHROMIUM].contains(tool), "{}", tool.name);
+        }
     }
 
     #[test]
@@ -161,7 +177,7 @@ mod tests {
         assert_eq!(chosen("--only tidy").unwrap(), ["tidy"]);
         assert_eq!(chosen("--only sim --skip build").unwrap(), ["build", "sim"]);
         assert_eq!(chosen("--only explore").unwrap(), ["explore"]);
-        assert!(!chosen("--skip compat,sim").unwrap().contains(&"sim"));
+        assert!(!chosen("--extended --skip compat,sim").unwrap().contains(&"sim"));
     }
 
     #[test]
@@ -181,7 +197,7 @@ mod tests {
         let dropped = drop_dependants(STEPS, &mut waiting, "unit-build");
         assert_eq!(
             Vec::from_iter(dropped.iter().map(|step| step.name)),
-            ["unit", "full-disk"]
+            ["readme", "unit", "unit-in-depth"]
         );
         assert!(waiting.iter().any(|step| step.name == "clippy"));
     }

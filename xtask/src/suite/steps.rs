@@ -33,6 +33,17 @@ impl Depth {
     }
 }
 
+/// Which command runs a step. `--full` runs the steps of all three.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Suite {
+    /// `cargo xtask test`.
+    Short,
+    /// `cargo xtask test --extended`.
+    Extended,
+    /// Only `cargo xtask test --full`.
+    Full,
+}
+
 /// How a step uses the CPU, which decides its priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Load {
@@ -70,7 +81,7 @@ pub(super) struct Step {
     programs: &'static [&'static str],
     /// Git pathspecs of the files that it reads.
     files: &'static [&'static str],
-    pub(super) is_full_only: bool,
+    pub(super) suite: Suite,
 }
 
 const fn step(name: &'static str, load: Load, run: fn(Depth) -> Result<()>) -> Step {
@@ -83,7 +94,7 @@ const fn step(name: &'static str, load: Load, run: fn(Depth) -> Result<()>) -> S
         tools: &[],
         programs: &[],
         files: &[],
-        is_full_only: false,
+        suite: Suite::Extended,
     }
 }
 
@@ -96,6 +107,7 @@ impl Step {
         }
         let path = |program: &&str| match *program {
             SIMULATOR => Build::Test.path(program),
+            _ if self.suite == Suite::Short => Build::Dev.path(program),
             _ => depth.build().path(program),
         };
         let mut settings = Host.versions(self.tools);
@@ -127,9 +139,16 @@ impl Step {
         Step { tools, ..self }
     }
 
+    const fn short(self) -> Step {
+        Step {
+            suite: Suite::Short,
+            ..self
+        }
+    }
+
     const fn full_only(self) -> Step {
         Step {
-            is_full_only: true,
+            suite: Suite::Full,
             ..self
         }
     }
@@ -157,8 +176,8 @@ const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
 /// long ones come first.
 pub(super) const STEPS: &[Step] = &[
-    step("fmt", Compute, |_| cargo("fmt --all --check")),
-    step("tidy", Compute, |_| tidy::run()).tools(&[GIT]),
+    step("fmt", Compute, |_| cargo("fmt --all --check")).short(),
+    step("tidy", Compute, |_| tidy::run()).tools(&[GIT]).short(),
     step("build", Compute, |depth| match depth {
         Depth::Default => programs::build(Build::Test, &[BROKER, CRASH, GUIDE, SIMULATOR]),
         Depth::Full => {
@@ -188,6 +207,10 @@ pub(super) const STEPS: &[Step] = &[
         .full_only(),
     step("unit-build", Compute, |_| unit::build())
         .after(&["build"])
+        .tools(&[MAKE, CXX])
+        .short(),
+    step("tools-build", Compute, |_| unit::build_tools())
+        .after(&["build", "unit-build"])
         .tools(&[MAKE, CXX]),
     step("clippy", Compute, |_| {
         let args = "clippy --workspace --all-targets --locked -- -D warnings".split(' ');
@@ -197,11 +220,20 @@ pub(super) const STEPS: &[Step] = &[
                 .env(COMMIT_VARIABLE, Build::Test.commit()?),
         )
     })
-    .after(&["build", "unit-build"])
+    .after(&["build", "unit-build", "tools-build"])
     .tools(&[MAKE, CXX]),
-    step("docs", Compute, |_| docs::check_pages().map(drop)).tools(&[GIT]),
+    // After Clippy, which has checked the dependencies.
+    step("public-api", Compute, |_| {
+        cargo("run --locked --quiet --package anabranch-api-check")
+    })
+    .reads(&["crates", ":!*.md"])
+    .after(&["build", "clippy"])
+    .tools(&[GIT, MAKE, CXX]),
+    step("docs", Compute, |_| docs::check_pages().map(drop))
+        .tools(&[GIT])
+        .short(),
     step("rustdoc", Compute, |_| docs::rustdoc())
-        .after(&["build", "unit-build", "clippy"])
+        .after(&["build", "unit-build", "clippy", "public-api"])
         .tools(&[MAKE, CXX])
         .full_only(),
     step("alerts", Compute, |_| deploy::alerts())
@@ -244,7 +276,7 @@ pub(super) const STEPS: &[Step] = &[
     .reads(&["bench/Cargo.toml", "bench/src", "crates", ":!*.md"])
     .needs(&["build"])
     .full_only(),
-    step("readme", Timed, |depth| readme::run(&depth.build().path(BROKER)))
+    step("readme", Timed, |_| readme::run(&Build::Dev.path(BROKER)))
         .runs(&[BROKER])
         .reads(&[
             "README.md",
@@ -254,8 +286,9 @@ pub(super) const STEPS: &[Step] = &[
             "crates/testkit",
             "*Cargo.toml",
         ])
-        .needs(&["build"])
-        .tools(&[PYTHON, KCAT]),
+        .needs(&["unit-build"])
+        .tools(&[PYTHON, KCAT])
+        .short(),
     step("console", Timed, |depth| tasks::run_console(depth.build(), None))
         .runs(&[BROKER])
         .reads(&["console", "crates/registry/tests/records.json"])
@@ -290,7 +323,13 @@ pub(super) const STEPS: &[Step] = &[
     step("unit", Timed, |_| unit::run())
         .needs(&["unit-build"])
         .after(&["compat", "upstream"])
-        .tools(&[KILL, DPKG]),
+        .tools(&[KILL, DPKG])
+        .short(),
+    step("unit-in-depth", Background, |_| unit::run_in_depth()).needs(&["unit-build"]),
+    step("tools", Timed, |_| unit::run_tools())
+        .needs(&["tools-build"])
+        .after(&["compat"])
+        .tools(&[GIT, KILL]),
     step("sim", Background, |depth| {
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
         simulate(&["--twins", "--case", "all"])?;
@@ -312,7 +351,7 @@ pub(super) const STEPS: &[Step] = &[
     })
     .runs(&[SIMULATOR])
     .needs(&["build"])
-    .after(&["unit-build"]),
+    .after(&["tools-build"]),
     step("sim-upstream", Background, |depth| {
         simulate(&["--upstream", "--seeds", depth.pick("500", "1000")])?;
         simulate(&[
@@ -359,8 +398,8 @@ pub(super) const STEPS: &[Step] = &[
         .after(&["build"])
         .full_only(),
     step("full-disk", Background, |_| unit::full_disk())
-        .needs(&["unit-build"])
-        .after(&["unit"])
+        .needs(&["build"])
+        .after(&["unit", "unit-in-depth"])
         .full_only(),
     step("release", Background, |_| install::quick_build())
         .reads(PRODUCT)
@@ -375,13 +414,6 @@ pub(super) const STEPS: &[Step] = &[
     .needs(&["build"])
     .after(&["release"])
     .tools(&[GIT, MAKE, CXX, DPKG])
-    .full_only(),
-    step("public-api", Compute, |_| {
-        cargo("run --locked --quiet --package anabranch-api-check")
-    })
-    .reads(&["crates", ":!*.md"])
-    .after(&["unit"])
-    .tools(&[GIT])
     .full_only(),
 ];
 
@@ -407,8 +439,13 @@ mod tests {
     #[test]
     fn every_declared_input_exists_when_its_step_starts() {
         for step in STEPS {
+            let build = if step.suite == Suite::Short {
+                "unit-build"
+            } else {
+                "build"
+            };
             assert!(
-                step.programs.is_empty() || step.needs.contains(&"build"),
+                step.programs.is_empty() || step.needs.contains(&build),
                 "{}",
                 step.name
             );

@@ -45,6 +45,18 @@ fn a_service_manager_is_told_when_clients_are_served_and_when_that_ends() {
 }
 
 #[test]
+fn only_an_unoptimised_broker_says_that_it_is_slow() {
+    let folder = TempDir::new().unwrap();
+    let (broker, _) = crate::support::serve(folder.path(), &[]);
+    broker.signal("-TERM");
+    let (_, log) = broker.end();
+    let warnings = log
+        .lines()
+        .filter(|line| line.contains("not optimised") && line.contains("cargo install"));
+    assert_eq!(warnings.count(), usize::from(cfg!(debug_assertions)), "{log}");
+}
+
+#[test]
 fn health_is_an_exit_code() {
     let data = TempDir::new().unwrap();
     let (broker, started) = serve(data.path(), &[]);

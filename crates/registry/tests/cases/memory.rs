@@ -87,7 +87,7 @@ fn packed_numbers_and_unknown_fields_are_decoded_within_the_bound() {
 }
 
 #[test]
-fn a_map_is_decoded_within_the_bound() {
+fn a_map_is_decoded_within_the_bound_in_depth() {
     let entries = (0..PAYLOAD_BYTES as i32 / 6).flat_map(|key| {
         let mut entry = Vec::new();
         int32::encode(1, &key, &mut entry);
@@ -105,7 +105,7 @@ fn well_known_types_are_decoded_within_the_bound() {
 }
 
 #[test]
-fn avro_and_json_are_decoded_within_the_bound() {
+fn avro_and_json_are_decoded_within_the_bound_in_depth() {
     let schema = r#"{"type": "array", "items": {"type": "record", "name": "B",
         "fields": [{"name": "x", "type": "int"}]}}"#;
     let mut array = Vec::new();

@@ -66,6 +66,15 @@ fn check_survivors(after: SimDisk, options: &Options, ledger: &mut Ledger) {
 
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
+    cut_power(|cut| cut % 7 == 0);
+}
+
+#[test]
+fn a_power_cut_at_any_operation_loses_nothing_acknowledged_in_depth() {
+    cut_power(|cut| cut % 7 != 0);
+}
+
+fn cut_power(is_chosen: fn(&u64) -> bool) {
     let options = small();
     let steps = 240;
     let whole = Arc::new(SimDisk::new(1));
@@ -75,7 +84,7 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
     }
     let operations = whole.operations();
     assert!(operations > 150, "{operations} operations");
-    for cut in 0..operations {
+    for cut in (0..operations).filter(is_chosen) {
         let disk = Arc::new(SimDisk::new(1));
         disk.fault_at(cut, Fault::PowerCut);
         let ledger = run(&disk, &options, 34, steps);
@@ -91,11 +100,20 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
 
 #[test]
 fn a_power_cut_while_recovering_loses_nothing_either() {
+    cut_power_twice(|cut| cut % 7 == 0);
+}
+
+#[test]
+fn a_power_cut_while_recovering_loses_nothing_either_in_depth() {
+    cut_power_twice(|cut| cut % 7 != 0);
+}
+
+fn cut_power_twice(is_chosen: fn(&u64) -> bool) {
     let options = small();
     let steps = 240;
     let whole = Arc::new(SimDisk::new(2));
     run(&whole, &options, 42, steps);
-    for cut in (0..whole.operations()).step_by(5) {
+    for cut in (0..whole.operations()).step_by(5).filter(is_chosen) {
         let disk = Arc::new(SimDisk::new(2));
         disk.fault_at(cut, Fault::PowerCut);
         let ledger = run(&disk, &options, 42, steps);
@@ -163,12 +181,21 @@ fn many_lives_with_kills_and_power_cuts() {
 
 #[test]
 fn a_failed_operation_acknowledges_nothing_wrong() {
+    fail_operations(|at| at % 7 == 0);
+}
+
+#[test]
+fn a_failed_operation_acknowledges_nothing_wrong_in_depth() {
+    fail_operations(|at| at % 7 != 0);
+}
+
+fn fail_operations(is_chosen: fn(&u64) -> bool) {
     let options = small();
     let steps = 240;
     let whole = Arc::new(SimDisk::new(3));
     run(&whole, &options, 21, steps);
     for fault in [Fault::IoError, Fault::NoSpace] {
-        for at in 0..whole.operations() {
+        for at in (0..whole.operations()).filter(is_chosen) {
             let disk = Arc::new(SimDisk::new(3 + at));
             disk.fault_at(at, fault);
             let mut ledger = Ledger::default();

@@ -50,6 +50,15 @@ fn assert_compacted(rig: &Rig, context: &str) {
 
 #[test]
 fn the_latest_values_survive_a_fault_at_every_disk_operation() {
+    fail_disk_operations(|operation| operation % 11 == 0);
+}
+
+#[test]
+fn the_latest_values_survive_a_fault_at_every_disk_operation_in_depth() {
+    fail_disk_operations(|operation| operation % 11 != 0);
+}
+
+fn fail_disk_operations(is_chosen: fn(&u64) -> bool) {
     for durability in [Durability::Durable, Durability::Relaxed] {
         let prepare = || {
             let mut rig = dirty_again(durability, 7);
@@ -61,7 +70,7 @@ fn the_latest_values_survive_a_fault_at_every_disk_operation() {
         let before = whole.disk.operations();
         assert!(whole.clean_after(0) > 1);
         whole.maintain();
-        for operation in before..whole.disk.operations() {
+        for operation in (before..whole.disk.operations()).filter(is_chosen) {
             for fault in [Fault::PowerCut, Fault::IoError, Fault::NoSpace] {
                 let context = format!("{durability:?}, {fault:?} at {operation}");
                 let mut rig = prepare();
@@ -89,7 +98,16 @@ fn the_latest_values_survive_a_fault_at_every_disk_operation() {
 
 #[test]
 fn random_histories_keep_the_latest_values_for_readers_at_every_offset() {
-    for seed in 0..40 {
+    run_random_histories(0..4);
+}
+
+#[test]
+fn random_histories_keep_the_latest_values_for_readers_at_every_offset_in_depth() {
+    run_random_histories(4..40);
+}
+
+fn run_random_histories(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let mut rng = Rng::new(seed);
         let mut rig = dirty_again(Durability::Durable, seed);
         rig.configure("cleanup.policy", "compact,delete");

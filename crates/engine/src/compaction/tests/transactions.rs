@@ -171,6 +171,15 @@ fn aborted_data_that_ends_the_stable_part_stays_aborted_until_it_goes() {
 
 #[test]
 fn random_transactions_across_clean_points_keep_the_committed_values() {
+    run_random_transactions(0..3);
+}
+
+#[test]
+fn random_transactions_across_clean_points_keep_the_committed_values_in_depth() {
+    run_random_transactions(3..30);
+}
+
+fn run_random_transactions(seeds: std::ops::Range<u64>) {
     let table = |entries: &mut dyn Iterator<Item = Entry>| {
         let mut table: BTreeMap<_, _> = entries
             .map(|(offset, key, value)| (key, (offset, value)))
@@ -178,7 +187,7 @@ fn random_transactions_across_clean_points_keep_the_committed_values() {
         table.retain(|_, (_, value)| value.is_some());
         table
     };
-    for seed in 0..30 {
+    for seed in seeds {
         let mut rng = Rng::new(seed);
         let mut rig = Rig::new(&[EAGER, &[("segment.bytes", "400"), ("delete.retention.ms", "5")]].concat());
         rig.limits.map_bytes_max = 1 << rng.below(10);

@@ -60,10 +60,22 @@ pub(super) fn holds(name: &str, setting: &Setting) {
     ));
 }
 
+/// The short test run has one of so many small settings.
+const SHORT_STRIDE: usize = 4;
+
 #[test]
 fn the_real_cursor_holds_in_small_settings() {
-    for (name, setting) in small() {
+    for (name, setting) in small().into_iter().step_by(SHORT_STRIDE) {
         holds(name, &setting);
+    }
+}
+
+#[test]
+fn the_real_cursor_holds_in_small_settings_in_depth() {
+    for (index, (name, setting)) in small().into_iter().enumerate() {
+        if index % SHORT_STRIDE != 0 {
+            holds(name, &setting);
+        }
     }
 }
 
@@ -144,17 +156,17 @@ fn all_are_found(faults: &[(Fault, Check, Setting)]) {
 }
 
 #[test]
-fn planted_faults_of_moves_are_found_by_the_check_they_break() {
+fn planted_faults_of_moves_are_found_by_the_check_they_break_in_depth() {
     all_are_found(&faults()[0]);
 }
 
 #[test]
-fn planted_faults_of_reads_and_commits_are_found_by_the_check_they_break() {
+fn planted_faults_of_reads_and_commits_are_found_by_the_check_they_break_in_depth() {
     all_are_found(&faults()[1]);
 }
 
 #[test]
-fn planted_faults_of_evidence_are_found_by_the_check_they_break() {
+fn planted_faults_of_evidence_are_found_by_the_check_they_break_in_depth() {
     all_are_found(&faults()[2]);
     if wanted().is_some() {
         all_are_found(&faults()[3]);
@@ -184,7 +196,7 @@ fn every_fault_that_can_be_planted_is_looked_for() {
 }
 
 #[test]
-fn clients_that_must_not_be_divided_break_what_the_cursor_promises() {
+fn clients_that_must_not_be_divided_break_what_the_cursor_promises_in_depth() {
     for (what, expected, setting) in unfit_clients() {
         let (by, text) = found(&setting);
         say(&format!("a client that {what}: {text}"));
@@ -193,7 +205,7 @@ fn clients_that_must_not_be_divided_break_what_the_cursor_promises() {
 }
 
 #[test]
-fn a_release_and_a_jump_grant_each_move_slots_without_a_callback() {
+fn a_release_and_a_jump_grant_each_move_slots_without_a_callback_in_depth() {
     for (words, setting) in moves_without_callbacks() {
         let (by, text) = found(&setting);
         assert_eq!(by, Some(Check::Named("I8")), "{text}");

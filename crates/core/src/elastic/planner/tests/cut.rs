@@ -84,8 +84,17 @@ fn is_dealt(slots: &SlotSet, sides: &[Side]) -> bool {
 /// E4: a thousand workloads, cut 2 to 8 ways.
 #[test]
 fn a_thousand_workloads_are_cut_evenly() {
+    cut_workloads(0..60);
+}
+
+#[test]
+fn a_thousand_workloads_are_cut_evenly_in_depth() {
+    cut_workloads(60..1000);
+}
+
+fn cut_workloads(rounds: std::ops::Range<u64>) {
     let mut atoms_max = 0;
-    for round in 0..1000u64 {
+    for round in rounds {
         let mut dice = Dice(round);
         let keys = KEYS[(round % 6) as usize];
         let key_count = 1 + dice.below(if round % 3 == 0 { 50 } else { 4_000 });

@@ -437,7 +437,16 @@ fn run(seed: u64, steps: usize) -> Walk {
 
 #[test]
 fn random_walks_keep_every_rule() {
-    for seed in 1..=100 {
+    walk_from(1..11);
+}
+
+#[test]
+fn random_walks_keep_every_rule_in_depth() {
+    walk_from(11..101);
+}
+
+fn walk_from(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let outcome = std::panic::catch_unwind(|| run(seed, 300));
         assert!(outcome.is_ok(), "seed {seed}");
     }
