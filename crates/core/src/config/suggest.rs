@@ -26,6 +26,16 @@ pub(super) fn hint(scope: Scope, name: &str) -> String {
     if let Some((_, instead)) = FOREIGN.iter().find(|(foreign, _)| *foreign == name) {
         return format!(": {instead}");
     }
+    if scope != Scope::Group
+        && let Some(key) = lookup(Scope::Group, name)
+    {
+        let default = key.synonyms.first().filter(|_| scope == Scope::Broker);
+        let default = default.map(|(broker, _)| format!(", and their default is `{broker}`"));
+        return format!(
+            "; it is a setting of groups: `anabranch group config GROUP {name}=VALUE` sets it{}",
+            default.unwrap_or_default()
+        );
+    }
     if scope == Scope::Topic && lookup(Scope::Broker, name).is_some() {
         let of_topic = Scope::Topic
             .keys()
@@ -112,6 +122,11 @@ mod tests {
         assert!(hint(Scope::Topic, "node.id").contains("broker configuration"));
         assert!(hint(Scope::Broker, "max.message.bytes").contains("`message.max.bytes`"));
         assert!(hint(Scope::Broker, "zookeeper.connect").contains("no ZooKeeper"));
+        let of_groups = Scope::Group.keys().iter().map(|key| key.name);
+        for name in of_groups.filter(|name| lookup(Scope::Topic, name).is_none()) {
+            assert!(hint(Scope::Topic, name).contains("a setting of groups"), "{name}");
+        }
+        assert!(hint(Scope::Broker, "elastic.order.by").contains("a setting of groups"));
         assert_eq!(hint(Scope::Topic, "colour.of.the.sky"), "");
         assert_eq!(hint(Scope::Topic, &"x".repeat(100_000)), "");
     }

@@ -255,6 +255,9 @@ impl<'a> Building<'a> {
             .chain(kafka::keys().map(|key| key.name))
             .chain(ITEMS.iter().flat_map(|item| item.kafka_names.iter().copied()));
         let hint = match suggest::nearest(name, known) {
+            _ if kafka::group_keys().any(|key| key.name == name) => format!(
+                "it is a setting of groups, not of the broker: `anabranch group config GROUP {name}=VALUE` sets it"
+            ),
             Some(nearest) => format!("did you mean \"{nearest}\"?"),
             None => "`anabranch config list` shows all settings".to_owned(),
         };
