@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Missing, NESTING_MAX};
+use crate::{DOCUMENT_BYTES_MAX, Missing, NESTING_MAX, PATH_STEPS_MAX, without_prefix};
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -38,6 +38,30 @@ pub(crate) fn field<'a>(document: &'a [u8], path: &[String]) -> Result<Cow<'a, [
         Found::Word(word) => Ok(Cow::Borrowed(word)),
         Found::String(escaped) => unescape(escaped).ok_or(Missing::Malformed),
     }
+}
+
+/// A string, number or boolean of a JSON document.
+#[derive(Clone, Copy, Debug)]
+pub struct JsonField<'a> {
+    /// The unescaped tokens of its pointer.
+    pub path: &'a [String],
+    /// What a [`crate::Source`] with that path extracts.
+    pub value: &'a [u8],
+    /// Whether it is in quotes.
+    pub is_string: bool,
+}
+
+/// Visits the fields of a key or value that a [`crate::Source`] can extract, in the order of the document.
+/// Returns false if the bytes are no such document; the fields that were visited do not count then.
+pub fn visit_json_fields(bytes: &[u8], visit: &mut dyn FnMut(JsonField<'_>)) -> bool {
+    let document = without_prefix(bytes);
+    let mut scanner = Scanner {
+        rest: document.strip_prefix(BYTE_ORDER_MARK).unwrap_or(document),
+    };
+    bytes.len() <= DOCUMENT_BYTES_MAX
+        && matches!(scanner.peek(), Some(b'{' | b'['))
+        && scanner.visit_members(&mut Vec::new(), visit).is_ok()
+        && scanner.peek().is_none()
 }
 
 struct Scanner<'a> {
@@ -100,6 +124,70 @@ impl<'a> Scanner<'a> {
             index += 1;
         }
         Ok(found)
+    }
+
+    /// Consumes the object or array whose bracket is next, and visits the fields below it.
+    fn visit_members(
+        &mut self,
+        path: &mut Vec<String>,
+        visit: &mut dyn FnMut(JsonField<'_>),
+    ) -> Result<(), Missing> {
+        let is_object = self.accept(b'{');
+        if !is_object {
+            self.require(b'[')?;
+        }
+        let mut index = 0_usize;
+        while !self.accept(if is_object { b'}' } else { b']' }) {
+            if index > 0 {
+                self.require(b',')?;
+            }
+            let token = if is_object {
+                self.require(b'"')?;
+                let name = self.rest_of_string()?;
+                self.require(b':')?;
+                unescape(name).and_then(|name| String::from_utf8(name.into_owned()).ok())
+            } else {
+                Some(index.to_string())
+            };
+            if let Some(token) = token {
+                path.push(token);
+                let visited = self.visit_value(path, visit);
+                path.pop();
+                visited?;
+            } else {
+                self.whole_value(path.len() + 1)?;
+            }
+            index += 1;
+        }
+        Ok(())
+    }
+
+    fn visit_value(
+        &mut self,
+        path: &mut Vec<String>,
+        visit: &mut dyn FnMut(JsonField<'_>),
+    ) -> Result<(), Missing> {
+        if matches!(self.peek(), Some(b'{' | b'[')) && path.len() < PATH_STEPS_MAX {
+            let start = self.rest;
+            if self.visit_members(path, visit).is_ok() {
+                return Ok(());
+            }
+            // The fields beside a malformed container can still be extracted.
+            self.rest = start;
+        }
+        let (value, is_string) = match self.whole_value(path.len())? {
+            Found::Nothing | Found::Container | Found::Word(b"null") => (None, false),
+            Found::Word(word) => (Some(Cow::Borrowed(word)), false),
+            Found::String(escaped) => (unescape(escaped), true),
+        };
+        if let Some(value) = &value {
+            visit(JsonField {
+                path,
+                value,
+                is_string,
+            });
+        }
+        Ok(())
     }
 
     /// Consumes a member's name and the colon.

@@ -23,6 +23,29 @@ pub(crate) fn field<'a>(bytes: &'a [u8], path: &[u32]) -> Result<Cow<'a, [u8]>, 
     }
 }
 
+/// Returns whether a repeated field on the path gives a key or value different values there, of which a
+/// [`crate::Source`] extracts only the last.
+pub fn has_several_protobuf_values(bytes: &[u8], path: &[u32]) -> bool {
+    let (Some(message), Ok(last)) = (message_of(bytes), field(bytes, path)) else {
+        return false;
+    };
+    has_other_value(message, path, &last)
+}
+
+fn has_other_value(mut message: &[u8], path: &[u32], last: &[u8]) -> bool {
+    let Some((wanted, further)) = path.split_first() else {
+        return message != last;
+    };
+    let fields = std::iter::from_fn(|| take_field(&mut message));
+    fields
+        .filter(|(number, _)| number == wanted)
+        .any(|(_, value)| match value {
+            Value::Bytes(inner) => has_other_value(inner, further, last),
+            Value::Integer(number) => further.is_empty() && number.to_string().as_bytes() != last,
+            Value::GroupStart | Value::GroupEnd => false,
+        })
+}
+
 /// Skips a registry's prefix and the message indexes after it. No message begins with a zero, as they do.
 fn message_of(bytes: &[u8]) -> Option<&[u8]> {
     let mut rest = without_prefix(bytes);

@@ -1,11 +1,11 @@
 //! Finds the headers and JSON fields of a sample, and those among them that could be ordering keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_ordering::{OrderingKey, Part, Source, without_prefix};
-use serde_json::Value;
+use anabranch_ordering::{JsonField, OrderingKey, Part, Source, visit_json_fields};
 
 use super::keys::hash;
+use super::rows::{Columns, alternatives, versions};
 use super::{Spread, SurveyedRecord, TopicSample};
 use crate::finding::SPEEDUP_MIN;
 
@@ -18,92 +18,70 @@ const NAMING_RECORDS: usize = 100;
 const FIELDS_MAX: usize = 256;
 const DEPTH_MAX: usize = 6;
 const NAME_BYTES_MAX: usize = 100;
-const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A field whose name ends in one of these words is listed first, or not proposed.
 const ID_WORDS: [&str; 6] = ["id", "key", "uuid", "guid", "pk", "no"];
 const TIME_WORDS: [&str; 9] = ["at", "date", "time", "timestamp", "ts", "es", "ms", "us", "ns"];
 
-/// A record with its key and value parsed.
-struct Parsed<'a> {
-    record: &'a SurveyedRecord,
-    key: Value,
-    value: Value,
+/// The arrays in which Canal and Maxwell list the columns of the primary key.
+const PRIMARY_KEY_LISTS: [&str; 2] = ["pkNames", "primary_key_columns"];
+
+/// How surely a field names the row, the surest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Naming {
+    /// The primary key that the records declare, or else a plain `id`.
+    PrimaryKey,
+    /// Such as `order_id` in the topic `shop.orders`.
+    AfterTopic,
+    OtherId,
+    Other,
 }
 
-impl<'a> Parsed<'a> {
-    fn of(record: &'a SurveyedRecord) -> Self {
-        let parse = |part| {
-            let bytes = record
-                .part(part)
-                .filter(|bytes| bytes.len() <= DOCUMENT_BYTES_MAX)?;
-            serde_json::from_slice::<Value>(without_prefix(bytes)).ok()
-        };
-        Self {
-            record,
-            key: parse(Part::Key).unwrap_or_default(),
-            value: parse(Part::Value).unwrap_or_default(),
-        }
-    }
-
-    fn sources(&self) -> Vec<Source> {
-        let headers = self
-            .record
-            .headers
-            .iter()
-            .filter(|(name, _)| name.len() <= NAME_BYTES_MAX);
-        let names = headers
-            .filter_map(|(name, _)| str::from_utf8(name).ok())
-            .take(FIELDS_MAX);
-        let mut found = Vec::from_iter(names.map(|name| Source::Header(name.to_owned())));
-        collect(Part::Key, &self.key, &mut Vec::new(), &mut found);
-        collect(Part::Value, &self.value, &mut Vec::new(), &mut found);
-        found
-    }
-
-    fn hash(&self, source: &Source) -> Option<u64> {
-        let (document, path) = match source {
-            Source::Json(Part::Key, path) => (&self.key, path),
-            Source::Json(Part::Value, path) => (&self.value, path),
-            _ => return self.record.extract(source).ok().map(|bytes| hash(&bytes)),
-        };
-        let field = path.iter().try_fold(document, |parent, name| {
-            parent.get(name).or_else(|| parent.get(0))
-        })?;
-        match field {
-            Value::String(text) => Some(hash(text.as_bytes())),
-            Value::Number(number) => Some(hash(number.to_string().as_bytes())),
-            _ => None,
-        }
-    }
+/// The fields that most records of a sample have.
+struct Layout {
+    /// In the order of the documents.
+    fields: Vec<Source>,
+    /// The one column that the records declare as their primary key.
+    primary_key: Option<String>,
+    /// The last part of the topic's name, as [`letters`].
+    table: String,
+    /// Whether the records are change events, which have a row beside facts about the change.
+    has_rows: bool,
 }
 
-/// Adds the strings and integers below a value. Of an array it takes only a single element, since the first of
-/// several does not order the others.
-fn collect(part: Part, value: &Value, path: &mut Vec<String>, found: &mut Vec<Source>) {
-    if found.len() >= FIELDS_MAX || path.len() > DEPTH_MAX {
-        return;
-    }
-    if !path.is_empty() && (value.is_string() || value.is_i64() || value.is_u64()) {
-        found.push(Source::Json(part, path.clone()));
-    }
-    let fields = value
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, child)| (name.as_str(), child));
-    let only = value
-        .as_array()
-        .filter(|all| all.len() == 1)
-        .map(|all| ("0", &all[0]));
-    for (name, child) in fields
-        .chain(only)
+/// Returns whether a field is a string or an integer, and in no later element of an array.
+fn may_be_an_id(field: &JsonField<'_>) -> bool {
+    let digits = field.value.strip_prefix(b"-").unwrap_or(field.value);
+    let is_plain = |token: &String| token.len() <= NAME_BYTES_MAX && !matches!(token.parse::<u8>(), Ok(1..));
+    (field.is_string || digits.iter().all(u8::is_ascii_digit))
+        && field.path.len() <= DEPTH_MAX
+        && field.path.iter().all(is_plain)
+}
+
+/// Returns the headers and JSON fields of a record, and adds the columns that it declares as its primary key.
+fn sources_of(record: &SurveyedRecord, primary_keys: &mut BTreeSet<Vec<u8>>) -> Vec<Source> {
+    let names = record
+        .headers
+        .iter()
         .filter(|(name, _)| name.len() <= NAME_BYTES_MAX)
-    {
-        path.push(name.to_owned());
-        collect(part, child, path, found);
-        path.pop();
+        .filter_map(|(name, _)| str::from_utf8(name).ok())
+        .take(FIELDS_MAX);
+    let mut found = Vec::from_iter(names.map(|name| Source::Header(name.to_owned())));
+    for part in [Part::Key, Part::Value] {
+        let before = found.len();
+        let is_json = visit_json_fields(record.part(part).unwrap_or_default(), &mut |field| {
+            if PRIMARY_KEY_LISTS.contains(&field.path[0].as_str()) && primary_keys.len() < 2 {
+                primary_keys.insert(field.value.to_vec());
+            }
+            if found.len() < FIELDS_MAX && may_be_an_id(&field) {
+                found.push(Source::Json(part, field.path.to_vec()));
+            }
+        });
+        if !is_json {
+            found.truncate(before);
+        }
     }
+    found
 }
 
 /// Returns whether the last word of a name like `account_id` or `accountId` is one of these.
@@ -122,44 +100,105 @@ fn ends_in(source: &Source, words: &[&str]) -> bool {
         .any(|word| word.as_bytes().eq_ignore_ascii_case(&text.as_bytes()[start..]))
 }
 
-/// Returns a field with its counterpart if it is in the row `after` or `before` a change. An insert has only the
-/// one, and a delete only the other.
-fn alternatives(source: &Source) -> Vec<Source> {
-    if let Source::Json(part, path) = source
-        && let [outer @ .., row, column] = &path[..]
-        && (row == "after" || row == "before")
-    {
-        let of = |row: &str| Source::Json(*part, [outer, &[row.to_owned(), column.clone()]].concat());
-        return vec![of("after"), of("before")];
+/// Returns the letters and digits of a name in lower case.
+fn letters(name: &str) -> String {
+    name.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase()
+}
+
+fn path_of(source: &Source) -> &[String] {
+    match source {
+        Source::Json(_, path) => path,
+        Source::Header(name) => std::slice::from_ref(name),
+        _ => &[],
     }
-    vec![source.clone()]
+}
+
+impl Layout {
+    fn of(sample: &TopicSample) -> Self {
+        let count = sample.records.len();
+        // By a hash, since kinds of records may alternate.
+        let is_drawn = |index: &usize| hash(&index.to_le_bytes()) as usize % count < NAMING_RECORDS;
+        let drawn = Vec::from_iter((0..count).filter(is_drawn));
+        let mut primary_keys = BTreeSet::new();
+        let mut seen: BTreeMap<Source, (usize, usize)> = BTreeMap::new();
+        for index in &drawn {
+            let sources = sources_of(&sample.records[*index], &mut primary_keys);
+            for (position, source) in sources.into_iter().enumerate() {
+                seen.entry(source).or_insert((position, 0)).1 += 1;
+            }
+        }
+        let mut common = Vec::from_iter(seen);
+        common.retain(|(_, (_, records))| 2 * records >= drawn.len());
+        common.sort_by_key(|(_, (position, _))| *position);
+        let fields = Vec::from_iter(common.into_iter().map(|(source, _)| source));
+        // Other names of rows, such as `data`, are too usual to count without the name of a table.
+        let mut names = fields.iter().flat_map(path_of);
+        let is_change = names.any(|name| ["after", "before", "NewImage", "table"].contains(&name.as_str()));
+        let primary_key = primary_keys.pop_first().filter(|_| primary_keys.is_empty());
+        Self {
+            has_rows: is_change && fields.iter().any(|source| versions(source).is_some()),
+            fields,
+            primary_key: primary_key.and_then(|name| String::from_utf8(name).ok()),
+            table: letters(sample.topic.rsplit('.').next().unwrap_or_default()),
+        }
+    }
+
+    fn naming(&self, source: &Source) -> Naming {
+        let name = path_of(source).last().map_or("", String::as_str);
+        let plain = letters(name);
+        let stem = plain.strip_suffix("id").filter(|stem| !stem.is_empty());
+        let plural = stem.and_then(|stem| self.table.strip_prefix(stem));
+        let is_primary = match &self.primary_key {
+            Some(declared) => declared == name,
+            None => plain == "id",
+        };
+        if is_primary {
+            Naming::PrimaryKey
+        } else if matches!(plural, Some("" | "s" | "es")) {
+            Naming::AfterTopic
+        } else if ends_in(source, &ID_WORDS) {
+            Naming::OtherId
+        } else {
+            Naming::Other
+        }
+    }
+
+    fn is_beside_row(&self, source: &Source) -> bool {
+        self.has_rows && versions(source).is_none()
+    }
+
+    /// Returns the column that names the row of a change event, if one surely does.
+    fn row_id(&self) -> Option<OrderingKey> {
+        let columns = || {
+            let fields = self.fields.iter();
+            fields.filter(|source| self.has_rows && !self.is_beside_row(source))
+        };
+        // A deeper `id` belongs to a document in a column.
+        let depth = columns().map(|source| path_of(source).len()).min()?;
+        let id = columns()
+            .filter(|source| path_of(source).len() == depth && self.naming(source) <= Naming::AfterTopic)
+            .min_by_key(|source| self.naming(source))?;
+        OrderingKey::new(alternatives(id)).ok()
+    }
 }
 
 impl TopicSample {
     /// Returns the headers and JSON fields that most records have, those named like ids first. A rarer name may be
     /// a user's value, as in a map.
     pub fn fields(&self) -> Vec<Source> {
-        let count = self.records.len();
-        // By a hash, since kinds of records may alternate.
-        let is_drawn = |index: &usize| hash(&index.to_le_bytes()) as usize % count < NAMING_RECORDS;
-        let drawn = Vec::from_iter((0..count).filter(is_drawn));
-        let mut seen: BTreeMap<String, (Source, usize)> = BTreeMap::new();
-        for source in drawn
-            .iter()
-            .flat_map(|index| Parsed::of(&self.records[*index]).sources())
-        {
-            seen.entry(source.to_string()).or_insert((source, 0)).1 += 1;
-        }
-        let common = seen
-            .into_values()
-            .filter(|(_, records)| 2 * records >= drawn.len());
-        let mut fields = Vec::from_iter(common.map(|(source, _)| source));
-        fields.sort_by_cached_key(|source| !ends_in(source, &ID_WORDS));
+        let mut fields = Layout::of(self).fields;
+        fields.sort_by_cached_key(|source| (!ends_in(source, &ID_WORDS), source.to_string()));
         fields
     }
 
-    /// Returns up to three ordering keys whose values repeat and stay within one partition. `today` is the spread
-    /// of the present key: there are none unless that is missing, never repeats, or is hot and gains less.
+    /// Returns the column that names the row, if the records are change events that surely have one.
+    pub(super) fn row_id(&self) -> Option<OrderingKey> {
+        Layout::of(self).row_id()
+    }
+
+    /// Returns up to three ordering keys whose values repeat, stay within one partition, and keep each row whole.
+    /// Those that every record has and that name the row come first. `today` is the spread of the present key:
+    /// there are none unless that is missing, never repeats, or is hot and gains less.
     pub fn proposals(&self, today: &Spread, is_compacted: bool) -> Vec<(OrderingKey, Spread)> {
         let gain_min = if today.missing > 0 || today.never_repeats() {
             SPEEDUP_MIN
@@ -168,40 +207,50 @@ impl TopicSample {
         } else {
             return Vec::new();
         };
-        let mut candidates: BTreeMap<OrderingKey, Vec<Option<u64>>> = BTreeMap::new();
-        for source in self
-            .fields()
-            .iter()
-            .filter(|source| !ends_in(source, &TIME_WORDS))
-        {
-            let key = OrderingKey::new(alternatives(source)).ok();
-            candidates.extend(
-                key.filter(|key| !is_compacted || key.reads_only_key())
-                    .map(|key| (key, Vec::new())),
-            );
-        }
+        let layout = Layout::of(self);
+        let mut known = BTreeSet::new();
+        let fields = layout.fields.iter();
+        let mut candidates = Vec::from_iter(
+            fields
+                .filter(|source| !ends_in(source, &TIME_WORDS))
+                .filter_map(|source| OrderingKey::new(alternatives(source)).ok()),
+        );
+        candidates.retain(|key| (!is_compacted || key.reads_only_key()) && known.insert(key.clone()));
         if candidates.is_empty() {
             return Vec::new();
         }
-        for record in self.records.iter().map(Parsed::of) {
-            for (key, hashes) in &mut candidates {
-                hashes.push(key.sources().iter().find_map(|source| record.hash(source)));
-            }
-        }
-        let fits =
-            |(_, spread): &(OrderingKey, Spread)| spread.is_like_an_id() && spread.gain(None) >= gain_min;
-        let spreads = candidates
-            .into_iter()
-            .map(|(key, hashes)| (key, self.spread_of(&hashes)));
-        let mut found = Vec::from_iter(spreads.filter(fits));
-        found.sort_by(|a, b| b.1.gain(None).total_cmp(&a.1.gain(None)));
-        found.sort_by_cached_key(|(key, _)| !ends_in(&key.sources()[0], &ID_WORDS));
+        let row_id = layout.row_id();
+        let columns = Columns::read(
+            self,
+            candidates.iter().chain(&row_id).flat_map(OrderingKey::sources),
+        );
+        let rows = row_id.map(|id| columns.hashes(id.sources()));
+        let mut found = Vec::from_iter(candidates.into_iter().filter_map(|key| {
+            let hashes = columns.hashes(key.sources());
+            let spread = self.spread_of(&hashes);
+            let fits = spread.is_like_an_id()
+                && spread.gain(None) >= gain_min
+                && columns.changed_records(key.sources()) == 0
+                && columns.blank_deletes(key.sources()) <= 1
+                && columns.records_with_several_rows(key.sources()) == 0
+                && rows
+                    .as_ref()
+                    .is_none_or(|rows| self.separated(rows, &hashes) == 0);
+            fits.then_some((key, spread))
+        }));
+        // Among ids the order of the document stays, since a table begins with its primary key.
+        found.sort_by_cached_key(|(key, spread)| {
+            let source = &key.sources()[0];
+            let naming = layout.naming(source);
+            let gain = (naming == Naming::Other).then(|| spread.gain(None).to_bits());
+            (
+                layout.is_beside_row(source),
+                spread.missing,
+                naming,
+                std::cmp::Reverse(gain),
+            )
+        });
         found.truncate(PROPOSALS_MAX);
-        // The figures that are shown come from the broker's own extractor.
-        for (key, spread) in &mut found {
-            *spread = self.spread(key.sources());
-        }
-        found.retain(fits);
         found
     }
 }

@@ -1,14 +1,13 @@
-//! How the values of a key or an ordering key spread over a sample, and which schemas its keys have.
+//! How the values of a key or an ordering key spread over a sample.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use anabranch_core::elastic::ElasticSettings;
 use anabranch_ordering::Source;
-use serde_json::value::RawValue;
 
 use super::TopicSample;
-use crate::partition_sample::{HOT_FRACTION, KEY_SCHEMA_HEADER, REPEATS_MIN};
+use crate::partition_sample::{HOT_FRACTION, REPEATS_MIN};
 
 /// Among fewer records, it is no surprise that no key repeats.
 const UNIQUE_RECORDS_MIN: usize = 100;
@@ -18,9 +17,6 @@ const EXCEPTIONS_ONE_IN: usize = 20;
 
 /// Added to the lag of each partition, so that partitions without a backlog count alike.
 const BASE_LAG: f64 = 100.0;
-
-/// More ids than these are the first bytes of plain binary keys.
-const SCHEMAS_MAX: usize = 32;
 
 /// The values that one source has in a sample.
 #[derive(Clone, Debug, Default)]
@@ -36,9 +32,7 @@ pub struct Spread {
     /// The largest fraction of a partition that has one value, if that repeats.
     pub hottest: f64,
     /// The values that are in several records.
-    repeated: usize,
-    /// Whether any of those records differ.
-    has_updates: bool,
+    pub(super) repeated: usize,
     /// The work of all partitions, of the largest, and of the largest part that one member must do.
     work: f64,
     partition_work: f64,
@@ -46,10 +40,12 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Returns whether each of many records has a value of its own, apart from a few copies.
+    /// Returns whether nearly every value is in one record only, among many. A few events may have been sent
+    /// again, and one value may be that of heartbeats.
     pub fn never_repeats(&self) -> bool {
-        let copies = self.present - self.values;
-        self.present >= UNIQUE_RECORDS_MIN && !self.has_updates && copies * EXCEPTIONS_ONE_IN <= self.present
+        self.present >= UNIQUE_RECORDS_MIN
+            && self.repeated * (EXCEPTIONS_ONE_IN - 1) <= self.values
+            && 2 * self.values >= self.present
     }
 
     /// Returns how many times as fast as unsplit the members could drain the sampled partitions. With `None`,
@@ -72,17 +68,6 @@ impl Spread {
     }
 }
 
-/// The number of schemas among a topic's keys, by where the keys name them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeySchemas {
-    /// In a registry's prefix. Keys without one count as another schema.
-    InPrefix(usize),
-    /// In a header.
-    InHeader(usize),
-    /// In the envelope of Kafka Connect's JSON converter.
-    InEnvelope(usize),
-}
-
 pub(super) fn hash(bytes: &[u8]) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(bytes)
 }
@@ -90,13 +75,18 @@ pub(super) fn hash(bytes: &[u8]) -> u64 {
 impl TopicSample {
     /// Returns the spread of the first of these sources that each record has.
     pub fn spread(&self, sources: &[Source]) -> Spread {
-        let values = self.records.iter().map(|record| {
+        self.spread_of(&self.hashes(sources))
+    }
+
+    /// Returns for each record a hash of the first of these sources that it has.
+    pub(super) fn hashes(&self, sources: &[Source]) -> Vec<Option<u64>> {
+        let hashes = self.records.iter().map(|record| {
             sources
                 .iter()
                 .find_map(|source| record.extract(source).ok())
                 .map(|bytes| hash(&bytes))
         });
-        self.spread_of(&Vec::from_iter(values))
+        hashes.collect()
     }
 
     /// Returns the spread of one hash, or none, for each record.
@@ -120,7 +110,6 @@ impl TopicSample {
         for records in by_value.values().filter(|records| records.len() > 1) {
             spread.repeated += 1;
             spread.scattered += usize::from(records.iter().any(|one| one.partition != records[0].partition));
-            spread.has_updates |= records.iter().any(|one| one.value != records[0].value);
         }
         for (index, counts) in partitions {
             let sampled: usize = counts.values().sum();
@@ -136,51 +125,5 @@ impl TopicSample {
             }
         }
         spread
-    }
-
-    /// Returns the schemas of the keys, if there are several.
-    pub fn key_schemas(&self) -> Option<KeySchemas> {
-        let keys = BTreeSet::from_iter(self.records.iter().filter_map(|record| record.key.as_deref()));
-        let headers = self
-            .records
-            .iter()
-            .filter_map(|record| record.header(KEY_SCHEMA_HEADER));
-        let envelopes = keys.iter().copied().filter_map(envelope_schema);
-        let several = |count: usize| (count > 1).then_some(count);
-        several(prefix_schemas(&keys))
-            .map(KeySchemas::InPrefix)
-            .or_else(|| several(BTreeSet::from_iter(envelopes).len()).map(KeySchemas::InEnvelope))
-            .or_else(|| several(BTreeSet::from_iter(headers).len()).map(KeySchemas::InHeader))
-    }
-}
-
-fn envelope_schema(key: &[u8]) -> Option<&str> {
-    let fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(key).ok()?;
-    let schema = fields.get("schema").copied()?;
-    (fields.len() == 2 && fields.contains_key("payload")).then(|| schema.get())
-}
-
-/// Counts the schema ids in the prefixes of distinct keys. Returns 0 if they seem to be plain binary keys.
-fn prefix_schemas(keys: &BTreeSet<&[u8]>) -> usize {
-    let mut ids = BTreeSet::new();
-    let mut payloads = BTreeSet::new();
-    let mut prefixed = 0;
-    for key in keys {
-        let framed = key.strip_prefix(&[0]).and_then(<[u8]>::split_first_chunk);
-        let framed = framed
-            .map(|(id, payload)| (i32::from_be_bytes(*id), payload))
-            .filter(|(id, _)| *id > 0);
-        prefixed += usize::from(framed.is_some());
-        ids.insert(framed.map(|(id, _)| id));
-        payloads.insert(framed.map_or(*key, |(_, payload)| payload));
-    }
-    // The same payload under two ids is the proof. Numbers of 8 bytes, and pairs of them, need it.
-    let has_proof = keys.len() - payloads.len() > keys.len() / 500;
-    let may_be_numbers = keys.iter().all(|key| matches!(key.len(), 8 | 16));
-    let ids_repeat = prefixed >= 2 * ids.len();
-    if ids.len() <= SCHEMAS_MAX && (has_proof || (ids_repeat && !may_be_numbers)) {
-        ids.len()
-    } else {
-        0
     }
 }

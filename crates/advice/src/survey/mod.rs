@@ -1,23 +1,37 @@
 //! A sample of whole records of each topic, and what it shows about the order that they need.
 //!
 //! ```text
-//! reading -> TopicSample -> keys: how a key or an ordering key spreads, and the schemas of keys
-//!                       '-> fields: headers and JSON fields that could be ordering keys
+//! reading -> TopicSample -> keys: how a key or an ordering key spreads      -.
+//!                       |-> schemas: the schemas of keys                     |-> signs: in sentences -> report: of a group
+//!                       |-> rows: whether an ordering key keeps a row whole -'                            |
+//!                       '-> fields: headers and JSON fields that could be ordering keys ------------------'
 //! ```
 
 mod fields;
 mod keys;
 mod reading;
+mod report;
+mod rows;
+mod schemas;
+mod signs;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use anabranch_ordering::{Missing, Part, Source};
 
-pub use keys::{KeySchemas, Spread};
+pub use keys::Spread;
 pub use reading::{FETCH_BYTES, Log, Survey};
+#[doc(hidden)]
+pub use report::{Evidence, KeyFigures, RecordReport, SAMPLE_BYTES, SAMPLE_TIME};
+pub use schemas::KeySchemas;
+#[doc(hidden)]
+pub use signs::{Sign, SignKind};
+#[doc(hidden)]
+pub use trial::{AVRO_REMEDY, FailedTrial};
 
 /// A record of the sample.
 #[derive(Clone, Debug, Default)]
@@ -63,4 +77,5 @@ pub struct TopicSample {
     pub error: Option<String>,
     /// The lag of each sampled partition.
     lags: BTreeMap<i32, u64>,
+    topic: String,
 }

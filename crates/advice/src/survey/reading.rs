@@ -152,8 +152,9 @@ impl Survey {
                 let runs = log.runs((RUNS / logs.len()) as u64);
                 ranked.push(((rank, Reverse(log.lag())), Pending { at, runs }));
             }
-            self.topics.entry(topic).or_default().lags =
-                logs.iter().map(|log| (log.index, log.lag())).collect();
+            let sample = self.topics.entry(topic.clone()).or_default();
+            sample.lags = logs.iter().map(|log| (log.index, log.lag())).collect();
+            sample.topic = topic;
         }
         ranked.sort_by_key(|(priority, _)| *priority);
         ranked.into_iter().map(|(_, pending)| pending).collect()

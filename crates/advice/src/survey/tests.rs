@@ -14,6 +14,7 @@ fn sample(key: impl Fn(u64) -> Option<Vec<u8>>, value: impl Fn(u64) -> Value) ->
     };
     TopicSample {
         records: (0..1_000).map(record).collect(),
+        topic: "shop.orders".to_owned(),
         ..TopicSample::default()
     }
 }
@@ -67,8 +68,11 @@ fn a_few_copies_of_records_are_no_repeated_keys() {
             .spread(&[Source::Key])
             .never_repeats()
     };
-    assert!(never_repeats(990, 990));
-    assert!(!never_repeats(990, 1_000) && !never_repeats(100, 1));
+    assert!(never_repeats(990, 990) && never_repeats(990, 1_000));
+    assert!(!never_repeats(900, 1_000) && !never_repeats(100, 1));
+    let heartbeats = sample(|number| text(if number % 5 == 4 { 0 } else { number }), row);
+    let signs = heartbeats.signs(None, false);
+    assert!(signs[0].text.starts_with("nearly no key repeats"), "{signs:?}");
 }
 
 #[test]
@@ -95,6 +99,171 @@ fn schemas_are_told_from_plain_binary_keys() {
             .into_bytes()
     };
     assert_eq!(schemas(envelope), Some(KeySchemas::InEnvelope(2)));
+}
+
+fn kinds(sample: &TopicSample, key: &str) -> Vec<SignKind> {
+    let signs = sample.signs(Some(&key.parse().unwrap()), false);
+    signs.iter().map(|sign| sign.kind).collect()
+}
+
+/// Returns Debezium's event of one of 100 rows. Its agent changes, and the last 100 events are deletes, which have
+/// the other columns only if the replica identity `is_full`.
+fn debezium(number: u64, is_full: bool) -> Value {
+    let id = number % 100;
+    let row =
+        |version: u64| json!({"agent_id": 1 + (id + 2 * version) % 40, "buyer_id": 1 + id % 20, "id": id});
+    let source = json!({"table": "orders", "txId": number / 8 * 2 + number % 2});
+    let (before, after) = match (number / 100, is_full) {
+        (9, true) => (row(8), Value::Null),
+        (9, false) => (json!({"agent_id": 0, "buyer_id": 0, "id": id}), Value::Null),
+        (version @ 1.., true) => (row(version - 1), row(version)),
+        (version, _) => (Value::Null, row(version)),
+    };
+    json!({"before": before, "after": after, "source": source})
+}
+
+#[test]
+fn deletes_without_the_column_separate_the_records_of_a_key_or_a_row() {
+    let by_buyer = "value:/after/buyer_id,value:/before/buyer_id";
+    for key in [|number| text(number % 100), |_| None] {
+        let partial = sample(key, |number| debezium(number, false));
+        let signs = partial.signs(Some(&by_buyer.parse().unwrap()), false);
+        let separated = signs.iter().find(|sign| sign.kind == SignKind::Separated);
+        assert!(separated.unwrap().text.contains("REPLICA IDENTITY FULL"));
+        assert_eq!(kinds(&sample(key, |number| debezium(number, true)), by_buyer), []);
+    }
+}
+
+#[test]
+fn blank_deletes_are_a_sign_without_the_other_records_of_their_rows() {
+    let mut sample = sample(|number| text(number % 100), |number| debezium(number, false));
+    for (number, record) in sample.records.iter_mut().enumerate().skip(900) {
+        let id = number as u64;
+        record.key = text(id);
+        record.value = Some(
+            json!({"before": {"id": id, "buyer_id": 0}})
+                .to_string()
+                .into_bytes(),
+        );
+    }
+    assert!(kinds(&sample, "value:/after/buyer_id,value:/before/buyer_id").contains(&SignKind::Separated));
+    assert_eq!(kinds(&sample, "value:/after/id,value:/before/id"), []);
+}
+
+#[test]
+fn an_ordering_key_may_spread_a_hot_key_and_be_finer_than_all() {
+    let tenant = |number: u64| {
+        if number % 200 < 160 {
+            number % 2
+        } else {
+            number % 20
+        }
+    };
+    let by_account = |account: fn(u64) -> u64| {
+        let sample = sample(
+            |number| text(tenant(number)),
+            |number| json!({"account": account(number)}),
+        );
+        kinds(&sample, "value:/account")
+    };
+    assert_eq!(by_account(|number| number % 200), []);
+    // The hot key excuses only itself if the keys share values.
+    assert_eq!(
+        by_account(|number| number / 200 * 2 + number % 2),
+        [SignKind::Separated]
+    );
+}
+
+#[test]
+fn the_row_is_proposed_first_and_a_column_that_changes_never() {
+    let names = |sample: &TopicSample| {
+        let proposals = sample.proposals(&sample.spread(&[Source::Key]), false);
+        Vec::from_iter(proposals.iter().map(|(key, _)| key.sources()[0].to_string()))
+    };
+    let full = sample(|_| None, |number| debezium(number, true));
+    assert_eq!(names(&full), ["value:/after/id", "value:/after/buyer_id"]);
+    assert_eq!(
+        kinds(&full, "value:/after/agent_id,value:/before/agent_id"),
+        [SignKind::Changed, SignKind::Separated]
+    );
+    assert_eq!(
+        names(&sample(|_| None, |number| debezium(number, false))),
+        ["value:/after/id"]
+    );
+    let flat = |number: u64| {
+        let id = number % 100;
+        json!({"agent_id": id, "id": (!number.is_multiple_of(10)).then_some(id), "orderId": id})
+    };
+    assert_eq!(
+        names(&sample(|_| None, flat)),
+        ["value:/orderId", "value:/agent_id", "value:/id"]
+    );
+}
+
+#[test]
+fn several_rows_in_a_record_are_a_sign_unless_they_agree_or_are_a_tuple() {
+    let canal = |number: u64| {
+        let ids = (0..if number.is_multiple_of(5) { 3 } else { 1 }).map(|row| (number + 2 * row) % 100);
+        let data = Vec::from_iter(ids.map(|id| json!({"id": id, "side": number % 2})));
+        json!({"data": data, "id": number / 8 * 2 + number % 2, "table": "orders", "pair": [number % 100, "x"]})
+    };
+    let sample = sample(|_| None, canal);
+    assert_eq!(kinds(&sample, "value:/data/0/id"), [SignKind::SeveralRows]);
+    assert_eq!(kinds(&sample, "value:/data/0/side"), []);
+    assert_eq!(kinds(&sample, "value:/pair/0"), []);
+    assert_eq!(
+        kinds(&sample, "value:/id"),
+        [SignKind::Separated],
+        "a batch's number"
+    );
+    assert!(!proposed(&sample, false).concat().contains("/id"));
+}
+
+#[test]
+fn a_repeated_protobuf_field_is_several_rows_too() {
+    let mut sample = sample(|_| None, row);
+    for (number, record) in sample.records.iter_mut().enumerate() {
+        record.value = Some([10, 2, 8, (number % 100) as u8].repeat(2));
+    }
+    assert_eq!(kinds(&sample, "value:#1.1"), []);
+    sample.records[0].value = Some(vec![10, 2, 8, 2, 10, 2, 8, 0]);
+    assert_eq!(kinds(&sample, "value:#1.1"), [SignKind::SeveralRows]);
+}
+
+#[test]
+fn key_payload_is_recommended_and_accepted_only_where_it_joins_the_keys() {
+    let confluent = |id: u8| vec![0, 0, 0, 0, id];
+    let apicurio = |id: u8| vec![0, 0, 0, 0, 0, 0, 0, 0, id];
+    let glue = |id: u8| [vec![3, 0], vec![id; 16]].concat();
+    for (prefix, is_joined) in [
+        (confluent as fn(u8) -> Vec<u8>, true),
+        (apicurio, false),
+        (glue, false),
+    ] {
+        let key = |number: u64| Some([prefix(7 + (number / 500) as u8), vec![(number % 100) as u8]].concat());
+        let sample = sample(key, row);
+        let signs = sample.signs(None, false);
+        assert!(signs[0].text.contains("have 2 schemas"), "{signs:?}");
+        assert_eq!(signs[0].text.contains("key:payload"), is_joined);
+        assert_eq!(kinds(&sample, "key:payload").is_empty(), is_joined);
+    }
+    let pair = |number: u64| Some([number % 4 + 1, number / 4 % 30].map(u64::to_be_bytes).concat());
+    assert_eq!(sample(pair, row).key_schemas(), None);
+}
+
+#[test]
+fn fields_are_found_in_all_that_the_broker_reads() {
+    for (before, after) in [
+        ("\u{feff}{", "}"),
+        ("{\"x\":NaN,", "}"),
+        ("\0\0\0\0\x07{\"x\":[1,,],", "}\r\n"),
+    ] {
+        let mut sample = sample(|_| None, row);
+        for (number, record) in sample.records.iter_mut().enumerate() {
+            record.value = Some(format!("{before}\"i\\u0064\":{}{after}", number % 100).into_bytes());
+        }
+        assert_eq!(proposed(&sample, false), ["value:/id 4 50"], "{before}");
+    }
 }
 
 /// Surveys a log whose batches have `size` records. Returns the sampled offsets, and the number of reads.

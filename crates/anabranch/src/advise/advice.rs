@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::obstacles::{Catalog, Obstacle};
+use super::ordering_flag::{STRICT, order_by_flag};
 use super::transactions::{Barrier, OpenTransactions};
 use super::watch::WatchedGroup;
 use super::{Options, summary};
@@ -237,11 +238,7 @@ impl Advisor<'_> {
     }
 
     fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment, is_sink: bool) -> Vec<String> {
-        let ordering = if self.order_by.is_empty() {
-            String::new()
-        } else {
-            format!(" --order-by {}", argument(&self.order_by.to_string()))
-        };
+        let ordering = order_by_flag(&self.order_by.to_string());
         let flags = format!("{ordering}{}", if is_sink { " --connector CLASS" } else { "" });
         let prefix = if is_sink { "consumer.override." } else { "" };
         let place = if is_sink {
@@ -263,13 +260,13 @@ impl Advisor<'_> {
         };
         let steps = match advice.verdict {
             Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![
-                format!("anabranch group enable {here}{flags} {group}"),
+                format!("anabranch group enable {here}{STRICT}{flags} {group}"),
                 format!("# its members need {prefix}bootstrap.servers={}", self.bootstrap),
             ],
             Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
                 format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
                 format!("# set {prefix}bootstrap.servers to NODE, the address that `serve` prints: {place}"),
-                format!("anabranch group enable -b NODE{flags} {group}"),
+                format!("anabranch group enable -b NODE{STRICT}{flags} {group}"),
             ],
             Verdict::Unknown if standing == Some(Standing::FixedDelay) => {
                 vec![

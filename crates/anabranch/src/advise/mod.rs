@@ -7,6 +7,7 @@
 
 mod advice;
 mod obstacles;
+mod ordering_flag;
 mod slice_commits;
 mod summary;
 #[cfg(test)]
@@ -29,7 +30,7 @@ use self::advice::{Advice, Advisor};
 use self::obstacles::Catalog;
 pub(crate) use self::obstacles::{has_moved, topic_signs};
 use crate::client::{Admin, ConfigOwner, Connection, Fetcher};
-use crate::evidence::{Evidence, OrderByArgs, SAMPLE_BYTES, stored_order_by};
+use crate::evidence::{self, OrderByArgs, SAMPLE_BYTES, stored_order_by};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, human_bytes};
@@ -199,14 +200,14 @@ fn advise(
             .entries()
             .filter_map(|(topic, _)| topic.map(str::to_owned)),
     );
-    let evidence = Evidence::read(
+    let evidence = evidence::read(
         admin,
         connection,
         &scope,
         SAMPLE_BYTES.min(options.sample_bytes / 4),
     );
-    let order_by = evidence.resolve(&order_by, registry)?;
-    failures.extend(evidence.try_out(&order_by).err());
+    let order_by = evidence::resolve(&evidence, &order_by, registry)?;
+    failures.extend(evidence.try_out(&order_by).err().map(Failure::from));
     let fetcher = Fetcher::new(connection)?;
     let deadline = Instant::now() + SAMPLE_TIME_MAX;
     let samples = Samples::take_by(
@@ -258,6 +259,7 @@ fn advise(
             ));
         }
         advice.records = evidence.report(&group.topics(), &own, advice.members);
+        ordering_flag::add_proposals(advice, &order_by, &own);
     }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();

@@ -1,5 +1,6 @@
 //! The verdicts and their words. The crate `anabranch-advice` tests the figures.
 
+use anabranch_advice::survey::{Evidence, Log, Survey};
 use anabranch_advice::{Fetched, History, KEY_SCHEMA_HEADER, Partition};
 use anabranch_wire::batch::BatchBuilder;
 
@@ -133,6 +134,38 @@ fn a_gain_has_its_times() {
         "would gain from splitting: its 4 members would catch up in 104 s instead of 6.7 min"
     );
     assert_eq!(advice.estimates[0].split_ms, DrainTime::Ms(104_000));
+}
+
+#[test]
+fn the_next_step_is_strict_and_has_the_first_proposal() {
+    let mut advice = uniform(group(4, 1), &[100]);
+    assert_eq!(advice.next[2], "anabranch group enable -b NODE --strict billing");
+    let mut batch = BatchBuilder::new();
+    for number in 0..200 {
+        let value = format!(r#"{{"buyer_id":{0},"id":{0}}}"#, number % 20);
+        batch.append(0, None, Some(value.as_bytes()), &[]);
+    }
+    let fetched = Fetched {
+        batches: batch.finish().unwrap().to_vec(),
+        aborted: Vec::new(),
+    };
+    let log = Log {
+        index: 0,
+        offsets: 0..200,
+        committed: None,
+    };
+    let logs = [("orders".to_owned(), vec![log])].into();
+    let evidence = Evidence {
+        survey: Survey::take(logs, SAMPLE_BYTES, |_| Some(vec![Ok(fetched.clone())])),
+        ..Evidence::default()
+    };
+    let stored = "refunds=header:id".parse().unwrap();
+    advice.records = evidence.report(&["orders".to_owned()].into(), &stored, 4);
+    ordering_flag::add_proposals(&mut advice, &anabranch_ordering::OrderBy::default(), &stored);
+    assert_eq!(
+        advice.next[3],
+        "anabranch group enable -b NODE --strict --order-by 'orders=value:/id;refunds=header:id' billing"
+    );
 }
 
 #[test]

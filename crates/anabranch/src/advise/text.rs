@@ -3,7 +3,7 @@
 use super::Report;
 use super::advice::{Advice, DrainTime, Estimate, HotKey, HotPartition, Verdict};
 use crate::checklist;
-use crate::evidence::{KeyFigures, RecordReport, shortened};
+use crate::evidence::{RecordReport, key_lines, shortened};
 use crate::output::{Table, grouped, human_bytes, line, or_dash, plural};
 
 /// So many groups that were not named are shown in full.
@@ -138,14 +138,11 @@ fn details(advice: &Advice) -> String {
         field("program", advice.programs.clone());
     }
     let records = &advice.records;
-    field(
-        "order",
-        shortened(records.ordering_keys.iter().map(KeyFigures::line)),
-    );
+    field("order", key_lines(&records.ordering_keys));
     field("sign", shortened(records.signs.iter().cloned()));
     if !records.proposals.is_empty() {
         field("fields", vec![format!("these {}:", RecordReport::PROPOSING)]);
-        field("", shortened(records.proposals.iter().map(KeyFigures::line)));
+        field("", key_lines(&records.proposals));
     }
     field("unchecked", shortened(records.records_unchecked.iter().cloned()));
     field("note", advice.notes.clone());

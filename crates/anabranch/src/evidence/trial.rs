@@ -1,19 +1,14 @@
-//! Tries `--order-by` on the sample, and turns the names of Protobuf fields into numbers, so that the broker needs
+//! Parses `--order-by`, and turns the names of Protobuf fields into numbers, so that the broker needs
 //! no registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_advice::survey::{SurveyedRecord, TopicSample};
-use anabranch_ordering::{Missing, OrderBy, OrderingKey, Part, SETTING, Source, without_prefix};
+use anabranch_advice::survey::{AVRO_REMEDY, Evidence, FailedTrial, SurveyedRecord, TopicSample};
+use anabranch_ordering::{Missing, OrderBy, OrderingKey, Part, SETTING, Source};
 use anabranch_registry::{FieldPath, Registry};
 
-use super::Evidence;
 use crate::client::ConfigEntry;
 use crate::failure::{Failure, Outcome};
-use crate::output::grouped;
-
-/// So many of the fields that were found instead are named.
-const NAMED_MAX: usize = 12;
 
 const USE_HEADER: &str = "have the producer copy the field into a header, and use --order-by header:NAME";
 
@@ -61,60 +56,49 @@ pub(crate) fn stored_order_by(configs: &[ConfigEntry]) -> OrderBy {
         .unwrap_or_default()
 }
 
-impl Evidence {
-    /// Returns the setting with numbers for the names of Protobuf fields. Numbers hold for one topic, which gets
-    /// an entry of its own. Fails for an ordering key that the broker cannot follow.
-    pub(crate) fn resolve(&self, order_by: &OrderBy, registry: Option<&Registry>) -> Outcome<OrderBy> {
-        let mut entries = BTreeMap::from_iter(order_by.entries().map(|(topic, key)| (topic, key.clone())));
-        for (topic, sample) in &self.survey.topics {
-            let Some(key) = order_by.of_topic(topic) else {
-                continue;
-            };
-            if self.compacted.contains(topic) && !key.reads_only_key() {
-                let text = format!(
-                    "topic {topic} is compacted, and by {key} a tombstone could overtake the updates of its key"
-                );
-                return Err(Failure::failed(text).hint("order by the key, or by a field of it"));
-            }
-            let Some(registry) = registry else { continue };
-            let sources = key
-                .sources()
-                .iter()
-                .map(|source| resolve(topic, sample, source, registry));
-            let resolved = OrderingKey::new(sources.collect::<Outcome<_>>()?)
-                .map_err(|error| Failure::failed(format!("--order-by: {error}")))?;
-            if resolved != *key {
-                entries.insert(Some(topic), resolved);
-            }
-        }
-        joined(entries.iter().map(|(topic, key)| match topic {
-            Some(topic) => format!("{topic}={key}"),
-            None => key.to_string(),
-        }))
-    }
-
-    /// Fails if an entry names a topic that does not exist, or if a topic has records and none has its ordering key.
-    pub(crate) fn try_out(&self, order_by: &OrderBy) -> Outcome {
-        let mut named = order_by.entries().filter_map(|(topic, _)| topic);
-        if let Some(topic) = named.find(|topic| self.partitions.get(*topic) == Some(&0)) {
-            return Err(
-                Failure::not_found(format!("--order-by: there is no topic \"{topic}\""))
-                    .hint("`anabranch topic list` shows all topics"),
+/// Returns the setting with numbers for the names of Protobuf fields. Numbers hold for one topic, which gets
+/// an entry of its own. Fails for an ordering key that the broker cannot follow.
+pub(crate) fn resolve(
+    evidence: &Evidence,
+    order_by: &OrderBy,
+    registry: Option<&Registry>,
+) -> Outcome<OrderBy> {
+    let mut entries = BTreeMap::from_iter(order_by.entries().map(|(topic, key)| (topic, key.clone())));
+    for (topic, sample) in &evidence.survey.topics {
+        let Some(key) = order_by.of_topic(topic) else {
+            continue;
+        };
+        if evidence.compacted.contains(topic) && !key.reads_only_key() {
+            let text = format!(
+                "topic {topic} is compacted, and by {key} a tombstone could overtake the updates of its key"
             );
+            return Err(Failure::failed(text).hint("order by the key, or by a field of it"));
         }
-        for (topic, sample) in self
-            .survey
-            .topics
+        let Some(registry) = registry else { continue };
+        let sources = key
+            .sources()
             .iter()
-            .filter(|(_, sample)| !sample.records.is_empty())
-        {
-            if let Some(key) = order_by.of_topic(topic)
-                && sample.records.iter().all(|record| lacks(record, key))
-            {
-                return Err(absent(topic, sample, key));
-            }
+            .map(|source| resolve_source(topic, sample, source, registry));
+        let resolved = OrderingKey::new(sources.collect::<Outcome<_>>()?)
+            .map_err(|error| Failure::failed(format!("--order-by: {error}")))?;
+        if resolved != *key {
+            entries.insert(Some(topic), resolved);
         }
-        Ok(())
+    }
+    joined(entries.iter().map(|(topic, key)| match topic {
+        Some(topic) => format!("{topic}={key}"),
+        None => key.to_string(),
+    }))
+}
+
+impl From<FailedTrial> for Failure {
+    fn from(trial: FailedTrial) -> Self {
+        let failure = if trial.is_topic_missing {
+            Self::not_found(trial.message)
+        } else {
+            Self::failed(trial.message)
+        };
+        failure.hint(trial.hint)
     }
 }
 
@@ -125,7 +109,12 @@ fn registry_part(part: Part) -> anabranch_registry::Part {
     }
 }
 
-fn resolve(topic: &str, sample: &TopicSample, source: &Source, registry: &Registry) -> Outcome<Source> {
+fn resolve_source(
+    topic: &str,
+    sample: &TopicSample,
+    source: &Source,
+    registry: &Registry,
+) -> Outcome<Source> {
     let (part, names) = match source {
         Source::Json(part, names) => (*part, &names[..]),
         Source::Protobuf(part, _) => (*part, &[][..]),
@@ -152,7 +141,7 @@ fn resolve(topic: &str, sample: &TopicSample, source: &Source, registry: &Regist
         };
         return Err(
             rejected("it has Avro records, whose fields the broker does not read")
-                .hint(format!("{USE_HEADER}{whole}")),
+                .hint(format!("{AVRO_REMEDY}{whole}")),
         );
     }
     if names.is_empty() || sample.records.iter().any(|record| record.extract(source).is_ok()) {
@@ -196,69 +185,4 @@ fn common_numbers<'a>(paths: impl Iterator<Item = &'a FieldPath>) -> Result<Opti
         Some((_, why)) => Err(why.clone()),
         None => Ok(found.cloned()),
     }
-}
-
-fn lacks(record: &SurveyedRecord, key: &OrderingKey) -> bool {
-    key.sources().iter().all(|source| record.extract(source).is_err())
-}
-
-/// Returns the most frequent reason why records that lack an ordering key lack its first source.
-pub(super) fn why_missing(sample: &TopicSample, key: &OrderingKey) -> String {
-    let lacking = sample.records.iter().filter(|record| lacks(record, key));
-    let mut counts: BTreeMap<Missing, usize> = BTreeMap::new();
-    for reason in lacking.filter_map(|record| record.extract(key.sources().first()?).err()) {
-        *counts.entry(reason).or_default() += 1;
-    }
-    let usual = counts.into_iter().max_by_key(|(_, count)| *count);
-    usual.map(|(reason, _)| reason.to_string()).unwrap_or_default()
-}
-
-/// Returns whether a source reads bytes that name a schema, and cannot parse them.
-fn is_binary(record: &SurveyedRecord, source: &Source) -> bool {
-    let (Source::Json(part, _) | Source::Protobuf(part, _)) = source else {
-        return false;
-    };
-    let has_prefix = record
-        .part(*part)
-        .is_some_and(|bytes| without_prefix(bytes).len() < bytes.len());
-    (has_prefix || record.header(registry_part(*part).header()).is_some())
-        && record.extract(source).err() == Some(Missing::Malformed)
-}
-
-/// Words the failure for an ordering key that no record has, with the fields that they do have.
-fn absent(topic: &str, sample: &TopicSample, key: &OrderingKey) -> Failure {
-    let last_name = |text: &str| {
-        text.rsplit(['/', ':'])
-            .next()
-            .unwrap_or_default()
-            .to_lowercase()
-            .replace(['_', '-'], "")
-    };
-    let mut fields = Vec::from_iter(sample.fields().iter().map(ToString::to_string));
-    fields.sort_by_cached_key(|field| last_name(field) != last_name(key.as_str()));
-    let found = match fields.len() {
-        0 => "no header or JSON field in common".to_owned(),
-        1..=NAMED_MAX => fields.join(", "),
-        count => format!(
-            "{} and {} more",
-            fields[..NAMED_MAX].join(", "),
-            count - NAMED_MAX
-        ),
-    };
-    let failure = Failure::failed(format!(
-        "none of {} sampled records of {topic} has {key}: {}. They have {found}",
-        grouped(sample.records.len()),
-        why_missing(sample, key)
-    ));
-    if sample
-        .records
-        .iter()
-        .any(|record| key.sources().iter().any(|source| is_binary(record, source)))
-    {
-        return failure.hint(format!(
-            "they name a schema. For the names of Protobuf fields, add --schema-registry URL. Fields of Avro records \
-             cannot be used: {USE_HEADER}"
-        ));
-    }
-    failure.hint("check the path; TOPIC= before it limits it to one topic")
 }

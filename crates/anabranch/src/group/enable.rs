@@ -13,7 +13,7 @@ use self::records::GroupRecords;
 use super::connector;
 use super::signs::Signs;
 use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner, Connection};
-use crate::evidence::{OrderByArgs, RecordReport, stored_order_by};
+use crate::evidence::{self, OrderByArgs, RecordReport, key_lines, stored_order_by};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format};
 use crate::{checklist, programs};
@@ -35,6 +35,9 @@ pub(super) struct Args {
     /// Go on although no sampled record has the ordering key.
     #[arg(long, requires = "order_by")]
     force: bool,
+    /// Change nothing, and fail, if the records show a sign against a split or cannot be read. Having one partition is no such sign.
+    #[arg(long, conflicts_with = "force")]
+    strict: bool,
     /// If a partition is split by another order, wait so long for the new one to hold.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
@@ -114,19 +117,34 @@ pub(super) fn run(
         let read = records.insert(GroupRecords::read(admin, connection, &found, &given));
         order_by = check_order_by(read, &given, connection, args)?;
     }
-    if !args.dry_run {
+    let sample = || {
+        records
+            .unwrap_or_else(|| GroupRecords::read(admin, connection, &found, &order_by))
+            .report(&order_by)
+    };
+    let apply = || {
+        if args.dry_run {
+            return Ok(());
+        }
         store(
             admin,
             args,
             (!given.is_empty() || order_by != stored).then_some(&order_by),
-        )?;
-    }
-    // Without an ordering key to try, the split does not wait for the sample.
+        )
+    };
     let mut report = RecordReport::default();
+    if needs_order && args.strict {
+        report = sample();
+        check_strictly(group, &report)?;
+        apply()?;
+    } else {
+        // Without an ordering key to try, the split does not wait for the sample.
+        apply()?;
+        if needs_order {
+            report = sample();
+        }
+    }
     if needs_order {
-        report = records
-            .unwrap_or_else(|| GroupRecords::read(admin, connection, &found, &order_by))
-            .report(&order_by);
         report.signs.extend(dropped_entries(&stored, &order_by));
     }
     let signs = if args.dry_run {
@@ -179,6 +197,23 @@ pub(super) fn run(
     Ok(())
 }
 
+/// Fails if the records show a sign or were not read.
+fn check_strictly(group: &str, report: &RecordReport) -> Outcome {
+    if report.objections.is_empty() {
+        return Ok(());
+    }
+    let list = |lines: Vec<String>| String::from_iter(lines.iter().flat_map(|line| ["\n  - ", line]));
+    let mut hint =
+        "nothing was changed. If the application's code shows that a split is safe, leave out --strict"
+            .to_owned();
+    if !report.proposals.is_empty() {
+        let proposals = list(key_lines(&report.proposals));
+        hint = format!("{hint}. These fields {}:{proposals}", RecordReport::PROPOSING);
+    }
+    let objections = list(report.objections.clone());
+    Err(Failure::failed(format!("--strict does not enable group \"{group}\":{objections}")).hint(hint))
+}
+
 /// Returns a sign for each stored ordering key that the new setting leaves without a successor.
 fn dropped_entries(stored: &OrderBy, new: &OrderBy) -> Vec<String> {
     let is_covered = |topic| new.entries().any(|(other, _)| other.is_none() || other == topic);
@@ -199,8 +234,8 @@ fn check_order_by(
     args: &Args,
 ) -> Outcome<OrderBy> {
     let registry = connection.registry(args.ordering.schema_registry.as_deref())?;
-    let resolved = records.evidence.resolve(given, registry.as_ref())?;
-    match records.evidence.try_out(&resolved) {
+    let resolved = evidence::resolve(&records.evidence, given, registry.as_ref())?;
+    match records.evidence.try_out(&resolved).map_err(Failure::from) {
         Err(mut failure) if !args.force => {
             let hint = failure.hint.take().unwrap_or_default();
             Err(failure.hint(format!(

@@ -6,7 +6,7 @@ use anabranch_server::admin::model::{Decision, Group, MemberState, Verdict};
 use serde::Serialize;
 
 use crate::client::{Admin, AdminUrl, Wanted};
-use crate::evidence::{KeyFigures, RecordReport, shortened};
+use crate::evidence::{RecordReport, key_lines, shortened};
 use crate::failure::{Exit, Outcome};
 use crate::names::with_names;
 
@@ -100,15 +100,14 @@ impl Signs {
         let report = &self.report;
         let item = |line: String| format!("   - {line}");
         let mut lines = Vec::from_iter(shortened(report.signs.iter().cloned()).into_iter().map(item));
-        let figures = |all: &[KeyFigures]| shortened(all.iter().map(KeyFigures::line));
         for (heading, items) in [
             (
                 "The ordering key in a sample of the records:".to_owned(),
-                figures(&report.ordering_keys),
+                key_lines(&report.ordering_keys),
             ),
             (
                 format!("These fields {}:", RecordReport::PROPOSING),
-                figures(&report.proposals),
+                key_lines(&report.proposals),
             ),
             (
                 "Not all records could be checked:".to_owned(),

@@ -113,6 +113,49 @@ fn an_ordering_key_is_stored_only_if_a_record_has_it_or_by_force() {
 }
 
 #[test]
+fn strict_changes_nothing_while_the_records_show_a_sign_or_are_unknown() {
+    let broker = broker_with(keyless);
+    let settings = || run(&broker, "group config g").expect(0).text();
+    let before = settings();
+    for flags in ["", " --dry-run", " --order-by value:/n"] {
+        let failed = run(&broker, &format!("group enable g --strict{flags}")).expect(1);
+        let sign = if flags.contains("value") {
+            "repeats"
+        } else {
+            "without a key"
+        };
+        assert!(
+            failed.err.contains(sign) && failed.err.contains("rows=value:/account/id"),
+            "{}",
+            failed.err
+        );
+    }
+    let unknown = run(&broker, "group enable absent --strict").expect(1);
+    assert!(unknown.err.contains("does not exist yet"), "{}", unknown.err);
+    assert_eq!(settings(), before);
+    run(
+        &broker,
+        "group enable new --strict --order-by rows=value:/account/id",
+    )
+    .expect(0);
+    let stored = enable(&broker, "--strict --order-by value:/account/id");
+    assert!(stored["signs"].to_string().contains("one partition"), "{stored}");
+    assert_ne!(settings(), before);
+}
+
+#[test]
+fn a_setting_of_groups_is_named_as_one_elsewhere() {
+    let broker = broker_with(keyless);
+    for line in [
+        "topic alter rows --set elastic.order.by=header:id",
+        "config list --set elastic.order.by=header:id",
+    ] {
+        let failed = run(&broker, line);
+        assert!(failed.err.contains("a setting of groups"), "{}", failed.err);
+    }
+}
+
+#[test]
 fn protobuf_names_become_numbers_and_avro_fields_are_rejected() {
     let broker = broker_with(
         |number| json!({"value_base64": STANDARD.encode([0, 0, 0, 0, 1, 0, 18, 2, 24, number % 10 + 1])}),
@@ -138,7 +181,7 @@ fn protobuf_names_become_numbers_and_avro_fields_are_rejected() {
             "{path} --force --schema-registry {}",
             registry("AVRO", "\"bytes\"")
         );
-        assert_fails(&broker, &flags, 1, "header:NAME");
+        assert_fails(&broker, &flags, 1, "ValueToKey");
     }
 }
 

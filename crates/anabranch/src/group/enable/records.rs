@@ -3,7 +3,7 @@
 use anabranch_ordering::OrderBy;
 
 use crate::client::{Admin, Connection, GroupDescription};
-use crate::evidence::{Evidence, RecordReport, SAMPLE_BYTES, Scope, topics_of};
+use crate::evidence::{self, Evidence, RecordReport, SAMPLE_BYTES, Scope, topics_of};
 use crate::failure::Outcome;
 
 /// The sample of a group's topics, and of those that its ordering keys name.
@@ -13,6 +13,8 @@ pub(super) struct GroupRecords {
     members: u64,
     /// Why the group's own topics are not known.
     unknown: Option<String>,
+    /// Whether the group is known to read no topic yet.
+    is_new: bool,
     /// Topics with an ordering key that the group does not read.
     unread: Vec<String>,
 }
@@ -27,6 +29,7 @@ impl GroupRecords {
     ) -> Self {
         let mut scope = Scope::default();
         let mut members = 0;
+        let mut is_new = found.is_ok();
         let unknown = match found {
             Ok(Some(group)) => {
                 if let Ok(Ok(offsets)) = admin.committed(&group.group) {
@@ -34,6 +37,8 @@ impl GroupRecords {
                         .into_iter()
                         .map(|one| (one.at, one.offset.max(0) as u64))
                         .collect();
+                } else {
+                    is_new = false;
                 }
                 scope.topics = topics_of(group, scope.committed.keys().map(|at| &at.topic));
                 members = group.members.len() as u64;
@@ -52,10 +57,11 @@ impl GroupRecords {
             }
         }
         Self {
-            evidence: Evidence::read(admin, connection, &scope, SAMPLE_BYTES),
+            evidence: evidence::read(admin, connection, &scope, SAMPLE_BYTES),
             scope,
             members,
             unknown,
+            is_new,
             unread,
         }
     }
@@ -72,6 +78,12 @@ impl GroupRecords {
             if order_by.entries().any(|(topic, _)| topic.is_none()) {
                 text += ". The ordering key was not tried, and no Protobuf name was resolved; --order-by TOPIC=SOURCE does both";
             }
+            // The topics of a new group are taken to be those that its ordering keys name.
+            let names_its_topics =
+                self.is_new && !order_by.is_empty() && order_by.entries().all(|(topic, _)| topic.is_some());
+            report
+                .objections
+                .extend((!names_its_topics).then(|| text.clone()));
             report.records_unchecked.push(text);
         }
         report
