@@ -27,7 +27,12 @@ test("the brakes show in the group's state, and a suspended group can be reset",
   /** @param {string} name */
   const button = (name) => page.getByRole("button", { name, exact: true });
   await button("Limit…").click();
-  await page.getByLabel("Records a second").fill("5");
+  const rate = page.getByLabel("Records a second");
+  await rate.pressSequentially("2,5");
+  await button("Limit").click();
+  assert.match(await rate.evaluate((/** @type {HTMLInputElement} */ input) => input.validationMessage), /whole number/);
+  assert.equal((await broker.api("groups/billing/brakes")).records_per_second, null);
+  await rate.fill("5");
   await button("Limit").click();
   await state.getByText("limited to 5 records a second").waitFor();
   assert.equal(await button("Reset offsets…").isDisabled(), true);
@@ -35,6 +40,10 @@ test("the brakes show in the group's state, and a suspended group can be reset",
   await button("Suspend").click();
   await state.getByText("billing is suspended").waitFor();
   assert.equal(await button("Reset offsets…").isDisabled(), false);
+  await page.goBack();
+  await page.getByRole("row", { name: /^billing Suspended/ }).waitFor();
+  await page.goForward();
+  await state.getByText("billing is suspended").waitFor();
   await button("Continue…").click();
   await button("Continue").click();
   await button("Suspend…").waitFor();

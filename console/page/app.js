@@ -56,7 +56,7 @@ const live = new Live({
   },
   overview(news) {
     ahead = news.time_ms - Date.now();
-    state.overview = news;
+    state.overview = withOutlooks(news);
     state.rates.push({ in: news.totals.in_rate ?? 0, out: news.totals.out_rate ?? 0 });
     if (state.rates.length > RATES_KEPT) state.rates.shift();
     put(version, `${news.version} · node ${news.node_id}${upstream.cluster ? ` · shard ${upstream.cluster.shard}` : ""}`);
@@ -168,6 +168,12 @@ const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"
 });
 const status = h("span", { class: "live waiting", role: "status" }, "connecting");
 const version = h("span", { class: "quiet version" });
+/** Returns an overview whose rows of groups have their suspensions and drain times. */
+function withOutlooks(all) {
+  const outlooks = new Map(Object.entries(all.group_outlooks ?? {}));
+  return { ...all, groups: all.groups.map((row) => ({ ...row, ...outlooks.get(row.group) })) };
+}
+
 /** Asks for rows that the overview leaves out, once the typing has paused. */
 function searchBeyond() {
   clearTimeout(searching);
@@ -176,7 +182,7 @@ function searchBeyond() {
   if (!all || state.filter === "" || all.groups_left_out + all.topics_left_out === 0) return;
   const wanted = search.value.trim();
   searching = setTimeout(async () => {
-    const found = await get(["overview"], { contains: wanted });
+    const found = withOutlooks(await get(["overview"], { contains: wanted }));
     if (wanted !== search.value.trim()) return;
     state.found = found;
     draw();

@@ -21,11 +21,17 @@ test("times are as long as they need to be", () => {
   assert.equal(text.ago(1_000, 31_000), "30 s ago");
 });
 
-test("a rate of nothing drains nothing", () => {
-  assert.equal(text.drain(0, null), "empty");
-  assert.equal(text.drain(5, null), "–");
-  assert.equal(text.drain(5, 0), "stalled");
-  assert.equal(text.drain(1_000, 50), "empty in 20 s");
+test("a drain time is the broker's, and a lag that does not fall has none", () => {
+  const never = { empty_in_ms: null };
+  assert.equal(text.drain({ unread: 0 }), "empty");
+  assert.equal(text.drain({ unread: 5 }), "–");
+  assert.equal(text.drain({ unread: 5, stalled_ms: 60_000, drain: never }), "stalled");
+  assert.equal(text.drain({ unread: 5, suspended: true, drain: never }), "suspended");
+  assert.equal(text.drain({ unread: 5, drain: never }), "not catching up");
+  assert.equal(text.drain({ unread: 1_000, drain: { empty_in_ms: 20_000 } }), "empty in 20 s");
+});
+
+test("a rate has a decimal only below ten", () => {
   assert.equal(text.rate(0), "0/s");
   assert.equal(text.rate(3.14), "3.1/s");
   assert.equal(text.rate(48_210), "48.2k/s");

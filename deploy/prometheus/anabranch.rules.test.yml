@@ -115,12 +115,48 @@ tests:
               description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
               runbook_url: docs/operate/alerts.md
 
+  - name: first records without their ordering key, and more later
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_missing_ordering_key_records_total{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "_x5 40x90 70x10"
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: AnabranchOrderingKeyMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              consumergroup: g
+              topic: t
+            exp_annotations:
+              summary: "Group g has got records of t without their ordering key"
+              description: "A split has delivered them in no order with the others. `anabranch group explain g` names the latest; correct the producer, or add an alternative to the ordering key."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 80m
+        alertname: AnabranchOrderingKeyMissing
+        exp_alerts: []
+      - eval_time: 100m
+        alertname: AnabranchOrderingKeyMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              consumergroup: g
+              topic: t
+            exp_annotations:
+              summary: "Group g has got records of t without their ordering key"
+              description: "A split has delivered them in no order with the others. `anabranch group explain g` names the latest; correct the producer, or add an alternative to the ordering key."
+              runbook_url: docs/operate/alerts.md
+
   - name: a group that was left alone with its records, and one of another exporter
     interval: 1m
     input_series:
-      - series: 'kafka_consumergroup_members{job="anabranch",instance="a:9099",consumergroup="g"}'
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="g"}'
         values: "0x30"
-      - series: 'kafka_consumergroup_lag_sum{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
         values: "0x5 7x25"
       - series: 'anabranch_build_info{job="anabranch",instance="a:9099"}'
         values: "1x30"

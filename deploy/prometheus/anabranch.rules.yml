@@ -117,8 +117,18 @@ groups:
           description: "They were deleted before the group had committed them. `anabranch group explain {{ $labels.consumergroup }}` says how many, and shows the slices that are behind."
           runbook_url: docs/operate/alerts.md
 
+      # This series too begins with the first such record.
+      - alert: AnabranchOrderingKeyMissing
+        expr: increase(anabranch_group_missing_ordering_key_records_total[1h]) > 0 or (increase(anabranch_group_missing_ordering_key_records_total[1h]) unless increase(anabranch_group_missing_ordering_key_records_total[1h] offset 1h))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has got records of {{ $labels.topic }} without their ordering key"
+          description: "A split has delivered them in no order with the others. `anabranch group explain {{ $labels.consumergroup }}` names the latest; correct the producer, or add an alternative to the ordering key."
+          runbook_url: docs/operate/alerts.md
+
       - alert: AnabranchGroupFallsBehind
-        expr: anabranch_group_lag_seconds > 600 and deriv(kafka_consumergroup_lag_sum[15m]) > 0
+        expr: anabranch_group_lag_seconds > 600 and deriv(anabranch_group_lag_records[15m]) > 0
         for: 15m
         labels:
           severity: warning
@@ -127,9 +137,8 @@ groups:
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
           runbook_url: docs/operate/alerts.md
 
-      # kafka_exporter has series of the same names.
       - alert: AnabranchGroupWithoutMembers
-        expr: kafka_consumergroup_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (kafka_consumergroup_lag_sum) > 0 and on (job, instance) anabranch_build_info
+        expr: anabranch_group_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (anabranch_group_lag_records) > 0
         for: 15m
         labels:
           severity: warning

@@ -49,7 +49,7 @@ export const cli = {
   suspension: (group, verb) => http(`group ${verb}`, [group]),
   limit: (group, limits) => http("group limit", [group], [["--records-per-second", limits.records_per_second ?? "none"], ["--slices-max", limits.slices_max ?? "none"]]),
   explain: (group) => http("group explain", [group]),
-  enable: (group) => kafka("group enable", [group]),
+  enable: (group, choice = {}) => kafka("group enable", [group], [["--strict", choice.strict], ["--order-by", choice.order_by || null], ["--slices-max", choice.slices_max]]),
   release: (group, force) => both("group release", [group], [["--force", force]]),
   enableDryRun: (group) => both("group enable", [group], [["--dry-run", true]]),
   decisions: (group) => http("decisions", [], [["--group", group]]),

@@ -53,12 +53,16 @@ export function duration(ms) {
   return `${(seconds / 86_400).toFixed(0)} d`;
 }
 
-/** How long it takes to read what is left at that rate, in words. */
-export function drain(unread, perSecond) {
-  if (unread === 0) return "empty";
-  if (perSecond == null) return NONE;
-  if (perSecond < 0.05) return "stalled";
-  return `empty in ${duration((unread / perSecond) * 1000)}`;
+/**
+ * The broker's drain time of a group in words.
+ * @param {{ unread: number, stalled_ms?: number, suspended?: boolean, drain?: { empty_in_ms: number | null } }} group
+ */
+export function drain(group) {
+  if (group.unread === 0) return "empty";
+  if (group.suspended) return "suspended";
+  if (group.stalled_ms) return "stalled";
+  if (!group.drain) return NONE;
+  return group.drain.empty_in_ms == null ? "not catching up" : `empty in ${duration(group.drain.empty_in_ms)}`;
 }
 
 /** The time of day, with seconds. */

@@ -24,10 +24,9 @@ function nothing() {
 }
 
 /**
- * When the slowest of these members is done, milliseconds; null if that cannot be told, Infinity if never. If there is more
- * `left` than they have, somebody is to get it first: it cannot be told either once they are done.
+ * When the slowest of these members is done, milliseconds; null if that cannot be told, Infinity if never.
  */
-export function drainMs(members, loads, left = 0) {
+export function drainMs(members, loads) {
   let longest = 0;
   for (const member of members) {
     const unread = loads.get(member.member)?.unread ?? 0;
@@ -35,7 +34,7 @@ export function drainMs(members, loads, left = 0) {
     if (member.rate == null) return null;
     longest = Math.max(longest, member.rate < 0.05 ? Infinity : (unread / member.rate) * 1000);
   }
-  return longest === 0 && left > 0 ? null : longest;
+  return longest;
 }
 
 /** The same in words. */

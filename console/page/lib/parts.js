@@ -115,6 +115,30 @@ export function field(label, input) {
   return h("label", { class: "field" }, label, input);
 }
 
+/**
+ * A field for a whole number, which keeps its form from being submitted with anything else. A field of the type
+ * `number` would drop a comma, and read 2,5 as 25.
+ * @param {{ min?: number, max?: number } & Record<string, unknown>} props
+ */
+export function wholeNumberInput({ min = 0, max = Infinity, ...props }) {
+  const input = h("input", { inputmode: "numeric", autocomplete: "off", ...props });
+  const range = max === Infinity ? `${min} or more` : `from ${min} to ${max}`;
+  input.addEventListener("input", () => {
+    const isValid = input.value === "" || (/^\d+$/.test(input.value) && Number(input.value) >= min && Number(input.value) <= max);
+    input.setCustomValidity(isValid ? "" : `Enter a whole number ${range}, without separators.`);
+  });
+  return input;
+}
+
+/**
+ * Returns the number in a `wholeNumberInput`, or null if it is empty. Throws if it has anything else.
+ * @param {HTMLInputElement} input
+ */
+export function wholeNumberOf(input) {
+  if (input.validity.customError) throw new Error(input.validationMessage);
+  return input.value === "" ? null : Number(input.value);
+}
+
 export function select(options, props = {}) {
   return h("select", props, options.map(([value, words]) => h("option", { value }, words)));
 }

@@ -144,7 +144,7 @@ export async function resetDialog(app, name) {
   function kind() {
     const isTime = to.value === "time_ms";
     valueField.hidden = ["earliest", "latest"].includes(to.value);
-    value.type = isTime ? "datetime-local" : "number";
+    value.type = isTime ? "datetime-local" : "text";
     value.step = "1";
     value.classList.toggle("small", !isTime);
     stale();
@@ -194,6 +194,7 @@ export async function resetDialog(app, name) {
 function target(kind, value) {
   if (kind === "earliest" || kind === "latest") return kind;
   if (value === "") throw new Error("enter a value to reset to");
+  if (kind !== "time_ms" && !/^[+-]?\d+$/.test(value)) throw new Error(`"${value}" is not a whole number; write it without separators`);
   if (kind === "offset") return { offset: text.offset(value).value };
   return { [kind]: kind === "time_ms" ? new Date(value).getTime() : Number(value) };
 }

@@ -4,7 +4,7 @@ import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
-import { field, toast } from "../lib/parts.js";
+import { field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /** @typedef {{ suspended: boolean, stopped: boolean, records_per_second: number | null, slices_max: number | null }} Brakes */
 
@@ -34,7 +34,7 @@ export function suspensionDialog(group, brakes) {
  * @param {number | null | undefined} value
  * @param {number} max
  */
-const limitInput = (value, max) => h("input", { type: "number", min: "1", max: String(max), step: "1", placeholder: "none", value: String(value ?? "") });
+const limitInput = (value, max) => wholeNumberInput({ min: 1, max, placeholder: "none", value: String(value ?? "") });
 
 /**
  * @param {string} group
@@ -43,9 +43,7 @@ const limitInput = (value, max) => h("input", { type: "number", min: "1", max: S
 export function limitDialog(group, brakes) {
   const rate = limitInput(brakes?.records_per_second, 2 ** 31 - 1);
   const slices = limitInput(brakes?.slices_max, 4096);
-  /** @param {HTMLInputElement} input */
-  const limitOf = (input) => (input.value === "" ? null : Number(input.value));
-  const limits = () => ({ records_per_second: limitOf(rate), slices_max: limitOf(slices) });
+  const limits = () => ({ records_per_second: wholeNumberOf(rate), slices_max: wholeNumberOf(slices) });
   formDialog({
     title: `Limit ${group}`,
     content: [

@@ -4,7 +4,7 @@ import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { field, panel } from "../lib/parts.js";
+import { field, panel, wholeNumberInput } from "../lib/parts.js";
 
 /**
  * @typedef {{ at_ms: number | null, topic?: string, partition?: string, offset?: string, key?: string }} Question
@@ -22,7 +22,7 @@ const HINT = "Name an offset or a key to find the member that had it; in a group
 export function eventsPanel(group) {
   const inputs = {
     topic: h("input", { maxlength: 249 }),
-    partition: h("input", { type: "number", min: 0, class: "small" }),
+    partition: wholeNumberInput({ min: 0, class: "small" }),
     // A slice offset is too large for a number.
     offset: h("input", { inputmode: "numeric", pattern: "[0-9]{1,19}" }),
     key: h("input", { maxlength: 1024 }),

@@ -3,7 +3,7 @@
 import { cli } from "../lib/cli.js";
 import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { drainMs, drainWords, loads as loadsOf } from "../lib/load.js";
+import { loads as loadsOf } from "../lib/load.js";
 import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
@@ -85,14 +85,14 @@ export function groupView(app, name) {
     // A topic that is deleted just before its group would leave nothing to show.
     if (!last || group.partitions.length > 0) last = group;
     const loads = loadsOf(group);
-    head(badges, about, group);
+    head(badges, about, group, health?.brakes?.suspended);
     buttons.show(group, group.members.length);
     showLag(offsets.update(group.partitions, row?.partitions ?? 0));
-    numbers(sums, group, loads, row, health);
+    numbers(sums, group, row, health);
     const shown = pictured(group.partitions);
     picture.element.hidden = past.element.hidden = shown.length === 0;
     picture.note(shown.length < group.partitions.length ? `${shown.length} of ${text.count(group.partitions.length)} partitions` : "");
-    bands.update(shown, group, owners, loads, health?.stalls ?? []);
+    bands.update(shown, owners, health?.stalls ?? []);
     memberRows.update(group, owners, loads);
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
@@ -122,7 +122,7 @@ export function groupView(app, name) {
     put(about, "Its members lock and acknowledge single records.");
     sums.hide(["Unread", "In transit"]);
     sums.set("Lag", text.count(row.lag), "unfinished records");
-    sums.set("Drain", text.drain(row.lag, row.out_rate));
+    sums.set("Drain", text.drain(row));
     sums.set("Out", text.rate(row.out_rate));
     sums.set("Members", text.count(row.members));
     sums.set("Partitions", text.count(row.partitions));
@@ -134,11 +134,11 @@ export function groupView(app, name) {
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
-    badges.replaceChildren(badge(row.state));
+    badges.replaceChildren(row.suspended ? badge("Suspended", "warn") : badge(row.state));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
     // The overview does not count the offsets that Kafka has.
     showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
-    sums.set("Drain", text.drain(row.unread, row.stalled_ms ? 0 : row.out_rate));
+    sums.set("Drain", text.drain(row));
     sums.set("Out", text.rate(row.out_rate));
     sums.set("Members", text.count(row.members));
     sums.set("Partitions", text.count(row.partitions));
@@ -173,8 +173,8 @@ function pictured(partitions) {
   return partitions.filter((one) => one.bands || one.form === "divided").slice(0, PICTURES);
 }
 
-function head(badges, about, group) {
-  const parts = [[group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
+function head(badges, about, group, isSuspended) {
+  const parts = [isSuspended ? ["Suspended", "warn"] : [group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
   const words = parts.map(([one]) => one).join("|");
   if (badges.dataset.words !== words) {
     badges.dataset.words = words;
@@ -183,16 +183,10 @@ function head(badges, about, group) {
   put(about, statusText(group));
 }
 
-function numbers(sums, group, loads, row, health) {
+function numbers(sums, group, row, health) {
   const left = group.partitions.reduce((sum, one) => sum + unread(one), 0);
-  const slowest = row?.stalled_ms ? Infinity : drainMs(group.members, loads, left);
-  // As in the broker's sentence: with splits, the other members relieve a slow one.
-  const isRelieved = group.elastic.eligible && !group.elastic.paused && ["backlog", "falling-behind"].includes(health?.condition);
-  const rate = group.members.reduce((sum, one) => sum + (loads.get(one.member)?.unread > 0 ? one.rate : 0), 0);
-  const drain = isRelieved && Number.isFinite(slowest) && rate > 0 ? Math.min(slowest, (left / rate) * 1000) : slowest;
-  // Whose rate is not known yet works as fast as the others, as far as anybody knows.
-  const guess = row?.out_rate > 0 ? (left / row.out_rate) * 1000 : null;
-  sums.set("Drain", left === 0 ? "empty" : drainWords(drain ?? guess, text), drain == null && guess != null ? "at the current rate" : "");
+  const outlook = { unread: left, stalled_ms: row?.stalled_ms, suspended: health?.brakes?.suspended, drain: health?.drain };
+  sums.set("Drain", text.drain(outlook).replace("empty in ", ""), outlook.drain?.empty_in_ms ? "with new records" : "");
   if (left === 0 && group.partitions.some((one) => one.committed < 0 && one.lag > 0)) {
     sums.set("Unread", "–", "no committed offset");
     sums.set("Drain", "–");

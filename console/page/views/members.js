@@ -26,7 +26,7 @@ export function memberTable() {
       { title: "State", value: (row) => row.state, draw: state },
       { title: "Unread", number: true, value: (row) => load(row).unread, show: (row) => text.count(load(row).unread) },
       { title: "Rate", number: true, value: (row) => row.rate, show: (row) => text.rate(row.rate) },
-      { title: "Drain", number: true, value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
+      { title: "Work", number: true, hover: () => "how long its unread records take, without new ones", value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
       { title: "Owns", value: (row) => load(row).slots, show: (row) => holds(load(row)) },
       { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet name" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },

@@ -49,10 +49,11 @@ export function overview(app) {
       sums.set("Out", text.rate(totals.out_rate));
       cameIn.show(state.rates.map((one) => one.in));
       wentOut.show(state.rates.map((one) => one.out));
-      // The group that takes longest decides. One whose rate is not known yet has not stalled.
-      const [slowest] = sorted(all.groups, (row) => drainSeconds(row) ?? Infinity, -1);
-      const drain = slowest ? text.drain(slowest.unread, drainRate(slowest)) : "–";
-      sums.set("Unread", text.short(totals.unread), { "–": "", stalled: "a group is stalled" }[drain] ?? drain);
+      // The group that takes longest decides. One without a drain time keeps up, or is not measured yet.
+      const [slowest] = sorted(all.groups.filter((row) => known(row, true)), (row) => drainMs(row) ?? 1, -1);
+      const drain = slowest ? text.drain(slowest) : "–";
+      const isEndless = slowest && drainMs(slowest) === Number.MAX_VALUE;
+      sums.set("Unread", text.short(totals.unread), isEndless ? `a group is ${drain}` : drain.replace("–", ""));
       const idle = all.groups.reduce((sum, group) => sum + (group.idle ?? 0), 0);
       sums.set("Members", text.count(totals.members), idle > 0 ? `${text.count(idle)} idle` : "");
       const shared = all.groups.filter((group) => group.divided > 0).length;
@@ -91,12 +92,12 @@ function groupsTable() {
     empty: upstream.role ? "No group has used this address yet." : "No groups yet.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
-      { title: "State", value: (row) => row.state, show: (row) => `${row.stalled_ms ? `Stalled ${text.duration(row.stalled_ms)}` : row.state}${row.paused ? ", planner paused" : ""}`, className: "quiet" },
+      { title: "State", value: stateOf, show: (row) => `${stateOf(row)}${row.paused ? ", planner paused" : ""}`, className: "quiet" },
       { title: "Members", number: true, value: (row) => row.members, show: (row) => (row.idle ? `${text.count(row.members)} (${row.idle} idle)` : text.count(row.members)) },
       { title: "Lag", number: true, value: (row) => known(row, row.lag), show: (row) => text.count(known(row, row.lag)), hover: () => "records after the committed offsets" },
       { title: "Unread", number: true, value: (row) => known(row, row.unread), show: (row) => text.count(known(row, row.unread)), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
-      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => known(row, text.drain(row.unread, drainRate(row)).replace("empty in ", "")) ?? "–" },
+      { title: "Drain", number: true, value: drainMs, show: (row) => known(row, text.drain(row).replace("empty in ", "")) ?? "–" },
       { title: "Split", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
@@ -108,14 +109,15 @@ function known(row, figure) {
   return upstream.role && row.members === 0 && row.kind !== "Share" ? null : figure;
 }
 
-/** A stalled group does not drain, however fast its other members are. */
-function drainRate(row) {
-  return row.stalled_ms ? 0 : row.out_rate;
+function stateOf(row) {
+  if (row.suspended) return "Suspended";
+  return row.stalled_ms ? `Stalled ${text.duration(row.stalled_ms)}` : row.state;
 }
 
-function drainSeconds(row) {
+/** Returns a group's drain time for sorting; null if it is not known. */
+function drainMs(row) {
   if (row.unread === 0) return 0;
-  return drainRate(row) == null ? null : row.unread / Math.max(drainRate(row), 1e-9);
+  return row.drain ? (row.drain.empty_in_ms ?? Number.MAX_VALUE) : null;
 }
 
 function shared(row) {

@@ -2,7 +2,6 @@
 
 import { attribute, children, h, keyed, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { drainMs, drainWords } from "../lib/load.js";
 import { say } from "../lib/names.js";
 import * as slots from "../lib/slots.js";
 import { upstream } from "../lib/upstream.js";
@@ -10,7 +9,7 @@ import { upstream } from "../lib/upstream.js";
 const TALL = 44;
 const STRIP = 5;
 
-/** The pictures of a group's partitions: {element, update(group, owners, loads)}. */
+/** The pictures of a group's partitions: {element, update(partitions, owners, stalls)}. */
 export function pictures() {
   const defs = h("svg", { class: "unseen", width: 0, height: 0, "aria-hidden": "true" }, h("defs", {}, gap()));
   const list = h("div");
@@ -18,8 +17,8 @@ export function pictures() {
   const fill = keyed(list, (one) => `${one.topic}/${one.partition}`, () => picture(context));
   return {
     element: h("div", {}, defs, list),
-    update(partitions, group, owners, loads, stalls) {
-      Object.assign(context, { group, owners, loads, stalls });
+    update(partitions, owners, stalls) {
+      Object.assign(context, { owners, stalls });
       fill(partitions);
     },
   };
@@ -94,15 +93,12 @@ function describe(form, partition) {
   attribute(form, "class", `badge ${shared ? "accent" : readers === 0 && !mayBeElsewhere ? "warn" : ""}`);
 }
 
-function tell(facts, partition, { group, loads, stalls }) {
+function tell(facts, partition, { stalls }) {
   if (partition.committed < 0 && partition.lag > 0) return put(facts, "no committed offset");
-  const here = new Set(partition.shares.map((share) => share.member));
   const left = slots.unread(partition);
-  const drain = drainMs(group.members.filter((member) => here.has(member.member)), loads, left);
   const exact = partition.shares.every((share) => share.remaining_exact) ? "" : "about ";
   const parts = [h("b", {}, `${exact}${text.count(left)}`), " unread"];
   if (stalls.some((one) => one.topic === partition.topic && one.partition === partition.partition)) parts.push(" · stalled");
-  else if (left > 0) parts.push(drain == null || drain === Infinity ? "" : ` · empty in ${drainWords(drain, text)}`);
   const words = parts.map((part) => part.textContent ?? part).join("");
   if (facts.textContent !== words) facts.replaceChildren(...parts);
 }

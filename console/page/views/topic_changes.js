@@ -6,7 +6,7 @@ import { askToken, formDialog } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { parsePairs, parseSettings } from "../lib/pairs.js";
-import { field, link, select, toast } from "../lib/parts.js";
+import { field, link, select, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /** @import { Config } from "./settings.js" */
 
@@ -20,14 +20,11 @@ const change = (topic, verb, body) => post(["topics", topic, verb], body, askTok
 /** @param {string} words */
 const note = (words) => h("p", { class: "quiet" }, words);
 
-/** @param {HTMLInputElement} input */
-const optionalNumber = (input) => (input.value === "" ? null : Number(input.value));
-
 export function createDialog() {
   const name = h("input", { required: true, autocomplete: "off", spellcheck: "false", class: "wide" });
-  const partitions = h("input", { type: "number", min: 1, placeholder: "default", class: "small" });
+  const partitions = wholeNumberInput({ min: 1, placeholder: "default", class: "small" });
   const settings = h("textarea", { rows: 3, spellcheck: "false", placeholder: "retention.ms=86400000\ncleanup.policy=compact" });
-  const body = () => ({ partitions: optionalNumber(partitions), configs: parseSettings(settings.value) });
+  const body = () => ({ partitions: wholeNumberOf(partitions), configs: parseSettings(settings.value) });
   formDialog({
     title: "Create a topic",
     content: [h("div", { class: "fields" }, field("Name", name), field("Partitions", partitions)), field("Settings, one NAME=VALUE per line", settings)],
@@ -86,7 +83,7 @@ export function settingDialog(topic, configs, first, done) {
  * @param {() => void} done
  */
 export function partitionsDialog(topic, current, done) {
-  const count = h("input", { type: "number", min: current + 1, value: current + 1, required: true, class: "small" });
+  const count = wholeNumberInput({ min: current + 1, value: current + 1, required: true, class: "small" });
   formDialog({
     title: `Add partitions to ${topic}`,
     content: [
@@ -94,9 +91,9 @@ export function partitionsDialog(topic, current, done) {
       field("New partition count", count),
     ],
     verb: "Add",
-    command: () => cli.addPartitions(topic, Number(count.value)),
+    command: () => cli.addPartitions(topic, wholeNumberOf(count)),
     async submit() {
-      await change(topic, "partitions", { count: Number(count.value) });
+      await change(topic, "partitions", { count: wholeNumberOf(count) });
       toast(`${topic} now has ${count.value} partitions.`);
       done();
     },
@@ -129,7 +126,7 @@ export function deleteDialog({ topic, id, readers, readers_left_out }) {
  */
 export function produceDialog(topic, partitions, done) {
   const key = h("input", { placeholder: "no key", autocomplete: "off", spellcheck: "false", class: "wide" });
-  const partition = h("input", { type: "number", min: 0, max: partitions - 1, placeholder: "by key", class: "small" });
+  const partition = wholeNumberInput({ min: 0, max: partitions - 1, placeholder: "by key", class: "small" });
   const value = h("textarea", { rows: 6, spellcheck: "false" });
   const tombstone = h("input", { type: "checkbox" });
   const headers = h("textarea", { rows: 2, spellcheck: "false" });
@@ -145,7 +142,7 @@ export function produceDialog(topic, partitions, done) {
     verb: "Send",
     async submit() {
       const sent = await change(topic, "produce", {
-        partition: optionalNumber(partition),
+        partition: wholeNumberOf(partition),
         key: key.value === "" ? null : key.value,
         value: tombstone.checked ? null : value.value,
         headers: parsePairs(headers.value).map(([name, text]) => ({ name, value: text })),

@@ -15,6 +15,7 @@ use anabranch_core::txn::Ending;
 use anabranch_store::Store;
 
 use crate::journal::{Appender, Journal};
+use crate::split_topics::SplitTopics;
 
 /// What the owner of the engine has to pass on after a call.
 #[derive(Debug)]
@@ -64,6 +65,7 @@ pub struct Engine<J> {
     pub(crate) state_bytes: u64,
     queue_changes: BTreeMap<QueueChange, u64>,
     pub(crate) transaction_endings: BTreeMap<Ending, u64>,
+    pub(crate) split_topics: SplitTopics,
 }
 
 impl<J: Journal> Engine<J> {
@@ -82,6 +84,7 @@ impl<J: Appender> Engine<J> {
             state_bytes: 0,
             queue_changes: BTreeMap::new(),
             transaction_endings: BTreeMap::new(),
+            split_topics: SplitTopics::default(),
         }
     }
 
@@ -103,6 +106,22 @@ impl<J: Appender> Engine<J> {
     /// Changes of the queues of topics in queue mode since the start, by kind.
     pub fn queue_changes(&self) -> &BTreeMap<QueueChange, u64> {
         &self.queue_changes
+    }
+
+    /// Returns the topics that were delivered in slices since the start.
+    #[doc(hidden)]
+    pub fn split_topics(&self) -> &SplitTopics {
+        &self.split_topics
+    }
+
+    /// Drops from [`Self::split_topics`] the deleted topics, and the groups of which not even a history is left.
+    #[doc(hidden)]
+    pub fn prune_split_topics(&mut self) {
+        let groups = self.node.groups();
+        self.split_topics.retain(|group, topic| {
+            self.node.topic_by_id(topic).is_some()
+                && (groups.groups().contains_key(group) || groups.histories().contains_key(group))
+        });
     }
 
     /// Gives the journal back, for the store to be closed.

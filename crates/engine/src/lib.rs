@@ -28,6 +28,7 @@
 //! | `observed` | the bounds of logs that another cluster stores |
 //! | `slice_fetch` | the part of a Fetch that reads slices |
 //! | `slices` | what members that share a partition read of it, and what is left for them |
+//! | `split_topics` | which topics were delivered in slices, and their records without an ordering key |
 //! | `share` | share groups: the loop of a ShareFetch, and dead letters |
 //! | `counting` | records by slot, for the planner of elastic groups |
 //! | `recalling` | which records were handed out before a restart |
@@ -62,6 +63,8 @@ pub mod rights;
 pub mod share;
 pub mod slice_fetch;
 pub mod slices;
+#[doc(hidden)]
+pub mod split_topics;
 mod transactions;
 pub mod undated;
 pub mod validation;

@@ -381,6 +381,8 @@ impl<J: Appender> Engine<J> {
                 "it was fresh"
             );
             all.absorb(self.settle(effects));
+            self.split_topics
+                .delivered(&slice.group, slice.key, &slice.plan.sieve, &read.records);
         }
         // Not before: a request may name a partition twice.
         for (slice, _) in with_records() {

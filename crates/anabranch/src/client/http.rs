@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{
-    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, Overview, QueueWish,
-    Queues, Refusal, Skip,
+    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, QueueWish, Queues,
+    Refusal, Skip,
 };
+use anabranch_server::admin::outlook::OverviewWithOutlooks;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::header::AUTHORIZATION;
@@ -197,7 +198,7 @@ impl AdminApi {
     }
 
     /// Returns the topics and groups that the user may describe.
-    pub(crate) fn overview(&self) -> Outcome<Overview> {
+    pub(crate) fn overview(&self) -> Outcome<OverviewWithOutlooks> {
         self.get("overview", Duration::ZERO)
     }
 

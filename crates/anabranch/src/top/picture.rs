@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anabranch_server::admin::model::{Decision, Form, Group, GroupRow, Health, Partition};
+use anabranch_server::admin::outlook::Drain;
 use serde::Serialize;
 
 use super::series::{Sample, samples};
@@ -81,6 +82,11 @@ pub(crate) struct GroupLine {
     pub(super) stuck_seconds: f64,
     /// Records committed per second; `None` before a second look.
     pub(super) out_per_s: Option<f64>,
+    /// When the broker expects its lag to be gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) drain: Option<Drain>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) suspended: bool,
     /// Slots on their way from one member to another.
     pub(super) moving_slots: u64,
     /// Sum of its committed offsets.
@@ -173,7 +179,13 @@ impl Sampler {
         picture.time_ms = now_ms();
         picture.broker = self.api.base().trim_start_matches("http://").to_owned();
         self.rate(&mut picture, produced);
-        picture.add_overview(&self.api.overview()?.groups);
+        let all = self.api.overview()?;
+        picture.add_overview(&all.overview.groups);
+        for line in &mut picture.groups {
+            let outlook = all.group_outlooks.get(&line.group).copied().unwrap_or_default();
+            line.drain = outlook.drain;
+            line.suspended = outlook.suspended;
+        }
         let shown = self
             .group
             .clone()
@@ -334,6 +346,21 @@ anabranch_group_moving_slots{consumergroup=\"g\",topic=\"a\",partition=\"0\"} 17
             (4, Some(1), Some(6))
         );
         assert_eq!((g.lag, g.lag_seconds, g.moving_slots), (15, Some(3.5), 17));
+    }
+
+    #[test]
+    fn our_own_names_stand_in_for_those_of_the_exporter() {
+        let own = SCRAPE
+            .replace("kafka_consumergroup_members", "anabranch_group_members")
+            .replace("kafka_consumergroup_lag_sum", "anabranch_group_lag_records")
+            .replace(
+                "kafka_consumergroup_current_offset_sum",
+                "anabranch_group_committed_offsets",
+            )
+            .replace("kafka_topic_", "anabranch_topic_");
+        assert_eq!(read(&own), read(SCRAPE));
+        let both = format!("{SCRAPE}anabranch_group_lag_records{{consumergroup=\"h\",topic=\"a\"}} 20\n");
+        assert_eq!(read(&both), read(SCRAPE));
     }
 
     #[test]

@@ -57,7 +57,8 @@ const HELP: &str = "\
   SENT       unread records that the member has been sent and has not committed
   OLDEST     age of the oldest record that is not committed
   WANTED     members with which all would be read within a minute
-  DRAIN      when all would be read at the present speed, if nothing came";
+  DRAIN      when the lag will be gone, by its last minute; never if it grows
+  WORK       how long a member needs for its unread records, if nothing came";
 
 /// How many lines each part gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -291,10 +292,11 @@ fn groups(picture: &Picture, room: usize, width: usize) -> Vec<Line<'static>> {
 fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> {
     let count = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), |count| count.to_string());
     let is_stuck = group.stalled || group.stuck_seconds >= STUCK_S;
-    let drain = group
-        .out_per_s
-        .filter(|_| !group.stalled)
-        .and_then(|speed| drain(group.unread, speed));
+    let drain = group.drain.map(|drain| {
+        drain
+            .empty_in_ms
+            .map_or_else(|| "never".to_owned(), |ms| seconds(ms as f64 / 1e3))
+    });
     let mut text = format!(
         "{}{}{:<22} {:>7} {:>4} {:>6} {:>10} {:>7} {:>7} {:>6}",
         if is_shown { ">" } else { " " },
@@ -308,7 +310,9 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         speed(group.out_per_s),
         drain.unwrap_or_else(|| "-".to_owned()),
     );
-    if is_stuck {
+    if group.suspended {
+        text.push_str(" suspended");
+    } else if is_stuck {
         text.push_str(&format!(" stuck {}", seconds(group.stuck_seconds)));
     }
     let style = match is_shown {
@@ -387,7 +391,7 @@ fn members(group: &Group, room: usize, width: usize) -> Vec<Line<'static>> {
         "SENT",
         "RATE/S"
     );
-    let columns = format!("{columns} {:>5}", "DRAIN");
+    let columns = format!("{columns} {:>5}", "WORK");
     let mut lines = vec![heading(&columns, width)];
     for (at, member) in group.members.iter().enumerate().take(room) {
         lines.push(member_line(group, at, member, width));

@@ -94,6 +94,9 @@ fn picture(groups: usize) -> Picture {
         unread: 50_000,
         lag_seconds: Some(11.4),
         out_per_s: Some(1_000.0),
+        drain: Some(anabranch_server::admin::outlook::Drain {
+            empty_in_ms: Some(50_000),
+        }),
         ..GroupLine::default()
     };
     Picture {

@@ -17,10 +17,29 @@ impl Sample<'_> {
     }
 }
 
-/// The samples of a scrape; lines that are not understood are left out.
+/// Our names of series, with those of `kafka_exporter`. An older broker has only the latter, and a newer one may
+/// leave them out.
+const EXPORTER_NAMES: [(&str, &str); 4] = [
+    ("anabranch_group_members", "kafka_consumergroup_members"),
+    ("anabranch_group_lag_records", "kafka_consumergroup_lag_sum"),
+    (
+        "anabranch_group_committed_offsets",
+        "kafka_consumergroup_current_offset_sum",
+    ),
+    ("anabranch_topic_partitions", "kafka_topic_partitions"),
+];
+
+/// The samples of a scrape, with [`EXPORTER_NAMES`] restored; lines that are not understood are left out.
 pub(crate) fn samples(text: &str) -> impl Iterator<Item = Sample<'_>> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.filter_map(sample)
+    let has_exporter_names = text.lines().any(|line| line.starts_with("kafka_"));
+    lines.filter_map(sample).map(move |mut sample| {
+        let names = EXPORTER_NAMES.iter().find(|(own, _)| *own == sample.name);
+        if let Some((_, exporter)) = names.filter(|_| !has_exporter_names) {
+            sample.name = exporter;
+        }
+        sample
+    })
 }
 
 fn sample(line: &str) -> Option<Sample<'_>> {

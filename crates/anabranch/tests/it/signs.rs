@@ -148,7 +148,7 @@ fn a_setting_of_groups_is_named_as_one_elsewhere() {
     let broker = broker_with(keyless);
     for line in [
         "topic alter rows --set elastic.order.by=header:id",
-        "config list --set elastic.order.by=header:id",
+        "cluster config elastic.order.by=header:id",
     ] {
         let failed = run(&broker, line);
         assert!(failed.err.contains("a setting of groups"), "{}", failed.err);

@@ -243,6 +243,10 @@ pub const KEYS: &[ConfigKey] = &[
         .read_only(),
     ConfigKey::new("message.max.bytes", Int, Some("1048588"), Check::AtLeast(0),
         "The largest record batch, compressed as it comes, in bytes; topics override it by max.message.bytes."),
+    ConfigKey::new("metrics.kafka.series.enable", Boolean, Some("true"), Check::Any,
+        "Whether /metrics has the series whose names begin with kafka_, as those of kafka_exporter do. Turn it off on a \
+         node whose Kafka cluster has such an exporter, or sums over all targets count each lag twice.")
+        .read_only(),
     ConfigKey::new("min.insync.replicas", Int, Some("1"), Check::AtLeast(1),
         "Accepted without effect: a single node holds the only replica, and an acknowledgement follows its \
          sync to disk.")

@@ -138,7 +138,7 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
             "groups",
             _,
             "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
-            | "ordering",
+            | "ordering" | "signs",
         ] => {
             vec![group(Describe)]
         }
@@ -248,7 +248,10 @@ pub(crate) async fn authorize(
         Err(response) => return *response,
     };
     // Before the handler, which a client that disconnects would cancel after its change.
-    if request.method() == Method::POST || path.ends_with("/messages") || path.ends_with("/record") {
+    let reads_records = ["/messages", "/record", "/signs"]
+        .iter()
+        .any(|end| path.ends_with(end));
+    if request.method() == Method::POST || reads_records {
         tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "allowed an HTTP request");
     }
     request.extensions_mut().insert(identity);

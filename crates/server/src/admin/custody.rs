@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::config::group::RELEASED;
+use anabranch_core::group::Brakes;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use axum::Json;
@@ -99,8 +100,20 @@ pub(super) async fn enable(
         return Err(refused(StatusCode::NOT_FOUND, "not-found", &text).into());
     }
     let mut settings = vec![("elastic.mode", "slices"), ("elastic.order", order)];
-    // An ordering key would outrank `none`.
-    settings.extend((order == "none").then_some((anabranch_core::ordering::SETTING, "")));
+    let order_by = match (order, request.order_by.as_deref()) {
+        // An ordering key would outrank `none`.
+        ("none", None | Some("")) => Some(""),
+        ("none", Some(_)) => {
+            return Err(bad_request(
+                "the order `none` keeps no order, and `order_by` keeps one; give one of them",
+            )
+            .into());
+        }
+        (_, given) => given,
+    };
+    settings.extend(order_by.map(|text| (anabranch_core::ordering::SETTING, text)));
+    let slices_max = request.slices_max.map(|most| most.to_string());
+    settings.extend(slices_max.as_deref().map(|most| (Brakes::SLICES_MAX, most)));
     configure(&broker, &group, &settings).await?;
     Ok(Json(request))
 }

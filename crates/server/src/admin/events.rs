@@ -186,9 +186,11 @@ impl Feed {
         if began >= *next_overview {
             *next_overview = began + EVERY;
             unread::refresh(&self.admin, broker).await;
-            let overview = self.admin.overview(broker, &self.visibility(broker)?);
+            let visible = self.visibility(broker)?;
+            let overview = self.admin.overview(broker, &visible);
+            let overview = self.admin.with_outlooks(broker, &visible, &overview);
             let overview = self.origin.overview(broker, overview, "", None).await;
-            self.tell("overview", &*overview).await?;
+            self.tell("overview", &overview).await?;
         }
         self.tell_group(broker).await?;
         self.tell_decisions(broker).await?;

@@ -25,6 +25,7 @@
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
 //! | `checklist` | what an application must fulfil to be split |
+//! | `signs`, `order_watch` | what a group's records show against a split: on request, and of new and newly split topics |
 //! | `history` | what has happened to a group, and which member had a record |
 //! | `brakes` | suspending, continuing and limiting a group |
 //! | `drill` | the actions of `group drill` |
@@ -48,6 +49,7 @@ mod decoder;
 mod drill;
 mod durably;
 mod events;
+mod gain;
 mod groups;
 pub(crate) mod guard;
 mod health;
@@ -59,7 +61,10 @@ pub(crate) mod nodes;
 mod offsets;
 #[cfg(test)]
 mod openapi;
+pub(crate) mod order_watch;
 mod ordering;
+#[doc(hidden)]
+pub mod outlook;
 mod overview;
 mod queues;
 mod rates;
@@ -68,6 +73,7 @@ mod reset_plan;
 pub(crate) mod routes;
 mod search;
 pub(crate) mod sessions;
+mod signs;
 mod skip;
 pub(crate) mod state;
 mod topic_changes;

@@ -17,6 +17,7 @@ use tower_service::Service;
 use super::access::Identity;
 use super::durably::unavailable;
 use super::model::{Decisions, Overview};
+use super::outlook::OverviewWithOutlooks;
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection};
 use super::state::Admin;
@@ -160,15 +161,24 @@ impl Origin {
     pub(super) async fn overview(
         &self,
         broker: &Broker,
-        mut all: Arc<Overview>,
+        mut all: OverviewWithOutlooks,
         query: &str,
         limit: Option<usize>,
-    ) -> Arc<Overview> {
-        let (others, missing) = self.ask(broker, format!("/api/v1/overview?{query}")).await;
+    ) -> OverviewWithOutlooks {
+        let (others, missing) = self
+            .ask::<OverviewWithOutlooks>(broker, format!("/api/v1/overview?{query}"))
+            .await;
         if !others.is_empty() || !missing.is_empty() {
-            let all = Arc::make_mut(&mut all);
-            join(all, others, limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX));
-            all.missing_nodes = missing;
+            let mut overviews = Vec::new();
+            for other in others {
+                overviews.push(other.overview);
+                for (group, outlook) in other.group_outlooks {
+                    all.group_outlooks.entry(group).or_insert(outlook);
+                }
+            }
+            let rows_max = limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
+            join(&mut all.overview, overviews, rows_max);
+            all.overview.missing_nodes = missing;
         }
         all
     }

@@ -74,7 +74,7 @@ fn parameters<Q: JsonSchema>(generator: &mut SchemaGenerator) -> Vec<Value> {
 fn operations() -> Vec<Operation> {
     use model::ChangedTopic;
     vec![
-        get::<model::Overview>("/api/v1/overview", "List all topics and groups, with rates and unread records")
+        get::<super::outlook::OverviewWithOutlooks>("/api/v1/overview", "List all topics and groups, with rates and unread records")
             .query::<routes::Rows>(),
         get::<model::BrokerInfo>("/api/v1/broker", "Describe the broker: version, listeners, disk"),
         get::<model::BrokerConfigs>("/api/v1/broker/configs", "List the broker's settings"),
@@ -93,6 +93,8 @@ fn operations() -> Vec<Operation> {
             .query::<super::history::Window>(),
         get::<model::Ordering>("/api/v1/groups/{group}/ordering", "Show a group's ordering keys, and whether a change of its order holds yet")
             .query::<super::ordering::RecordQuery>(),
+        get::<super::signs::Signs>("/api/v1/groups/{group}/signs", "Sample a group's records, and list the signs against a split as `group enable` does")
+            .query::<super::signs::Trial>(),
         get::<model::Owners>("/api/v1/groups/{group}/owners", "Name the members that had a record or a key")
             .query::<super::history::owners::Question>(),
         get::<model::FoundRecord>("/api/v1/topics/{topic}/record", "Read one record").query::<records::Address>(),

@@ -1,6 +1,6 @@
 //! The broker at one look: sums under the lock of the core, in portions; sizes beside it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use anabranch_core::node::is_internal;
 use anabranch_engine::counting::Counted;
 
 use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
+use super::monitor::drain;
+use super::outlook::GroupOutlook;
 use super::rates::{Numbers, Rates};
 use super::state::Admin;
 use super::unread::GroupCounts;
@@ -140,6 +142,34 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
         oldest_transaction: seen.oldest_transaction,
         missing_nodes: Vec::new(),
     }
+}
+
+/// Returns the outlooks of those groups that are suspended, or whose drain time is known.
+pub(super) fn outlooks(
+    admin: &Admin,
+    broker: &Broker,
+    visible: &Visibility,
+    rows: &[GroupRow],
+) -> BTreeMap<String, GroupOutlook> {
+    let suspensions = rows.chunks(GROUPS_PORTION * 4).flat_map(|portion| {
+        broker.with(|core| {
+            let groups = core.node().groups();
+            Vec::from_iter(portion.iter().map(|row| groups.brakes(&row.group).is_suspended))
+        })
+    });
+    let outlooks = rows.iter().zip(suspensions).map(|(row, suspended)| {
+        let is_stopped = suspended || row.members == 0 || row.stalled_ms.is_some();
+        let samples = || admin.monitor().recent_lag(&row.group, visible);
+        let drain = (row.unread > 0).then(|| drain::forecast(&samples(), is_stopped));
+        let outlook = GroupOutlook {
+            suspended,
+            drain: drain.flatten(),
+        };
+        (row.group.clone(), outlook)
+    });
+    outlooks
+        .filter(|(_, outlook)| *outlook != GroupOutlook::default())
+        .collect()
 }
 
 fn sum(rates: &HashMap<String, f64>) -> Option<f64> {

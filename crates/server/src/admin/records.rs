@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 
+use anabranch_advice::Fetched;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
@@ -10,11 +11,13 @@ use anabranch_core::log::AbortedRanges;
 use anabranch_core::node::Node;
 use anabranch_core::ordering::SlotScheme;
 use anabranch_engine::slices::SourceError;
-use anabranch_wire::batch::{DecompressLimits, Record, RecordSet, records};
+use anabranch_wire::batch::{BatchHeader, DecompressLimits, Record, RecordSet, records};
+use anabranch_wire::msg::fetch::AbortedTransaction;
 use axum::Json;
 use axum::extract::{ConnectInfo, FromRequestParts, Path, Query, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use bytes::Bytes;
 use serde::Deserialize;
 
 use super::guard::is_local;
@@ -83,6 +86,31 @@ impl LogReader {
         })
     }
 
+    /// Reads about `bytes` of stable batches from an offset on, as a Fetch with `read_committed` does. May block.
+    pub(super) fn fetch(&self, broker: &Broker, from: Offset, bytes: usize) -> Result<Fetched, SourceError> {
+        let mut fetched = Fetched::default();
+        for (header, mut batch) in read_batches(broker, self.log, from..self.last_stable, bytes)? {
+            if self.take_abort(broker, &header, &mut batch) {
+                fetched.aborted.push(AbortedTransaction {
+                    producer_id: header.producer_id,
+                    first_offset: header.base_offset,
+                });
+            }
+            fetched.batches.extend_from_slice(&batch);
+        }
+        Ok(fetched)
+    }
+
+    /// Returns whether a batch was aborted, and removes the back end's mark of that.
+    fn take_abort(&self, broker: &Broker, header: &BatchHeader, batch: &mut Bytes) -> bool {
+        match broker.backend.take_aborted(std::slice::from_mut(batch)) {
+            Some(aborted) => !aborted.is_empty(),
+            None => {
+                header.is_transactional() && self.aborted.is_aborted(header.producer_id, header.base_offset)
+            }
+        }
+    }
+
     /// Visits the records of one read of about `bytes` until `visit` breaks. Otherwise returns the offset at which
     /// to continue, which is `from` if nothing can be decoded there. May block.
     pub(super) fn visit<T>(
@@ -100,13 +128,7 @@ impl LogReader {
         let batches = read_batches(broker, self.log, from..end, bytes)?;
         let (mut next, mut decoded) = (if batches.is_empty() { end } else { from }, 0);
         for (header, mut batch) in batches {
-            let is_aborted = match broker.backend.take_aborted(std::slice::from_mut(&mut batch)) {
-                Some(aborted) => !aborted.is_empty(),
-                None => {
-                    header.is_transactional()
-                        && self.aborted.is_aborted(header.producer_id, header.base_offset)
-                }
-            };
+            let is_aborted = self.take_abort(broker, &header, &mut batch);
             let Ok(set) = &records(&batch, &DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX)) else {
                 break;
             };

@@ -69,6 +69,7 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}/history", get(history::history)),
         ("/api/v1/groups/{group}/owners", get(history::owners::owners)),
         ("/api/v1/groups/{group}/ordering", get(super::ordering::ordering)),
+        ("/api/v1/groups/{group}/signs", get(super::signs::signs)),
         ("/api/v1/topics/{topic}/record", get(records::record)),
         ("/api/v1/topics/{topic}", get(topics::topic)),
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),
@@ -286,12 +287,9 @@ async fn overview(
         let rows_max = limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
         Arc::new(admin.overview_of(&broker, &visible, &contains.unwrap_or_default(), rows_max))
     };
-    Json(
-        &*origin
-            .overview(&broker, own, &query.unwrap_or_default(), limit)
-            .await,
-    )
-    .into_response()
+    let own = admin.with_outlooks(&broker, &visible, &own);
+    let query = query.unwrap_or_default();
+    Json(origin.overview(&broker, own, &query, limit).await).into_response()
 }
 
 async fn counters(Live(broker): Live) -> Response {

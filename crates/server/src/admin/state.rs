@@ -13,6 +13,8 @@ use super::guard::Guard;
 use super::health::KeySamples;
 use super::model::{BrokerInfo, Group, Overview};
 use super::monitor::Monitor;
+use super::order_watch::OrderWatch;
+use super::outlook::OverviewWithOutlooks;
 use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
@@ -51,6 +53,7 @@ struct Inner {
     sessions: Sessions,
     registry: Option<Arc<Registry>>,
     monitor: Monitor,
+    order_watch: OrderWatch,
     unread: UnreadCounts,
     key_samples: KeySamples,
 }
@@ -73,6 +76,7 @@ impl Admin {
             failed_logins: LogLimit::default(),
             sessions: Sessions::default(),
             monitor: Monitor::default(),
+            order_watch: OrderWatch::default(),
             unread: UnreadCounts::default(),
             key_samples: KeySamples::default(),
             streams: Arc::new(Semaphore::new(ADMIN_STREAMS_MAX)),
@@ -103,6 +107,10 @@ impl Admin {
 
     pub(super) fn monitor(&self) -> &Monitor {
         &self.0.monitor
+    }
+
+    pub(super) fn order_watch(&self) -> &OrderWatch {
+        &self.0.order_watch
     }
 
     pub(super) fn unread(&self) -> &UnreadCounts {
@@ -154,6 +162,19 @@ impl Admin {
                 rows_max,
             },
         )
+    }
+
+    /// Adds the suspensions and drain times of its groups to this broker's overview.
+    pub(super) fn with_outlooks(
+        &self,
+        broker: &Broker,
+        visible: &Visibility,
+        overview: &Overview,
+    ) -> OverviewWithOutlooks {
+        OverviewWithOutlooks {
+            group_outlooks: overview::outlooks(self, broker, visible, &overview.groups),
+            overview: overview.clone(),
+        }
     }
 
     /// A view of a group that is still fresh.

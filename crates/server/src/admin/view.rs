@@ -47,7 +47,7 @@ pub(super) fn group(
             group: group.to_owned(),
             state: described.state.to_owned(),
             protocol: if is_consumer { "consumer" } else { "classic" }.to_owned(),
-            elastic: elastic(core, group, &snapshot),
+            elastic: elastic(core, monitor, group, &snapshot),
             members: members(core, monitor, group, &snapshot, now),
             partitions: partitions(core, wish, &snapshot, now, banded),
         })
@@ -64,7 +64,7 @@ pub(super) fn mode_name(mode: elastic::Mode) -> &'static str {
 }
 
 /// A group may be divided if one of its topics may; else the reason is that of the first.
-fn elastic(core: &Core, group: &str, snapshot: &Snapshot) -> Elastic {
+fn elastic(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot) -> Elastic {
     let topics = core.node().partitions();
     let first = snapshot.topics.keys().next().copied();
     // Without a topic it is what the group and the broker say, as it would be for a topic that says nothing.
@@ -83,7 +83,9 @@ fn elastic(core: &Core, group: &str, snapshot: &Snapshot) -> Elastic {
         reason,
         paused: state.is_some_and(|state| state.paused),
         never_split: state.and_then(|state| state.never_split.clone()),
-        gain: snapshot.gain().map(Into::into),
+        gain: snapshot
+            .gain()
+            .map(|gain| super::gain::describe(gain, &monitor.recent_lag(group, &Visibility::All))),
     }
 }
 

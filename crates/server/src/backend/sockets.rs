@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use crate::admin::guard::{Guard, parse_token};
 use crate::admin::model::BrokerInfo;
 use crate::admin::state::Admin;
-use crate::admin::{history, monitor};
+use crate::admin::{history, monitor, order_watch};
 use crate::api::dispatch::Dispatch;
 use crate::broker::Broker;
 use crate::broker::background::until_drained;
@@ -122,6 +122,10 @@ impl Sockets {
         tasks.push(until_drained(
             broker,
             history::stalls::run(admin.clone(), Arc::clone(broker)),
+        ));
+        tasks.push(until_drained(
+            broker,
+            order_watch::run(admin.clone(), Arc::clone(broker)),
         ));
         if let Some((socket, tls)) = self.http_listener() {
             tasks.push(until_drained(

@@ -25,8 +25,11 @@ mod dead_letters;
 mod elastic;
 mod groups;
 mod insight;
+mod limits;
 mod lock;
 mod losses;
+mod ordering;
+mod own_names;
 mod process;
 mod reference;
 mod retention;
@@ -66,7 +69,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 15] = [
+const ROWS: [&[Row]; 18] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -75,7 +78,10 @@ const ROWS: [&[Row]; 15] = [
     compaction::ROWS,
     topics::ROWS,
     groups::ROWS,
+    own_names::ROWS,
+    limits::ROWS,
     elastic::ROWS,
+    ordering::ROWS,
     share_groups::ROWS,
     dead_letters::ROWS,
     losses::ROWS,
@@ -166,10 +172,13 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));
+    families.extend(limits::families(scrape));
+    families.extend(ordering::families(broker));
     families.extend(share_groups::families(broker));
     families.extend(dead_letters::families(broker));
     families.extend(losses::families(broker));
     families.extend(retention::families(broker, scrape, outlook));
     families.extend_from_slice(&scrape.transactions);
+    own_names::apply(broker, &mut families);
     families
 }

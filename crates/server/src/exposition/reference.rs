@@ -8,7 +8,8 @@ const INTRODUCTION: &str = "\
 <!-- Made by `anabranch config metrics`; a test holds this page against the table of metrics. -->
 
 `http://127.0.0.1:9099/metrics` (`--http` sets the address) has them for Prometheus, in its text format or in
-OpenMetrics, as the scraper asks. Names that begin with `kafka_` are those of `kafka_exporter` and mean the same.
+OpenMetrics, as the scraper asks. Names that begin with `kafka_` are those of `kafka_exporter` and mean the same;
+`metrics.kafka.series.enable=false` leaves them out.
 A lag is of the same moment as its committed offset: it is never negative, and a split does not change it. Beyond some
 hundreds of partitions and offsets, a scrape reads the groups first and the ends of the partitions a little later.
 Counters begin at 0 with the process. Keys of records are never in a label.
@@ -24,7 +25,10 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Compaction",
     "Topics",
     "Groups",
+    "Topics and groups under names of our own",
+    "Limits of groups",
     "Elastic groups",
+    "Ordering keys",
     "Share groups",
     "Dead letters of consumer groups",
     "Lost records",

@@ -156,11 +156,16 @@ impl Member {
     }
 
     pub async fn commit(&mut self, committed_offset: i64) {
-        let request = OffsetCommitRequest {
+        self.commit_in("t", committed_offset).await;
+    }
+
+    pub async fn commit_in(&mut self, topic: &str, committed_offset: i64) {
+        let mut request = OffsetCommitRequest {
             generation_id_or_member_epoch: self.joined.generation_id,
             member_id: self.joined.member_id.clone(),
             ..request::commit("g", 0, committed_offset)
         };
+        topic.clone_into(&mut request.topics[0].name);
         let answer = self.client.call(7, &request).await;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }

@@ -218,3 +218,26 @@ async fn a_limit_that_is_reached_is_counted() {
     assert_eq!(client.produce("t", 0, batch(&["a"])).await.error_code, 10);
     assert!(scrape(&server).await[key] > before);
 }
+
+#[tokio::test]
+async fn the_series_of_the_exporter_can_be_left_out() {
+    let server = TestServer::with(|config| {
+        http_too(config);
+        config
+            .broker
+            .insert("metrics.kafka.series.enable".to_owned(), "false".to_owned());
+    })
+    .await;
+    let mut client = server.client().await;
+    client.create_topic("t", 2, &[]).await;
+    assert_eq!(client.produce("t", 1, batch(&["a", "b"])).await.error_code, 0);
+    let page = http_get(server.http(), "/metrics").await;
+    assert!(
+        !page.contains("\nkafka_") && !page.contains("# TYPE kafka_"),
+        "{page}"
+    );
+    assert!(
+        page.contains("\nanabranch_topic_end_offsets{topic=\"t\"} 2\n"),
+        "{page}"
+    );
+}

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::common::group::*;
 use crate::common::*;
-use crate::upstream;
+use crate::{divided, upstream};
 
 async fn get(http: SocketAddr, route: &str) -> Value {
     serde_json::from_str(parts(&http_get(http, &format!("/api/v1/groups/g/{route}")).await).1).unwrap()
@@ -46,6 +46,18 @@ async fn check(server: &impl Endpoint, http: SocketAddr) {
     let route = "ordering?topic=t&partition=0&offset=200";
     assert_eq!(get(http, route).await["record"]["value"]["text"], "7");
 
+    let signs = get(http, "signs").await;
+    let first = signs["signs"][0].as_str().unwrap();
+    assert!(
+        first.contains("missing in 200 of 1,100") && signs["passes_strict"] == false,
+        "{signs}"
+    );
+    let rejected = get(http, "signs?order_by=header:id").await;
+    assert!(
+        rejected["rejection"].to_string().contains("They have value:/id"),
+        "{rejected}"
+    );
+
     order_by(&mut client, "value:/typo").await;
     let health = get(http, "health").await;
     assert_eq!(health["records_without_ordering_key"], 1_000);
@@ -54,6 +66,91 @@ async fn check(server: &impl Endpoint, http: SocketAddr) {
         get(http, route).await["record"]["text"],
         "The record lacks its ordering key (value:/typo: there is no such field)."
     );
+}
+
+/// Returns the texts of the history's entries about order.
+async fn order_entries(http: SocketAddr) -> Vec<String> {
+    let history = get(http, "history").await;
+    let entries = history["entries"].as_array().unwrap().iter();
+    let of_order = entries.filter(|entry| entry["kind"] == "order");
+    of_order.map(|entry| entry["text"].to_string()).collect()
+}
+
+/// Splits records of which every hundredth lacks the ordering key. Then the group begins to read a topic whose
+/// `id` is that of the event, and one without keys or an ordering key.
+async fn check_later(server: &impl Endpoint, http: SocketAddr) {
+    let mut client = Client::connect(server.endpoint()).await;
+    for (topic, records) in [("t", divided::RECORDS), ("events", 600), ("keyless", 600)] {
+        client.create_topic(topic, 1, &[]).await;
+        let mut batch = BatchBuilder::new();
+        for number in 0..records {
+            let key = (topic == "events").then(|| (number % 50).to_string());
+            let value = match topic {
+                "t" if number % 100 == 0 => "{}".to_owned(),
+                "t" => format!(r#"{{"id":{}}}"#, number % 500),
+                _ => format!(r#"{{"id":{number}}}"#),
+            };
+            batch.append(0, key.as_deref().map(str::as_bytes), Some(value.as_bytes()), &[]);
+        }
+        assert_eq!(
+            client.produce(topic, 0, batch.finish().unwrap()).await.error_code,
+            0
+        );
+    }
+    order_by(&mut client, "value:/id;keyless=key").await;
+    let mut members = divided::split_backlog(server, LIBRDKAFKA).await;
+    let metric = "anabranch_group_missing_ordering_key_records_total{consumergroup=\"g\",topic=\"t\"} ";
+    let mut missing = 0;
+    for (member, at) in &mut members {
+        let delivered = values(&member.client.fetch("t", 0, at.to_wire(), 20_000).await);
+        missing += delivered.iter().filter(|value| *value == "{}").count();
+    }
+    assert!(missing > 0);
+    assert!(
+        http_get(http, "/metrics")
+            .await
+            .contains(&format!("{metric}{missing}\n"))
+    );
+    let sentence = format!("value:/id was missing in {missing} record");
+    assert!(
+        get(http, "health").await["ordering"]
+            .to_string()
+            .contains(&sentence)
+    );
+    until(async || order_entries(http).await.concat().contains(&sentence)).await;
+    assert_eq!(order_entries(http).await.len(), 1);
+
+    for topic in ["events", "keyless"] {
+        client.fetch(topic, 0, 0, 0).await;
+        members[0].0.commit_in(topic, 0).await;
+    }
+    let parts = [
+        "opic events was subscribed after elastic.order.by was set",
+        "separates the records of 50 record keys in the sample of events",
+        "the ordering key key is missing in 600 of 600 sampled records of keyless",
+    ];
+    until(async || order_entries(http).await.concat().contains(parts[2])).await;
+    let explained = get(http, "health").await["ordering"].to_string();
+    let entries = order_entries(http).await.concat();
+    for part in parts {
+        assert!(
+            explained.contains(part) && entries.contains(part),
+            "{part}: {explained}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn missing_keys_and_later_topics_leave_a_trace() {
+    let server = TestServer::with_http().await;
+    check_later(&server, server.http()).await;
+}
+
+#[tokio::test]
+async fn missing_keys_and_later_topics_leave_a_trace_on_a_node() {
+    let kafka = upstream::kafka().await;
+    let node = upstream::node(&kafka).await;
+    check_later(&node, node.http_address().unwrap()).await;
 }
 
 #[tokio::test]
@@ -75,6 +172,11 @@ async fn hot_values_and_missing_fields_are_reported() {
     .await;
     assert!(
         page.contains("\"holds\":true") && !page.contains("\"record\""),
+        "{page}"
+    );
+    let page = http_with(http, "GET /api/v1/groups/g/signs", remote, "").await;
+    assert!(
+        page.contains("you may not read it") && !page.contains("sampled"),
         "{page}"
     );
 }

@@ -4,6 +4,7 @@ use anabranch_core::group::elastic::Limiter;
 
 use super::plural;
 use crate::admin::model::{GroupBrakes, Health};
+use crate::admin::monitor::drain;
 
 /// The most members that a sentence names.
 const NAMED_MAX: usize = 4;
@@ -45,6 +46,7 @@ fn describe_suspension(health: &mut Health, brakes: &GroupBrakes) {
     let group = &health.group;
     health.stalls.clear();
     health.bottleneck = None;
+    health.drain = drain::forecast(&[], true).filter(|_| health.unread > 0);
     if brakes.stopped {
         "suspended".clone_into(&mut health.condition);
         health.summary = format!("Group {group} is suspended, with {unread}.");

@@ -7,6 +7,8 @@ use anabranch_core::group::elastic::Limiter;
 use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
 use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
+use crate::admin::monitor::drain;
+use crate::admin::outlook::Drain;
 
 /// Stalls in a response.
 const STALLS_MAX: usize = 20;
@@ -152,6 +154,7 @@ impl Facts {
             ),
         };
         Health {
+            drain: self.drain(),
             condition: diagnosis.condition.to_owned(),
             summary: format!("Group {} {}{elsewhere}.", self.group, diagnosis.predicate),
             action: diagnosis.action.map(str::to_owned),
@@ -161,6 +164,12 @@ impl Facts {
             hot_keys: self.hot_keys,
             ..Health::default()
         }
+    }
+
+    fn drain(&self) -> Option<Drain> {
+        let is_stopped =
+            self.client_ids.is_empty() || self.stalls.iter().any(|stall| !stall.commits_elsewhere);
+        drain::forecast(&self.samples, is_stopped).filter(|_| self.unread > 0)
     }
 
     /// Diagnoses a group that does not advance, or not everywhere.
@@ -312,6 +321,12 @@ impl Facts {
                 None,
             );
         }
+        let drain = self.drain().map(|drain| drain.empty_in_ms);
+        let outlook = match drain {
+            Some(Some(ms)) => format!(", and will have caught up in about {}", duration(ms)),
+            Some(None) => ", and is not catching up".to_owned(),
+            None => String::new(),
+        };
         // A key limits the group if it has clearly more than one member's part.
         let parts = self.client_ids.len().max(2) as f64;
         if let Some(hot) = self
@@ -321,11 +336,15 @@ impl Facts {
         {
             return found(
                 "hot-key",
-                format!("is limited by a hot key: {}", hot.text),
+                format!(
+                    "is limited by a hot key: {}{}",
+                    hot.text,
+                    outlook.replacen(", and", "; the group", 1)
+                ),
                 hot_key_action(hot),
             );
         }
-        match self.growth() {
+        match self.growth().filter(|_| drain.flatten().is_none()) {
             Some((records, ms)) => found(
                 "falling-behind",
                 format!(
@@ -337,7 +356,10 @@ impl Facts {
             ),
             None => found(
                 "backlog",
-                format!("has a backlog of {unread}{work}"),
+                format!(
+                    "has a backlog of {unread}{}",
+                    if drain.is_some() { outlook } else { work }
+                ),
                 self.speed_up(),
             ),
         }

@@ -25,7 +25,7 @@ use axum::{Extension, Json};
 use super::durably::unavailable;
 use super::messages::read_off_worker;
 use super::model::{Health, LagHistory, Stall};
-use super::monitor::STALL_MS_MIN;
+use super::monitor::{STALL_MS_MIN, drain};
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
@@ -86,7 +86,10 @@ pub(super) async fn take(
     group: String,
 ) -> Result<Health, Rejection> {
     if let Some(view) = broker.share_view(&group) {
+        let is_stopped = view.members == 0;
         let mut health = share_groups::examine(&broker, &visible, sees_records, view).await;
+        let samples = admin.monitor().recent_lag(&group, &visible);
+        health.drain = drain::forecast(&samples, is_stopped).filter(|_| health.unread > 0);
         ordering::describe(&mut health, &broker, &visible).await;
         return Ok(health);
     }
@@ -117,6 +120,7 @@ pub(super) async fn take(
     let passed = custody.as_ref().filter(|custody| custody.state == "passed");
     facts.direct_members = passed.map_or(0, |custody| custody.direct_members as u64);
     facts.samples = admin.monitor().lag(&group, &visible);
+    let findings = admin.order_watch().sentences(&group, &visible);
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
         fullest.sort_by_cached_key(|one| {
             let view = snapshot
@@ -150,6 +154,7 @@ pub(super) async fn take(
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
     ordering::describe(&mut health, &broker, &visible).await;
+    health.ordering.extend(findings);
     bottleneck::describe(&mut health, &broker, &visible, limiter);
     if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
         health.summary = format!("{} {wait}", health.summary);

@@ -13,8 +13,8 @@ use anabranch_wire::slot::SlotRule;
 use super::diagnosis::{key_words, plural};
 use crate::admin::model::{Health, HotKey, Ordering};
 use crate::admin::visibility::Visibility;
-use crate::admin::{groups, ordering};
-use crate::broker::{Broker, progress};
+use crate::admin::{groups, order_watch, ordering};
+use crate::broker::{Broker, Core, progress};
 
 /// Partitions in which the records without their ordering key are counted.
 const COUNTED_MAX: usize = 16;
@@ -26,10 +26,27 @@ pub(super) async fn describe(health: &mut Health, broker: &Arc<Broker>, visible:
         health.ordering.push(state.text.clone());
     }
     broker.with(|core| add_warnings(health, core.node(), visible, &state));
+    broker.with(|core| add_delivered(health, core, &state));
     // A former split would be counted by its own ordering key.
     if state.holds && !state.topics.is_empty() {
         add_missing(health, broker, &state).await;
     }
+}
+
+/// Adds the records that slices have delivered without the present ordering key, which no backlog shows any more.
+fn add_delivered(health: &mut Health, core: &Core, state: &Ordering) {
+    let sentences = state.topics.iter().filter_map(|entry| {
+        let topic = core.node().topic_by_name(&entry.topic)?;
+        let missing = core.engine.split_topics().missing(&health.group, topic.id)?;
+        (missing.key.as_str() == entry.order_by).then(|| {
+            format!(
+                "Since this process began to serve the group, {}.",
+                order_watch::missing_text(&entry.topic, missing)
+            )
+        })
+    });
+    let sentences = Vec::from_iter(sentences.take(COUNTED_MAX));
+    health.ordering.extend(sentences);
 }
 
 fn add_warnings(health: &mut Health, node: &Node, visible: &Visibility, state: &Ordering) {

@@ -63,6 +63,7 @@ pub(super) async fn examine(
     let unread: u64 = group.partitions.iter().map(|(_, one)| one.lag).sum();
     let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
     Health {
+        drain: None,
         lost_records: 0,
         retention_warning: None,
         custody: None,

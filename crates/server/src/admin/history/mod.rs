@@ -17,11 +17,11 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use serde::Deserialize;
 
-use super::decisions;
 use super::messages::read_off_worker;
 use super::model::{Decision, GroupHistory, HistoryEntry, Verdict};
 use super::routes::{Live, Rejection, refused};
 use super::visibility::{Visibility, replace_topics};
+use super::{decisions, order_watch};
 use crate::broker::Broker;
 
 /// Which entries are asked for.
@@ -103,7 +103,7 @@ fn list(
 fn of_event(event: Event) -> HistoryEntry {
     HistoryEntry {
         time_ms: event.at_ms,
-        kind: event.kind.code().to_owned(),
+        kind: order_watch::kind_of(&event).to_owned(),
         text: event.sentence(),
         member: Some(event.member).filter(|id| !id.is_empty()),
         topic: Some(event.topic).filter(|name| !name.is_empty()),

@@ -10,6 +10,14 @@ use serde::{Deserialize, Serialize};
 pub struct Enable {
     /// What the application needs of a partition: `key` for the order of each key, or `none`.
     pub order: String,
+    /// The ordering keys, as in `elastic.order.by`; empty to remove them. If absent, they stay under `key`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order_by: Option<String>,
+    /// The most members that share a partition: 1 to 4,096. If absent, that limit stays.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slices_max: Option<u64>,
 }
 
 /// Turns splitting off for a group, so that a node gives it back to Kafka.

@@ -11,13 +11,13 @@ pub struct Gain {
     pub idle_members: u32,
     /// Uncommitted records of those topics.
     pub records: u64,
-    /// Milliseconds that they take as they are assigned now; `None` until a rate is measured.
+    /// Milliseconds that they take as they are assigned now, without new records; `None` until a rate is measured.
     pub unsplit_ms: Option<u64>,
     /// Milliseconds that they would take split, if keys spread evenly; `None` until a rate is measured.
     pub split_ms: Option<u64>,
     /// Why the group would not be split with the mode on either; `None` if it would be.
     pub obstacle: Option<String>,
-    /// All of this as a sentence.
+    /// All of this as a sentence, whose times allow for new records once the group's lag has been measured.
     pub text: String,
 }
 

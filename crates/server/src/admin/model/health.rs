@@ -23,6 +23,10 @@ pub struct Health {
     pub bottleneck: Option<String>,
     /// Records that are not yet processed.
     pub unread: u64,
+    /// When the lag will be gone; absent without a backlog, and until that is measured.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<crate::admin::outlook::Drain>,
     /// An estimate of the records of split partitions that deletions have cost the group since this process began to serve it.
     #[serde(default)]
     pub lost_records: u64,
@@ -33,7 +37,8 @@ pub struct Health {
     pub stalls: Vec<Stall>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.
     pub hot_keys: Vec<HotKey>,
-    /// Sentences on the order that the group keeps: its ordering keys, records that lack them, and a pending change.
+    /// Sentences on the order that the group keeps: its ordering keys, records that lack them, signs in topics that
+    /// were split or subscribed later, and a pending change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ordering: Vec<String>,
     /// An estimate of the records after the committed offsets that lack their ordering key, in the 16 partitions with

@@ -25,7 +25,7 @@ pub struct HistoryEntry {
     /// When, in milliseconds since 1970.
     pub time_ms: i64,
     /// `join`, `leave`, `timeout`, `assign`, `revoke`, `resume`, `stall`, `skip`, `reset`, `loss`, `takeover`, `release`,
-    /// `pause`, `decision` or `refusal`.
+    /// `pause`, `order`, `decision` or `refusal`.
     pub kind: String,
     /// Id of the member that joins, leaves, gets or gives up something, or is stalled.
     pub member: Option<String>,

@@ -111,6 +111,11 @@ impl History {
 
     /// Returns the samples of a group, summed over the topics that are `shown`.
     pub(super) fn of(&self, group: &str, shown: impl Fn(&str) -> bool) -> Vec<LagSample> {
+        self.latest(group, SAMPLES_MAX, shown)
+    }
+
+    /// Returns the last `count` samples of [`Self::of`].
+    pub(super) fn latest(&self, group: &str, count: usize, shown: impl Fn(&str) -> bool) -> Vec<LagSample> {
         let Some(group) = self.groups.get(group) else {
             return Vec::new();
         };
@@ -119,6 +124,7 @@ impl History {
         let mut holders_before = (group.first_round > self.oldest_round()).then_some(0);
         let rounds = (self.oldest_round()..).zip(self.times_ms.iter().copied());
         let samples = rounds
+            .skip(self.times_ms.len().saturating_sub(count))
             .filter(|(round, _)| *round >= group.first_round)
             .map(|(round, time_ms)| {
                 let mut sample = LagSample {

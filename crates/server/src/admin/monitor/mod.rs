@@ -1,6 +1,7 @@
 //! Samples all groups in the background, so that the first look during an incident already has their past: the lag of
 //! the last hour (`history`), and for how long positions have not moved (`stalls`). It changes nothing in a group.
 
+pub(super) mod drain;
 mod history;
 mod share_demand;
 mod share_groups;
@@ -126,6 +127,11 @@ impl Monitor {
 
     pub(super) fn lag(&self, group: &str, visible: &Visibility) -> Vec<LagSample> {
         lock(&self.history).of(group, |topic| visible.topic(topic))
+    }
+
+    /// Returns the samples that a [`drain::forecast`] looks at.
+    pub(super) fn recent_lag(&self, group: &str, visible: &Visibility) -> Vec<LagSample> {
+        lock(&self.history).latest(group, drain::SAMPLES_MAX, |topic| visible.topic(topic))
     }
 
     pub(super) fn split_groups(&self, most: usize) -> Vec<String> {

@@ -26,7 +26,7 @@ fn is_served(method: &Method, route: &str) -> bool {
             "groups",
             _,
             "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
-            | "ordering" | "brakes",
+            | "ordering" | "signs" | "brakes",
         ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }

@@ -42,6 +42,7 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/groups/{group}/history", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/owners", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/ordering", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/signs", &[(Group, Describe)]),
     ("GET", "/api/v1/topics/{topic}/record", &[(Topic, Read)]),
     ("GET", "/api/v1/topics/{topic}", &[(Topic, Describe)]),
     ("GET", "/api/v1/topics/{topic}/queues", &[(Topic, Describe)]),

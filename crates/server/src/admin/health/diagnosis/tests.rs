@@ -94,6 +94,24 @@ fn a_burst_is_no_trend_and_a_frequent_key_is_no_limit() {
     check("backlog", "about 3 min", |facts| {
         facts.samples = samples([0, 9_500, 9_000]);
     });
+    let measured = |lags: [u64; 4]| {
+        let sample = |(number, lag): (i64, u64)| LagSample {
+            time_ms: number * 5_000,
+            lag,
+            ..LagSample::default()
+        };
+        Vec::from_iter((0..).zip(lags).map(sample))
+    };
+    check(
+        "backlog",
+        "records, and will have caught up in about 15 min.",
+        |facts| {
+            facts.samples = measured([9_160, 9_110, 9_060, 9_010]);
+        },
+    );
+    check("backlog", "records, and is not catching up.", |facts| {
+        facts.samples = measured([9_000, 9_100, 8_990, 9_000]);
+    });
     let hot = |unread| {
         vec![HotKey {
             unread,

@@ -1,0 +1,38 @@
+//! The documents that say when a group will have caught up.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::model::Overview;
+
+/// When a group's lag will be gone, by how it has changed in the last minute. Records that arrive count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Drain {
+    /// Milliseconds until then; `None` if the group is not catching up.
+    pub empty_in_ms: Option<u64>,
+}
+
+/// What an overview says of a group beside its row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct GroupOutlook {
+    /// Whether an operator has suspended the group. Its `state` remains Kafka's.
+    pub suspended: bool,
+    /// When its lag will be gone; absent without a backlog, and until that is measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
+}
+
+/// The broker with its topics and groups. Each row is from one moment.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Overview"))]
+pub struct OverviewWithOutlooks {
+    /// All but the outlooks.
+    #[serde(flatten)]
+    pub overview: Overview,
+    /// By group id: the groups that are suspended, or whose drain time is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub group_outlooks: BTreeMap<String, GroupOutlook>,
+}
