@@ -29,7 +29,7 @@ export function statusText({ group, elastic, partitions = [] }) {
   const sentences = [];
   const state = partitions.some((one) => one.form === "divided") ? "Not split any further" : "Not split";
   if (reason && !(mark && reason.includes(mark))) sentences.push(`${state}: ${reason}.`);
-  if (mark) sentences.push(`The broker has marked it as not to be split: ${mark}. Resume, or "anabranch group resume ${group}", clears the mark.`);
+  if (mark) sentences.push(`The broker has marked it as not to be split: ${mark}. Resume splits, or "anabranch group resume ${group}", clears the mark.`);
   if (gain) sentences.push(`What splitting would gain now: ${gain.text}.`);
   return sentences.join(" ");
 }

@@ -16,8 +16,10 @@ function failed(error) {
 /** Tells the planner to leave a group alone, or to go on. */
 export async function setPaused(app, group, paused) {
   try {
-    await post(["groups", group, paused ? "pause" : "resume"], {}, askToken);
-    toast(paused ? `Paused the planner for ${group}.` : `Resumed the planner for ${group}.`);
+    const { suspended } = await post(["groups", group, paused ? "pause" : "resume"], {}, askToken);
+    const done = paused ? `Paused the planner for ${group}.` : `Resumed the planner for ${group}.`;
+    if (suspended) toast(`${done} The group is still suspended: Continue lets it work again.`);
+    else toast(paused ? `${done} Its members keep consuming: Suspend stops them.` : done);
     app.refresh();
   } catch (error) {
     toast(error.message, "bad");

@@ -215,7 +215,7 @@ function actions(app, name, owners) {
   release.hidden = true;
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
-  const pause = button("Pause", () => setPaused(app, name, !canResume(group.elastic)));
+  const pause = button("Pause splits", () => setPaused(app, name, !canResume(group.elastic)));
   const reset = button("Reset offsets…", () => resetDialog(app, name));
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
@@ -236,7 +236,7 @@ function actions(app, name, owners) {
       reset.disabled = members > 0 && !brakes?.stopped;
       attribute(reset, "title", reset.disabled ? "Suspend the group, or stop its members first" : null);
       if (!now) return;
-      put(pause, canResume(now.elastic) ? "Resume" : "Pause");
+      put(pause, canResume(now.elastic) ? "Resume splits" : "Pause splits");
       attribute(pause, "title", canResume(now.elastic) ? "Resume the planner for this group" : "Pause the planner: no splits or merges. Members keep consuming; Suspend stops them");
     },
   };

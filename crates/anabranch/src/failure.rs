@@ -32,6 +32,8 @@ pub(crate) struct Failure {
     pub(crate) hint: Option<String>,
     /// The reader of the output went away (`| head`): nothing to report.
     pub(crate) quiet: bool,
+    /// The broker is down or unavailable, so the same request may succeed later.
+    pub(crate) is_transient: bool,
 }
 
 impl Failure {
@@ -41,6 +43,7 @@ impl Failure {
             message: message.into(),
             hint: None,
             quiet: false,
+            is_transient: exit == Exit::Unreachable,
         }
     }
 

@@ -21,6 +21,7 @@ mod shares;
 mod signs;
 mod status;
 mod uncommitted;
+mod waiting;
 
 use anabranch_wire::ErrorCode;
 use clap::Subcommand;
@@ -104,7 +105,7 @@ enum GroupCommand {
     Suspend(brakes::SuspendArgs),
     /// Let a suspended group work again.
     Continue(elastic::GroupArgs),
-    /// Stop automatic splits and merges of a group until it is resumed. Members keep consuming; `group suspend` stops them.
+    /// Stop automatic splits and merges of a group until it is resumed. Members keep consuming; `group suspend` stops them. A split that has to end still ends.
     Pause(elastic::GroupArgs),
     /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split. `group continue` ends a suspension.
     Resume(elastic::GroupArgs),
@@ -218,7 +219,8 @@ fn delete(admin: &Admin, groups: &[String], format: Format) -> Outcome {
                 error: None,
             }),
             Err(error) => {
-                let failure = group_failure(&error, &group, "delete");
+                let failure = brakes::locked_failure(admin, &group, &error)
+                    .unwrap_or_else(|| group_failure(&error, &group, "delete"));
                 rows.push(Done {
                     group,
                     result: "failed",

@@ -157,6 +157,7 @@ impl Coordinator {
 
     fn recover_subscriptions(&mut self, step: &mut Step<'_>, group: &str) {
         self.inner.refresh_mirror(step, group);
+        self.inner.recover_reset_fences(step.topics, group);
         let subscriptions = self.inner.subscriptions(step.topics, group).unwrap_or_default();
         let (model, elastic) = self.inner.parts_mut();
         elastic

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{
-    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, QueueWish, Queues,
-    Refusal, Skip,
+    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, PlannerSwitch, QueueWish,
+    Queues, Refusal, Skip,
 };
 use anabranch_server::admin::outlook::OverviewWithOutlooks;
 use serde::Serialize;
@@ -295,7 +295,7 @@ impl AdminApi {
     }
 
     /// Tells the planner to leave a group alone, or not to: `verb` is `pause` or `resume`.
-    pub(crate) fn switch(&self, group: &str, verb: &str) -> Outcome<Decisions> {
+    pub(crate) fn switch(&self, group: &str, verb: &str) -> Outcome<PlannerSwitch> {
         let nothing = serde_json::Map::new();
         self.post(&format!("groups/{}/{verb}", escape(group)), &nothing)
     }
@@ -380,7 +380,10 @@ impl AdminApi {
         } else if status.as_u16() == 401 {
             Err(Failure::failed(error.message).hint(LOGIN_HINT))
         } else {
-            Err(Failure::failed(error.message))
+            Err(Failure {
+                is_transient: status == StatusCode::SERVICE_UNAVAILABLE,
+                ..Failure::failed(error.message)
+            })
         }
     }
 

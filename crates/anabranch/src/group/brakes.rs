@@ -4,13 +4,16 @@ use std::time::{Duration, Instant};
 
 use anabranch_core::group::Brakes;
 use anabranch_server::admin::model::{GroupBrakes, GroupLimits, NewLimit};
+use anabranch_wire::ErrorCode;
 
-use crate::client::{AdminApi, AdminUrl, ConfigChange, ConfigOwner};
+use super::waiting::{MAY_BE_STORED, Wait, unless_rejected, with_in_force};
+use crate::client::{Admin, AdminUrl, ApiError, ConfigChange, ConfigOwner};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A request that fails later than this has had a connection.
+const CONNECT_TIME: Duration = Duration::from_secs(5);
 
 /// How often the members that a suspension waits for are named.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,6 +39,9 @@ pub(super) struct LimitArgs {
     /// The most members that share one partition, or `none` for the topic's value. The slices of further members merge.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = |text: &str| new_limit(text, 4_096))]
     slices_max: Option<NewLimit>,
+    /// How long to wait until a node applies the rate limit in full. The limit stays in force afterwards.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = crate::time::parse_duration_ms)]
+    wait: u64,
 }
 
 fn new_limit(text: &str, most: u64) -> Result<NewLimit, String> {
@@ -43,84 +49,169 @@ fn new_limit(text: &str, most: u64) -> Result<NewLimit, String> {
     limit.transpose().map(NewLimit)
 }
 
+/// Returns whether a request has reached a broker that lacks its route.
+fn is_older_release(failure: &Failure) -> bool {
+    failure.exit == Exit::NotFound && failure.message == "not found"
+}
+
+/// Words the failure of a request about brakes.
+fn request_failure(failure: Failure, group: &str) -> Failure {
+    if !is_older_release(&failure) {
+        return unless_rejected(failure);
+    }
+    Failure::not_found(format!("group \"{group}\" is served by an older release, which has no brakes")).hint(
+        "nothing was changed; stop its consumers instead, or upgrade all nodes and run `anabranch cluster finalize`",
+    )
+}
+
 pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Outcome {
-    let mut api = url.open()?;
-    let brakes = match api.brake(&args.group, "suspend", &GroupLimits::default()) {
+    let group = &args.group;
+    let api = url.open()?;
+    let began = Instant::now();
+    let limit = Duration::from_millis(args.wait);
+    let storing = Wait {
+        url,
+        limit,
+        in_force: MAY_BE_STORED,
+        format,
+    };
+    let mut was_reached = false;
+    let response = storing.until(api.clone(), |api, _| {
+        let response = api.clone().brake(group, "suspend", &GroupLimits::default());
+        // A broker that is down from the start fails the command at once.
+        was_reached |= began.elapsed() > CONNECT_TIME
+            || response
+                .as_ref()
+                .is_err_and(|failure| failure.exit != Exit::Unreachable);
+        match response {
+            Err(failure) if failure.is_transient && was_reached => Err(failure),
+            response => Ok(Some(response)),
+        }
+    })?;
+    let stored = match response {
         // A mistyped name must not pass for a group that has stopped.
-        Err(failure) if failure.exit == Exit::NotFound => {
+        Err(failure) if failure.exit == Exit::NotFound && !is_older_release(&failure) => {
             return Err(failure.hint(format!(
                 "`anabranch group list` shows all groups. For one whose members have yet to connect here, set {}=true with `anabranch group config`",
                 Brakes::SUSPENDED
             )));
         }
-        result => result?,
+        result => result.map_err(|failure| request_failure(failure, group))?,
     };
-    print(
-        &await_stop(&api, brakes, Duration::from_millis(args.wait), format)?,
-        format,
-    )
-}
-
-fn await_stop(
-    api: &AdminApi,
-    mut brakes: GroupBrakes,
-    wait: Duration,
-    format: Format,
-) -> Outcome<GroupBrakes> {
-    let began = Instant::now();
-    let mut noted = began;
-    while !brakes.stopped {
-        let group = &brakes.group;
-        if !brakes.suspended {
-            return Err(Failure::failed(format!(
-                "group \"{group}\" was continued before it had stopped"
-            )));
-        }
-        let why = brakes.obstacle.clone().unwrap_or_else(|| {
-            format!(
-                "these members have yet to revoke: {}",
-                brakes.stopping_members.join(", ")
-            )
-        });
-        if began.elapsed() >= wait {
-            return Err(
-                Failure::failed(format!("group \"{group}\" has not stopped yet; {why}")).hint(
-                    "the suspension stays in force; restart members that no longer poll, and run this again",
-                ),
-            );
+    let wait = Wait {
+        limit: limit.saturating_sub(began.elapsed()),
+        in_force: "the suspension stays in force",
+        ..storing
+    };
+    let mut first = Some(stored);
+    let mut noted = Instant::now();
+    let brakes = wait.until(api, |api, is_over| {
+        let brakes = first.take().map_or_else(|| api.brakes(group), Ok)?;
+        if brakes.stopped || !brakes.suspended || is_over {
+            return Ok(Some(brakes));
         }
         if noted.elapsed() >= NOTE_INTERVAL {
-            output::note(&why, format);
+            output::note(&why_not_stopped(&brakes), format);
             noted = Instant::now();
         }
-        std::thread::sleep(POLL_INTERVAL);
-        brakes = api.brakes(group)?;
+        Ok(None)
+    })?;
+    if !brakes.suspended {
+        return Err(Failure::failed(format!(
+            "group \"{group}\" was continued before it had stopped"
+        )));
     }
-    Ok(brakes)
+    if !brakes.stopped {
+        let failure = Failure::failed(format!(
+            "group \"{group}\" has not stopped yet; {}",
+            why_not_stopped(&brakes)
+        ));
+        let failure = failure.hint("restart members that no longer poll, and run this again");
+        return Err(with_in_force(failure, wait.in_force));
+    }
+    print(&brakes, format)
+}
+
+fn why_not_stopped(brakes: &GroupBrakes) -> String {
+    match &brakes.obstacle {
+        Some(why) => why.clone(),
+        None if brakes.stopping_members.is_empty() => "the node has yet to lock it in Kafka".to_owned(),
+        None => format!(
+            "these members have yet to revoke: {}",
+            brakes.stopping_members.join(", ")
+        ),
+    }
 }
 
 pub(super) fn end_suspension(url: &AdminUrl, group: &str, format: Format) -> Outcome {
+    let brakes = url.open()?.brake(group, "continue", &GroupLimits::default());
     print(
-        &url.open()?.brake(group, "continue", &GroupLimits::default())?,
+        &brakes.map_err(|failure| request_failure(failure, group))?,
         format,
     )
 }
 
 pub(super) fn limit(url: &AdminUrl, args: &LimitArgs, format: Format) -> Outcome {
+    let group = &args.group;
     let mut api = url.open()?;
     let mut limits = GroupLimits::default();
     limits.records_per_second = args.records_per_second;
     limits.slices_max = args.slices_max;
     if limits == GroupLimits::default() {
-        return print(&api.brakes(&args.group)?, format);
+        let shown = api.brakes(group).map_err(|failure| {
+            if is_older_release(&failure) {
+                request_failure(failure, group)
+            } else {
+                failure
+            }
+        });
+        return print(&shown?, format);
     }
-    let brakes = match api.brake(&args.group, "limit", &limits) {
+    let stored = match api.brake(group, "limit", &limits) {
         Err(failure) if failure.exit == Exit::NotFound => {
-            limit_in_advance(url, &args.group, &limits, format)?
+            return print(&limit_in_advance(url, group, &limits, failure, format)?, format);
         }
-        result => result?,
+        result => result.map_err(unless_rejected)?,
     };
-    print(&brakes, format)
+    if !stored.limit_pending || limits.records_per_second.is_none() {
+        return print(&stored, format);
+    }
+    let why = stored.obstacle.as_deref().unwrap_or_default();
+    output::note(&format!("the limit is stored; waiting, since {why}"), format);
+    let wait = Wait {
+        url,
+        limit: Duration::from_millis(args.wait),
+        in_force: "the limit stays in force",
+        format,
+    };
+    let latest = wait.until(api, |api, is_over| {
+        Ok(Some(api.brakes(group)?).filter(|brakes| !brakes.limit_pending || is_over))
+    });
+    // The limit is stored, which is what the exit code has always said.
+    print(&latest.unwrap_or(stored), format)
+}
+
+/// Returns the failure to delete a group that has no members, if a node has locked it for its suspension.
+pub(super) fn locked_failure(admin: &Admin, group: &str, error: &ApiError) -> Option<Failure> {
+    if !error.is(ErrorCode::NonEmptyGroup) {
+        return None;
+    }
+    let settings = admin.configs_of(ConfigOwner::Group(group)).ok()?.ok()?;
+    let is_suspended = settings.iter().any(|setting| {
+        setting.name == Brakes::SUSPENDED && setting.value.trim().eq_ignore_ascii_case("true")
+    });
+    let is_empty = super::find(admin, group)
+        .ok()?
+        .is_none_or(|found| found.members.is_empty());
+    (is_suspended && is_empty).then(|| {
+        Failure::failed(format!(
+            "cannot delete group \"{group}\": it is suspended, so the node keeps it locked in Kafka"
+        ))
+        .hint(format!(
+            "run `anabranch group continue {}` first",
+            output::argument(group)
+        ))
+    })
 }
 
 /// Stores the limits of a group that the broker does not serve yet.
@@ -128,10 +219,17 @@ fn limit_in_advance(
     url: &AdminUrl,
     group: &str,
     limits: &GroupLimits,
+    not_found: Failure,
     format: Format,
 ) -> Outcome<GroupBrakes> {
     let admin = url.connect_broker(false)?;
     if super::find(&admin, group)?.is_some_and(|found| !found.members.is_empty()) {
+        if is_older_release(&not_found) {
+            return Err(Failure {
+                exit: Exit::Failed,
+                ..request_failure(not_found, group)
+            });
+        }
         return Err(Failure::failed(format!(
             "group \"{group}\" cannot be limited: its members do not connect through this node"
         ))

@@ -79,6 +79,16 @@ pub(super) fn switch(api: &AdminApi, verb: &str, group: &str, format: Format) ->
         Format::Json => output::print_json(&decided),
         Format::Text => {
             output::print(&output::line(&format!("{verb}d group {group}")))?;
+            let id = output::argument(group);
+            if decided.suspended {
+                output::say(&format!(
+                    "that concerns only its splits: the group is still suspended, and gets no records; `anabranch group continue {id}` lets it work again"
+                ));
+            } else if verb == "pause" {
+                output::say(&format!(
+                    "that stops only its splits and merges: the members keep consuming; `anabranch group suspend {id}` stops them"
+                ));
+            }
             output::print(&decisions::lines(&decided.decisions))
         }
     }

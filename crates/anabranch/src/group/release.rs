@@ -9,11 +9,10 @@ use anabranch_wire::ErrorCode;
 use serde_json::json;
 
 use super::uncommitted::{self, Uncommitted, WATCH_TIME};
+use super::waiting::{Wait, unless_rejected};
 use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Progress is reported at most this often, unless the state changes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -72,6 +71,14 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     }
     let api = url.open()?;
     let before = api.custody(group)?;
+    if is_suspended(&api, group)? {
+        let text = format!(
+            "group \"{group}\" cannot be released: it is suspended, and Kafka would let its members work"
+        );
+        return Err(Failure::failed(text).hint(format!(
+            "nothing was changed; run `anabranch group continue {id}` first"
+        )));
+    }
     let has_readers = before.split_partitions > 0 && before.state != "free";
     let split = if has_readers {
         api.split_partitions(group)?
@@ -99,44 +106,50 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
             committed_records(before.repeated_records)
         );
         output::note(&warning, format);
-        let repeated = api.force_release(group)?.repeated_records;
-        await_release(&api, url, args, format)?;
+        let repeated = api
+            .force_release(group)
+            .map_err(unless_rejected)?
+            .repeated_records;
+        await_release(api, url, args, format)?;
         return print_released(group, repeated, &uncommitted(), args, format);
     }
     store_release(&admin, group)?;
-    if before.split_partitions > 0 && api.group(group)?.elastic.paused {
-        api.switch(group, "resume")?;
-        output::note("resumed the group, since a paused one does not merge", format);
-    }
-    let after = await_release(&api, url, args, format)?;
+    let after = await_release(api, url, args, format)?;
     print_released(group, after.repeated_records, &uncommitted(), args, format)
 }
 
+/// Returns whether a group is suspended. None is at a node of a release without brakes.
+fn is_suspended(api: &AdminApi, group: &str) -> Outcome<bool> {
+    match api.brakes(group) {
+        Err(failure) if failure.is_transient => Err(failure),
+        brakes => Ok(brakes.is_ok_and(|brakes| brakes.suspended)),
+    }
+}
+
 /// Reports progress and stalls until Kafka coordinates the group. Returns its custody then.
-fn await_release(api: &AdminApi, url: &AdminUrl, args: &Args, format: Format) -> Outcome<Custody> {
+fn await_release(api: AdminApi, url: &AdminUrl, args: &Args, format: Format) -> Outcome<Custody> {
     let group = &args.group;
     let again = format!(
-        "the release continues; `anabranch group release {}` waits for it again",
+        "elastic.mode=off stays in force, and the release continues; `anabranch group release {}` waits for it again",
         output::argument(group)
     );
-    let began = Instant::now();
+    let wait = Wait {
+        url,
+        limit: Duration::from_millis(args.wait),
+        in_force: &again,
+        format,
+    };
     let mut reported = None::<(Custody, Instant)>;
     let mut examined = None::<Instant>;
     let mut blocker = None::<Blocker>;
-    loop {
+    wait.until(api, |api, is_over| {
         let custody = match api.custody(group) {
             // A node forgets a group that has neither members nor offsets there.
-            Err(unknown) if args.force && unknown.exit == Exit::NotFound => return Ok(Custody::default()),
-            custody => custody.map_err(|failure| failure.hint(again.clone()))?,
+            Err(unknown) if unknown.exit == Exit::NotFound => return Ok(Some(Ok(Custody::default()))),
+            custody => custody?,
         };
-        match (custody.state.as_str(), &custody.obstacle) {
-            ("passed" | "free", _) => return Ok(custody),
-            ("held", why) => {
-                let why = why.as_deref().unwrap_or("its elastic.mode was turned on again");
-                return Err(Failure::failed(format!("group \"{group}\" stays held: {why}"))
-                    .hint("it is given back when all its members have stopped"));
-            }
-            _ => {}
+        if let Some(result) = end_of_release(api, group, &custody)? {
+            return Ok(Some(result.map(|()| custody)));
         }
         let is_news = |(last, at): &(Custody, Instant)| {
             last.state != custody.state || (*last != custody && at.elapsed() >= REPORT_INTERVAL)
@@ -145,9 +158,8 @@ fn await_release(api: &AdminApi, url: &AdminUrl, args: &Args, format: Format) ->
             output::note(&progress(&custody), format);
             reported = Some((custody.clone(), Instant::now()));
         }
-        let is_over = began.elapsed() >= Duration::from_millis(args.wait);
         if !args.force && (is_over || examined.is_none_or(|at| at.elapsed() >= STALL_INTERVAL)) {
-            let health = api.health(group).map_err(|failure| failure.hint(again.clone()))?;
+            let health = api.health(group)?;
             let found = health.and_then(|health| Blocker::of(&health, &custody, url));
             let is_new = |found: &&Blocker| blocker.as_ref().is_none_or(|known| known.place != found.place);
             if let Some(found) = found.as_ref().filter(is_new).filter(|_| !is_over) {
@@ -166,21 +178,40 @@ fn await_release(api: &AdminApi, url: &AdminUrl, args: &Args, format: Format) ->
             blocker = found;
             examined = Some(Instant::now());
         }
-        if is_over {
-            return Err(match blocker {
-                Some(Blocker { place, ways_out }) => Failure::failed(format!(
-                    "group \"{group}\" is not released, since a member is stalled at {place}"
-                ))
-                .hint(ways_out.join("; or ")),
-                None if args.force => {
-                    Failure::failed(format!("group \"{group}\" is not released yet")).hint(again)
-                }
-                None => Failure::failed(format!("group \"{group}\" is still {}", progress(&custody)))
-                    .hint(format!("{again}, and with --force it ends now")),
-            });
+        if !is_over {
+            return Ok(None);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        Err(match blocker.take() {
+            Some(Blocker { place, ways_out }) => Failure::failed(format!(
+                "group \"{group}\" is not released, since a member is stalled at {place}"
+            ))
+            .hint(ways_out.join("; or ")),
+            None if args.force => Failure::failed(format!("group \"{group}\" is not released yet")),
+            None => Failure::failed(format!("group \"{group}\" is still {}", progress(&custody)))
+                .hint("with --force it ends now"),
+        })
+    })?
+}
+
+/// Returns the result of a release if waiting can change nothing more.
+fn end_of_release(api: &AdminApi, group: &str, custody: &Custody) -> Outcome<Option<Outcome>> {
+    if !matches!(custody.state.as_str(), "passed" | "free" | "held") {
+        return Ok(None);
     }
+    let stays_held = |why: &str| Failure::failed(format!("group \"{group}\" stays held: {why}"));
+    Ok(Some(if is_suspended(api, group)? {
+        Err(stays_held("it was suspended meanwhile").hint(format!(
+            "elastic.mode=off stays in force, so it is given back after `anabranch group continue {}`",
+            output::argument(group)
+        )))
+    } else if custody.state != "held" {
+        Ok(())
+    } else if let Some(why) = &custody.obstacle {
+        Err(stays_held(why)
+            .hint("elastic.mode=off stays in force, so it is given back when all its members have stopped"))
+    } else {
+        Err(stays_held("its elastic.mode was turned on again").hint("run this again to release it"))
+    }))
 }
 
 /// Turns a group's mode off, and marks it as released.

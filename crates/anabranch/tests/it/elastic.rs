@@ -14,13 +14,13 @@ use crate::support::{Broker, Process, Run, finish, program, run};
 type Request = (String, String, Value);
 
 /// An HTTP server that gives prepared answers and remembers what it was asked.
-struct Fake {
+pub(crate) struct Fake {
     url: String,
     asked: Receiver<Request>,
 }
 
 impl Fake {
-    fn start(answer: impl Fn(&str, &str) -> (u16, Value) + Send + 'static) -> Fake {
+    pub(crate) fn start(answer: impl Fn(&str, &str) -> (u16, Value) + Send + 'static) -> Fake {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let (tell, asked) = channel();
@@ -32,7 +32,7 @@ impl Fake {
         Fake { url, asked }
     }
 
-    fn run(&self, args: &[&str]) -> Run {
+    pub(crate) fn run(&self, args: &[&str]) -> Run {
         finish(program().args(args).args(["--admin", &self.url]), b"")
     }
 

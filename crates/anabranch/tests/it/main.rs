@@ -7,6 +7,8 @@
 mod addressing;
 #[cfg(test)]
 mod advise;
+#[cfg(test)]
+mod brakes;
 mod broker;
 #[cfg(test)]
 mod care;

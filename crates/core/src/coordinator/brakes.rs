@@ -50,11 +50,50 @@ impl Coordinator {
                 .records_per_second()
                 .is_none_or(|rate| limit.records_per_second < rate)
         {
-            self.change(&mut step, group, |elastic, group| {
+            self.drop_prefetched(&mut step, group);
+            self.review_prefetched(now, topics, group);
+        }
+        step.effects
+    }
+
+    /// Notes whether the members of a limited group that is passed through have prefetched too much.
+    pub(super) fn review_prefetched(&mut self, now: Now, topics: &dyn Topics, group: &str) {
+        let view = self.model().view(group);
+        let must_drop = view.brakes().rate.is_some_and(|limit| {
+            self.elastic()
+                .may_have_prefetched(view, topics, limit, now.mono_ms)
+        });
+        if let Some(passed) = self.model_mut().passed_mut(group) {
+            passed.must_drop_prefetched = must_drop;
+        }
+    }
+
+    /// Has the members of a limited group revoke once if they have prefetched too much.
+    pub(super) fn drop_prefetched(&mut self, step: &mut Step<'_>, group: &str) {
+        if let Some(limit) = self.brakes(group).rate {
+            self.change(step, group, |elastic, group| {
                 elastic.drop_prefetched(group, limit)
             });
         }
-        step.effects
+    }
+
+    /// Returns whether a group that is passed through is to be taken, so that its members drop what they have prefetched.
+    #[doc(hidden)]
+    pub fn must_drop_prefetched(&self, group: &str) -> bool {
+        self.keeps_prefetched(group) && self.assignment_obstacle(group).is_none()
+    }
+
+    /// Returns whether the members of a group that is passed through have prefetched too much for its rate limit.
+    #[doc(hidden)]
+    pub fn keeps_prefetched(&self, group: &str) -> bool {
+        let view = self.model().view(group);
+        view.brakes().rate.is_some() && view.passed().is_some_and(|passed| passed.must_drop_prefetched)
+    }
+
+    /// Iterates over the ids of the suspended groups, which need not exist.
+    #[doc(hidden)]
+    pub fn suspended_groups(&self) -> impl Iterator<Item = &str> {
+        self.model().suspended().map(|group| group.id)
     }
 
     /// Makes the assignment of a group follow `elastic.suspended`, which may have changed while it was not served.
@@ -140,21 +179,25 @@ impl Coordinator {
 
     /// Returns why a suspension of a group cannot hold, as a sentence without a full stop.
     pub fn suspension_obstacle(&self, topics: &dyn Topics, group: &str) -> Option<String> {
+        let passed = self.model().view(group).passed();
+        let of_direct_members = passed.filter(|passed| passed.has_direct_members);
+        self.assignment_obstacle(group)
+            .or_else(|| self.kind_obstacle(topics, group).map(str::to_owned))
+            .or_else(|| of_direct_members?.obstacle.clone())
+    }
+
+    /// Returns why the broker can never assign the partitions of a group's present members.
+    fn assignment_obstacle(&self, group: &str) -> Option<String> {
         let view = self.model().view(group);
         if let Some(name) = view.members().find_map(|state| state.member.own_assignor()) {
             return Some(format!(
                 "only its clients know its assignor {name:?}; stop its consumers instead"
             ));
         }
-        if self.is_transactional(group) {
-            return Some(
-                "it commits offsets in transactions, so Kafka coordinates it; stop its consumers instead"
-                    .to_owned(),
-            );
-        }
-        self.kind_obstacle(topics, group)
-            .or_else(|| self.obstacle(group))
-            .map(str::to_owned)
+        self.is_transactional(group).then(|| {
+            "it commits offsets in transactions, so Kafka coordinates it; stop its consumers instead"
+                .to_owned()
+        })
     }
 
     /// Returns why a rate limit cannot hold for a group, or for it alone, as a sentence without a full stop.

@@ -33,13 +33,20 @@ impl Coordinator {
     pub fn observe(&mut self, now: Now, topics: &dyn Topics, group: &str, observed: Observed<'_>) -> Effects {
         let mut step = Step::new(now, topics);
         self.inner.observe(&mut step, group, observed);
+        if matches!(observed, Observed::Commit(..)) && self.keeps_prefetched(group) {
+            self.review_prefetched(now, topics, group);
+        }
         step.effects
     }
 
     /// Coordinates a group that was passed through. Its members keep their ids, epochs and partitions.
     pub fn adopt(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         let mut step = Step::new(now, topics);
+        let must_drop = self.must_drop_prefetched(group);
         self.inner.adopt_copy(&mut step, group);
+        if must_drop {
+            self.drop_prefetched(&mut step, group);
+        }
         step.effects
     }
 
@@ -73,6 +80,14 @@ impl Coordinator {
         }
     }
 
+    /// Sets whether a group that is passed through has members directly on Kafka.
+    #[doc(hidden)]
+    pub fn set_has_direct_members(&mut self, group: &str, has_direct_members: bool) {
+        if let Some(passed) = self.model_mut().passed_mut(group) {
+            passed.has_direct_members = has_direct_members;
+        }
+    }
+
     /// Returns why a group that is passed through cannot be taken now.
     pub fn obstacle<'a>(&'a self, group: &'a str) -> Option<&'a str> {
         self.model().view(group).passed()?.obstacle.as_deref()
@@ -85,11 +100,12 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether the planner would move work in a group that is passed through, or the group is to be suspended.
+    /// Returns whether the planner would move work in a group that is passed through, or a brake needs it taken.
     pub fn is_wanted(&self, group: &str) -> bool {
         let passed = self.model().view(group).passed();
         passed.is_some_and(|passed| {
-            passed.is_wanted || (passed.obstacle.is_none() && self.brakes(group).is_suspended)
+            let is_braked = self.brakes(group).is_suspended || self.must_drop_prefetched(group);
+            passed.is_wanted || (passed.obstacle.is_none() && is_braked)
         })
     }
 

@@ -238,8 +238,8 @@ impl Coordinator {
         (Some(result), step.effects)
     }
 
-    /// Pauses or resumes all decisions about a group except those that keep records flowing. Returns whether the
-    /// group exists.
+    /// Pauses or resumes all decisions about a group except those that keep records flowing or end a split that has
+    /// to end. Returns whether the group exists.
     pub fn set_paused(
         &mut self,
         now: Now,

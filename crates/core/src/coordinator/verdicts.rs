@@ -27,6 +27,13 @@ impl Coordinator {
             let mut verdict = FetchVerdict::new(index, request);
             self.screen(&mut step, caller, &mut verdict);
             self.limit_by_search(&step, caller, &mut verdict);
+            if matches!(verdict.screening, Screening::Serve | Screening::FirstRecord)
+                && self
+                    .elastic()
+                    .awaits_suspension(self.model(), topics, caller, request.key)
+            {
+                verdict.withhold(caller, Limiter::Suspension);
+            }
             if verdict.screening == Screening::Serve && !fetch.wants_large_responses {
                 verdict.records_max = self.response_limit(now, topics, caller, request);
                 verdict.limiter = verdict.records_max.map(|_| Limiter::SlowStart);

@@ -5,11 +5,11 @@
 
 use super::Elastic;
 use super::starts::{KEEP_MARGIN_MS, StartLookups, record};
-use crate::group::RateLimit;
 use crate::group::assign::Topic;
 use crate::group::hooks::Rebalance;
-use crate::group::model::{GroupEdit, GroupView};
-use crate::group::state::StartsChange;
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::state::{MemberState, StartsChange};
+use crate::group::{Caller, RateLimit, Topics};
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 
 const NO_DEADLINE: Option<i64> = Some(i64::MAX);
@@ -53,6 +53,12 @@ pub(crate) fn release_starts(group: &mut GroupEdit<'_, '_>) {
     record(group, change);
 }
 
+/// Returns whether the members' records are more than a rate limit delivers in two commit intervals.
+fn is_too_much(records: impl Iterator<Item = u64>, records_per_second: u64) -> bool {
+    records.fold(0, u64::saturating_add)
+        > records_per_second.saturating_mul(2 * COMMIT_INTERVAL_ASSUMED_MS / 1_000)
+}
+
 impl Elastic {
     /// Forgets what was measured before a suspension, whose length would pass for a commit interval.
     pub(crate) fn forget_measurements(&mut self, group: &str) {
@@ -65,8 +71,72 @@ impl Elastic {
         let each = group
             .members()
             .map(|state| self.uncommitted_of(group, state, now_ms));
-        each.fold(0, u64::saturating_add)
-            > records_per_second.saturating_mul(2 * COMMIT_INTERVAL_ASSUMED_MS / 1_000)
+        is_too_much(each, records_per_second)
+    }
+
+    /// Does [`Self::has_prefetched`], and also counts what the members may have fetched from other nodes.
+    pub(crate) fn may_have_prefetched(
+        &self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        limit: RateLimit,
+        now_ms: u64,
+    ) -> bool {
+        let each = group
+            .members()
+            .map(|state| self.prefetched_max(group, topics, state, now_ms));
+        is_too_much(each, limit.records_per_second)
+    }
+
+    /// Counts a member's delivered and uncommitted records. Another node may have delivered all of a partition that the
+    /// member has not fetched here.
+    fn prefetched_max(
+        &self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        state: &MemberState,
+        now_ms: u64,
+    ) -> u64 {
+        let is_unseen = |tp: &TopicPartition| {
+            group.model.reach.led_topics.is_some() && !group.is_split(*tp) && {
+                let signs = self
+                    .steering
+                    .signs(group, &self.ownership, &state.member, *tp, now_ms);
+                signs.delivered_to.is_none()
+            }
+        };
+        let unseen = state.current.partitions().into_iter().filter(is_unseen);
+        let lags = unseen.filter_map(|tp| {
+            let committed = self.ownership.positions(group).lowest(tp)?;
+            u64::try_from(topics.high_watermark(tp.0, tp.1).saturating_sub(committed)).ok()
+        });
+        lags.fold(self.uncommitted_of(group, state, now_ms), u64::saturating_add)
+    }
+
+    /// Returns whether a Fetch is of a suspended group that Kafka still coordinates. Its members have not all revoked yet.
+    ///
+    /// A Fetch names no group, so it is served if it may as well be another group's.
+    pub(crate) fn awaits_suspension(
+        &self,
+        model: &Model,
+        topics: &dyn Topics,
+        caller: &Caller,
+        tp: TopicPartition,
+    ) -> bool {
+        let may_be_of = |group: GroupView<'_>| {
+            let mut alike = group
+                .members()
+                .filter(|state| self.clients.is_like(&state.member, caller));
+            topics
+                .by_id(tp.0)
+                .is_some_and(|topic| alike.any(|state| state.reads(topic)))
+        };
+        model
+            .suspended()
+            .any(|group| group.passed().is_some() && may_be_of(group))
+            && !model
+                .views()
+                .any(|group| !group.brakes().is_suspended && may_be_of(group))
     }
 
     /// Has members revoke their partitions and get them again, if a new limit would not reach them for long otherwise.
@@ -74,13 +144,13 @@ impl Elastic {
         let view = group.view();
         let now_ms = group.now().mono_ms;
         let mut rebalance = Rebalance::NotNeeded;
-        if view.passed().is_some() || !self.has_prefetched(view, limit.records_per_second, now_ms) {
+        if view.passed().is_some() || !self.may_have_prefetched(view, group.topics(), limit, now_ms) {
             return rebalance;
         }
         let mut held = Vec::new();
         for state in view
             .members()
-            .filter(|state| self.uncommitted_of(view, state, now_ms) > 0)
+            .filter(|state| self.prefetched_max(view, group.topics(), state, now_ms) > 0)
         {
             let id = &state.member.member_id;
             // A partition that is about to be split is revoked anyway.

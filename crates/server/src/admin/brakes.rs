@@ -1,12 +1,17 @@
 //! Suspends, continues and limits a consumer group. Each brake is a setting of the group.
+//!
+//! A request is either rejected before anything changes, or stores its setting. It waits for no member: the status says
+//! how far the brake has taken effect.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anabranch_core::group::{Brakes, Topics};
 use anabranch_core::meta::Resource;
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use tokio::time::{Instant, sleep};
 
 use super::custody::{changes_of, store};
 use super::durably::unavailable;
@@ -15,6 +20,10 @@ use super::model::{GroupBrakes, GroupLimits};
 use super::routes::{Live, Rejection, bad_request, refused};
 use crate::broker::Broker;
 use crate::broker::backend::Hold;
+
+/// How long a response waits for a node to take a group. That is enough unless members have to revoke first.
+const TAKEOVER_TIME: Duration = Duration::from_secs(2);
+const TAKEOVER_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the brakes of a group, which need not exist.
 pub(super) fn status(broker: &Broker, group: &str) -> GroupBrakes {
@@ -35,15 +44,50 @@ pub(super) fn status(broker: &Broker, group: &str) -> GroupBrakes {
             obstacle: of_suspension
                 .flatten()
                 .or_else(|| brakes.rate.and_then(|_| groups.rate_obstacle(&topics, group))),
+            limit_pending: false,
         }
     });
+    // Without the lock, Kafka would let a consumer work.
+    if status.suspended
+        && let Some(custody) = broker
+            .backend
+            .custody(group)
+            .filter(|custody| custody.state != "held")
+    {
+        status.stopped = false;
+        status.obstacle = status.obstacle.or(custody.obstacle);
+    }
     if status.records_per_second.is_some() && status.obstacle.is_none() {
-        let read = broker.with(|core| core.node().topics_read_by(group));
-        let is_apart = read.iter().any(|topic| broker.backend.is_elsewhere(topic));
-        let apart = is_apart.then(|| "one of its topics has yet to move to the group's node".to_owned());
-        status.obstacle = direct_members(broker, group).or(apart);
+        describe_rate_limit(broker, &mut status);
     }
     status
+}
+
+/// Adds why a rate limit does not hold at a node, and whether waiting helps.
+fn describe_rate_limit(broker: &Broker, status: &mut GroupBrakes) {
+    let group = &status.group;
+    let (read, keeps_prefetched, will_drop) = broker.with(|core| {
+        let groups = core.node().groups();
+        (
+            core.node().topics_read_by(group),
+            groups.keeps_prefetched(group),
+            groups.must_drop_prefetched(group),
+        )
+    });
+    if let Some(why) = direct_members(broker, group) {
+        status.obstacle = Some(why);
+    } else if read.iter().any(|topic| broker.backend.is_elsewhere(topic)) {
+        status.obstacle = Some("one of its topics has yet to move to the group's node".to_owned());
+        status.limit_pending = true;
+    } else if keeps_prefetched {
+        let why = if will_drop {
+            "its members keep what they have prefetched until the node has taken the group from Kafka"
+        } else {
+            "its members keep what they have prefetched until they restart, since the node cannot take the group from Kafka"
+        };
+        status.obstacle = Some(why.to_owned());
+        status.limit_pending = will_drop;
+    }
 }
 
 fn direct_members(broker: &Broker, group: &str) -> Option<String> {
@@ -88,20 +132,36 @@ async fn check(broker: &Broker, group: &str, settings: &[(&str, Option<String>)]
     Ok(())
 }
 
-/// Has a node take a group from Kafka, which fails if it has members there that the node does not serve.
-async fn hold<'a>(
+/// Has a node lock a group that has no members there. Fails if Kafka refuses that, as it does for direct members.
+async fn lock_if_empty<'a>(
     broker: &'a Broker,
     group: &'a str,
     topic: Option<&'a str>,
 ) -> Result<Option<Hold<'a>>, String> {
-    match topic {
-        Some(topic) => broker.backend.hold_group(group, topic, 0).await,
-        None => Ok(None),
-    }
+    let Some(topic) = topic else { return Ok(None) };
+    let held = broker.backend.hold_group(group, topic, 0).await;
+    // A member may have joined meanwhile.
+    held.or_else(|why| {
+        if is_in_state(broker, group, "passed") {
+            Ok(None)
+        } else {
+            Err(why)
+        }
+    })
 }
 
-/// Returns a topic that a group reads or has an offset of in Kafka, one that this broker serves if possible.
-async fn some_topic(broker: &Broker, group: &str) -> Result<Option<String>, Rejection> {
+fn is_in_state(broker: &Broker, group: &str, state: &str) -> bool {
+    broker
+        .backend
+        .custody(group)
+        .is_some_and(|custody| custody.state == state)
+}
+
+/// Returns a topic of a group without members at a node, one that the node serves if possible.
+async fn topic_if_empty(broker: &Broker, group: &str) -> Result<Option<String>, Rejection> {
+    if !is_in_state(broker, group, "free") {
+        return Ok(None);
+    }
     let stored = broker.backend.stored_offsets(group).await;
     let stored = stored.map_err(|why| unavailable("unavailable", &why))?;
     let topics = broker.with(|core| {
@@ -148,10 +208,24 @@ pub(super) async fn suspend(
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let settings = [(Brakes::SUSPENDED, Some("true".to_owned()))];
     check(&broker, &group, &settings).await?;
-    let topic = some_topic(&broker, &group).await?;
-    let held = hold(&broker, &group, topic.as_deref()).await;
+    let is_new = !broker.with(|core| core.node().groups().brakes(&group).is_suspended);
+    if let Some(why) = direct_members(&broker, &group).filter(|_| is_new) {
+        return Err(not_possible(&group, "be suspended", &why));
+    }
+    let topic = topic_if_empty(&broker, &group).await?.filter(|_| is_new);
+    let held = lock_if_empty(&broker, &group, topic.as_deref()).await;
     let _held = held.map_err(|why| not_possible(&group, "be suspended now", &why))?;
-    apply(&broker, &group, &settings).await
+    store(&broker, &group, &settings).await?;
+    let deadline = Instant::now() + TAKEOVER_TIME;
+    while broker
+        .backend
+        .custody(&group)
+        .is_some_and(|custody| custody.state != "held")
+        && Instant::now() < deadline
+    {
+        sleep(TAKEOVER_INTERVAL).await;
+    }
+    Ok(Json(status(&broker, &group)))
 }
 
 pub(super) async fn end_suspension(
@@ -179,37 +253,16 @@ pub(super) async fn limit(
             "it is a share group, which has none",
         ));
     }
-    let Some(rate) = request.records_per_second.and_then(|limit| limit.0) else {
+    if request.records_per_second.and_then(|limit| limit.0).is_none() {
         return apply(&broker, &group, &settings).await;
-    };
+    }
     if let Some(why) = direct_members(&broker, &group) {
         return Err(not_possible(&group, "have a rate limit", &why));
     }
-    // Only a group that the node holds can be made to drop what it has prefetched.
-    let (is_empty, has_prefetched) = broker.with(|core| {
-        let groups = core.node().groups();
-        let now = core.group_clock.now(broker.clock.now());
-        (
-            !groups.has_members(&group),
-            groups.has_prefetched(now, &group, rate),
-        )
-    });
-    let topic = if is_empty || has_prefetched {
-        some_topic(&broker, &group).await?
-    } else {
-        None
-    };
-    let held = hold(&broker, &group, topic.as_deref()).await;
-    if let Err(why) = &held
-        && is_empty
-    {
-        return Err(not_possible(&group, "have a rate limit now", why));
-    }
-    let mut response = apply(&broker, &group, &settings).await?;
-    if let Err(why) = held {
-        response.obstacle = Some(format!(
-            "its members keep what they have prefetched until they restart ({why})"
-        ));
-    }
-    Ok(response)
+    // First, since members that have revoked would otherwise prefetch from another node again.
+    broker.backend.gather_topics(&group).await;
+    let topic = topic_if_empty(&broker, &group).await?;
+    let held = lock_if_empty(&broker, &group, topic.as_deref()).await;
+    let _held = held.map_err(|why| not_possible(&group, "have a rate limit now", &why))?;
+    apply(&broker, &group, &settings).await
 }

@@ -131,22 +131,19 @@ pub(super) async fn release(
         );
         return Err(refused(StatusCode::CONFLICT, "suspended", &text).into());
     }
+    if let Some(why) = before
+        .obstacle
+        .as_ref()
+        .filter(|_| request.force && before.state == "held")
+    {
+        let text = format!("group {group:?} stays held until all its members have stopped: {why}");
+        return Err(unavailable("unavailable", &text).into());
+    }
     configure(&broker, &group, &[("elastic.mode", "off"), (RELEASED, "true")]).await?;
     if request.force {
         let forced = broker.backend.force_release(&group).await;
-        let after = forced.map_err(|why| unavailable("unavailable", &why))?;
-        durable(&broker, after).await?;
-    } else if before.split_partitions > 0
-        && broker.with(|core| {
-            core.node()
-                .groups()
-                .groups()
-                .get(&group)
-                .is_some_and(|one| one.paused)
-        })
-        && let Some(after) = broker.set_paused(&group, false)
-    {
-        // A paused group does not merge.
+        let after = forced
+            .map_err(|why| unavailable("unavailable", &format!("{why}; elastic.mode=off stays in force")))?;
         durable(&broker, after).await?;
     }
     Ok(Json(before))

@@ -25,7 +25,7 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
-pub use brakes::{GroupBrakes, GroupLimits, NewLimit};
+pub use brakes::{GroupBrakes, GroupLimits, NewLimit, PlannerSwitch};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use drill::{DrillMember, DrillRequest, DrillStatus};

@@ -114,10 +114,12 @@ pub(super) fn state(node: &Node, visible: &Visibility, group: &str) -> Ordering 
         topics: topics.collect(),
         ..Ordering::default()
     };
+    let obstacle = obstacle(node, group).filter(|_| !ordering.holds);
+    ordering.needs_operator = obstacle.is_some();
     ordering.text = if ordering.holds {
         holding_text(&ordering.topics)
     } else {
-        pending_text(node, group, &ordering.pending)
+        pending_text(&ordering.pending, obstacle)
     };
     ordering
 }
@@ -137,7 +139,16 @@ fn holding_text(topics: &[TopicOrdering]) -> String {
     format!("The ordering key is {}.", Vec::from_iter(clauses).join("; "))
 }
 
-fn pending_text(node: &Node, group: &str, pending: &[FormerSplit]) -> String {
+/// Returns why no split of a group can end now, and what would let it, as a sentence.
+fn obstacle(node: &Node, group: &str) -> Option<&'static str> {
+    if node.groups().brakes(group).is_suspended {
+        Some("That waits while the group is suspended; `anabranch group continue` lets it begin.")
+    } else {
+        (!node.groups().has_members(group)).then_some("That waits until the group has members.")
+    }
+}
+
+fn pending_text(pending: &[FormerSplit], obstacle: Option<&str>) -> String {
     let place = match pending {
         [] => "a hidden topic".to_owned(),
         [only] => format!("{}-{}", only.topic, only.partition),
@@ -148,13 +159,12 @@ fn pending_text(node: &Node, group: &str, pending: &[FormerSplit]) -> String {
             plural(others.len() as u64, "other partition")
         ),
     };
-    let obstacle = match node.groups().groups().get(group) {
-        Some(state) if state.paused => {
-            " That waits while the planner is paused; `anabranch group resume` ends the pause."
-        }
-        Some(state) if state.is_empty() => " That waits until the group has members.",
-        _ => "",
-    };
+    let obstacle = obstacle.map_or_else(String::new, |why| {
+        format!(
+            " {why} Records until then may be out of the new order. To have it hold at once, end the split with \
+             `anabranch group reset --shift-by 0`, which repeats what the faster slices have processed."
+        )
+    });
     format!(
         "The new order does not hold yet in {place}: the former split ends first, when one member has taken all \
          slices and caught up with the furthest.{obstacle}"

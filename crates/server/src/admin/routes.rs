@@ -26,7 +26,7 @@ use serde::Deserialize;
 use super::access::Identity;
 use super::durably::{durable, unavailable, when_durable};
 use super::groups::{count, no_group};
-use super::model::{Counters, Decisions, Order as OrderBody, Refusal, RefusalDetail};
+use super::model::{Counters, Order as OrderBody, PlannerSwitch, Refusal, RefusalDetail};
 use super::nodes::Origin;
 use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
@@ -437,9 +437,9 @@ async fn set_paused(broker: &Arc<Broker>, group: &str, paused: bool) -> Response
     if let Err(response) = durable(broker, after).await {
         return *response;
     }
-    Json(Decisions {
+    Json(PlannerSwitch {
         decisions: Vec::new(),
-        next: None,
+        suspended: broker.with(|core| core.node().groups().brakes(group).is_suspended),
     })
     .into_response()
 }

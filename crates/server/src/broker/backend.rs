@@ -235,6 +235,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         work
     }
 
+    /// Brings a group and all topics that it reads together at one node, and waits briefly for that.
+    fn gather_topics<'a>(&'a self, _group: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     /// Keeps other coordinators off a group while an operator changes its position in a partition.
     fn hold_group<'a>(
         &'a self,

@@ -23,6 +23,7 @@ use super::mirror::{Mirror, State};
 use super::passage::{self, Passage};
 use super::{Host, RESERVED_PREFIX, Shard, topics};
 use crate::cluster::Cluster;
+use crate::directory::Item;
 use crate::lock;
 
 /// Requests of placeholders that are in flight at most.
@@ -32,7 +33,7 @@ const REQUESTS_MAX: usize = 64;
 const FORWARDS_MAX: usize = 16_384;
 
 /// How long a request waits for a takeover or a release. Then its client is told to repeat it.
-const WAIT_MAX: Duration = Duration::from_secs(8);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// A group stays held for so long for a client that has been told its member id and is about to join.
 const JOIN_TIME: Duration = Duration::from_secs(3);
@@ -63,6 +64,8 @@ pub(super) struct Lock {
     pub(super) is_held: Arc<RwLock<bool>>,
     /// Wakes its [`Mirror`].
     pub(super) wake: Notify,
+    /// Ends the forwarded requests that wait for a rebalance in Kafka.
+    pub(super) interrupt: Notify,
     /// Its [`Mirror`] drops these after its next round.
     pub(super) flushes: Mutex<Vec<mpsc::Sender<()>>>,
     /// The held group is to be given back once it has merged.
@@ -272,7 +275,22 @@ impl Admission {
             self.pattern.is_none()
                 && topics::unwatched(shard, &self.topics).is_empty()
                 && self.logs_to_refresh(shard).is_empty()
+                && self.topic_beyond_limit(shard).is_none()
         })
+    }
+
+    fn is_rate_limited(&self, shard: &Shard<impl Host>) -> bool {
+        shard.read(|node| node.groups().brakes(&self.group).rate.is_some())
+    }
+
+    /// Returns a topic of the member that another node serves, where the group's rate limit would not apply.
+    fn topic_beyond_limit(&self, shard: &Shard<impl Host>) -> Option<&String> {
+        let is_elsewhere = |name: &&String| {
+            !shard.locate(Item::Topic(name)).is_served()
+                && shard.read(|node| node.topic_by_name(name).is_some())
+        };
+        self.is_rate_limited(shard)
+            .then(|| self.topics.iter().find(is_elsewhere))?
     }
 
     /// Returns the logs whose bounds a group's first member waits for: those of its topics that nobody reads. Their
@@ -332,7 +350,12 @@ impl Admission {
         topics::adopt(shard, &unwatched).await.map_err(failed)?;
         let matched = topics::adopt_matching(shard, self.pattern.as_slice()).await;
         matched.map_err(failed)?;
-        super::spread::admit(shard, &self.group, &self.topics, false).await?;
+        super::spread::admit(shard, &self.group, &self.topics, self.is_rate_limited(shard)).await?;
+        if let Some(topic) = self.topic_beyond_limit(shard) {
+            return Err(retriable(format!(
+                "the group has a rate limit, and topic {topic:?} is on its way to its node"
+            )));
+        }
         let logs = self.logs_to_refresh(shard);
         if !logs.is_empty() {
             shard

@@ -10,6 +10,7 @@
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
 //! | [`rewind`] | setting a group's offsets in Kafka back from the journal, while no node runs |
+//! | `suspension` | locking suspended groups that have no members |
 //! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
 //! | [`topics`], `adoption`, `topic_settings`, `topic_usage` | Kafka's topics in the state; adding many at once; their settings; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
@@ -35,6 +36,7 @@ pub mod shares;
 mod split_bounds;
 mod split_mark;
 pub mod spread;
+mod suspension;
 mod topic_settings;
 mod topic_usage;
 pub mod topics;

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anabranch_client::{Address, Config};
+use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
 use anabranch_core::group::history::EventKind;
 use anabranch_core::ids::{Lsn, Offset};
@@ -195,7 +196,7 @@ pub struct Status {
     pub state: &'static str,
     /// The members of a passed group that do not connect through this shard.
     pub direct_members: usize,
-    /// Why a passed group cannot be taken, why a held one cannot be given back while it has members, or what a returning
+    /// Why a passed or suspended group cannot be taken, why a held one cannot be given back while it has members, or what a returning
     /// one waits for.
     pub obstacle: Option<String>,
     /// The number of split partitions.
@@ -228,16 +229,20 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
         lock(&entry.passage),
     );
     let pinned = entry.pinned();
+    let refusal = entry.refusal(shard.now(), group_lock::WAIT_MAX);
     shard.read(|node| {
         let groups = node.groups();
         let stays = why_held(node, group, pinned);
         let slow = Vec::from_iter(groups.slow_to_revoke(group));
         let slow = (!slow.is_empty()).then(|| format!("members are slow to revoke: {}", slow.join(", ")));
+        let is_suspended = groups.brakes(group).is_suspended;
+        let refusal = refusal.as_ref().filter(|_| is_suspended).map(Refused::message);
         let (state, obstacle) = match is_held {
             Some(false) if entry.awaits_members.load(Ordering::Relaxed) => ("returning", None),
             Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
             _ if passage.is_open => ("taking", None),
-            Some(false) => ("free", None),
+            Some(false) => ("free", refusal),
+            None if is_suspended => ("taking", refusal),
             _ if !groups.is_released(&node.partitions(), group) => ("held", stays),
             _ if groups.has_own_state(group) && !entry.is_forced.load(Ordering::Relaxed) => ("merging", None),
             _ if stays.is_some() => ("held", stays),

@@ -389,6 +389,9 @@ impl<D: Driver> Supervisor<'_, D> {
     async fn own(&mut self, mut owner: Ownership<D::Host>, stopped: impl Future) -> Role<D::Host> {
         let (index, node_id, is_seated) = (self.index(), self.settings.node_id, self.seat.is_some());
         spread::start(&owner.shard);
+        owner
+            .shard
+            .spawn(super::suspension::keep_locked(Shard::clone(&owner.shard)));
         self.driver.serve();
         tracing::info!(shard = index, "this node is the owner");
         let is_moved =

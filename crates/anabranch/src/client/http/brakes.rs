@@ -8,7 +8,7 @@ use super::{AdminApi, escape};
 use crate::failure::Outcome;
 
 /// A node may have to take the group from Kafka first, and to move a topic.
-const TAKEOVER_TIME: Duration = Duration::from_secs(40);
+const TAKEOVER_TIME: Duration = Duration::from_secs(20);
 
 impl AdminApi {
     pub(crate) fn brakes(&self, group: &str) -> Outcome<GroupBrakes> {

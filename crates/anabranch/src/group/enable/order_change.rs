@@ -5,16 +5,18 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::client::AdminUrl;
-use crate::failure::{Exit, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::group::waiting::Wait;
 use crate::output::{self, Format};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Whether the order that was stored is in force.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct OrderChange {
     /// `None` if the broker could not be asked.
     holds: Option<bool>,
+    /// Waiting is in vain, since the group is suspended or has no members.
+    #[serde(default, skip_serializing)]
+    needs_operator: bool,
     pub(super) text: String,
 }
 
@@ -23,6 +25,7 @@ impl OrderChange {
     pub(super) fn wait(url: &AdminUrl, group: &str, patience: Duration, format: Format) -> Self {
         Self::poll(url, group, patience, format).unwrap_or_else(|failure| Self {
             holds: None,
+            needs_operator: false,
             text: format!(
                 "A partition that is split by another order keeps that until its slices have merged. The broker could \
                  not be asked whether there is one: {}.",
@@ -35,27 +38,47 @@ impl OrderChange {
         let api = url.open()?;
         let began = Instant::now();
         let mut has_waited = false;
-        loop {
-            let is_last = began.elapsed() >= patience;
-            match api.ask_about_group::<Self>(group, "ordering", &[]) {
-                Ok(state) if state.holds == Some(true) => break,
-                Ok(mut state) if is_last => {
-                    state.text = format!("{} Run this command again to wait for that.", state.text);
-                    return Ok(state);
+        let wait = Wait {
+            url,
+            limit: patience,
+            in_force: "the settings stay in force",
+            format,
+        };
+        let pending = wait.until(api, |api, is_over| {
+            let mut state = match api.ask_about_group::<Self>(group, "ordering", &[]) {
+                // The broker has no such group, so nothing is split. "not found" is a route that it lacks.
+                Err(unknown) if unknown.exit == Exit::NotFound && unknown.message != "not found" => {
+                    return Ok(Some(None));
                 }
-                Ok(state) if !has_waited => output::note(
+                // The command also works without the HTTP port, and must not wait for one.
+                Err(failure) if !has_waited && failure.exit == Exit::Unreachable => {
+                    return Err(Failure {
+                        is_transient: false,
+                        ..failure
+                    });
+                }
+                result => result?,
+            };
+            if state.holds == Some(true) {
+                return Ok(Some(None));
+            }
+            if state.needs_operator {
+                return Ok(Some(Some(state)));
+            }
+            if is_over {
+                state.text = format!("{} Run this command again to wait for that.", state.text);
+                return Ok(Some(Some(state)));
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                output::note(
                     &format!("the settings are stored; waiting. {}", state.text),
                     format,
-                ),
-                Ok(_) => {}
-                // The broker has no such group, so nothing is split. "not found" is a route that it lacks.
-                Err(unknown) if unknown.exit == Exit::NotFound && unknown.message != "not found" => break,
-                // The group may be moving to another node.
-                Err(_) if has_waited && !is_last => {}
-                Err(failure) => return Err(failure),
+                );
             }
-            has_waited = true;
-            std::thread::sleep(POLL_INTERVAL);
+            Ok(None)
+        })?;
+        if let Some(state) = pending {
+            return Ok(state);
         }
         let text = if has_waited {
             format!(
@@ -67,6 +90,7 @@ impl OrderChange {
         };
         Ok(Self {
             holds: Some(true),
+            needs_operator: false,
             text,
         })
     }

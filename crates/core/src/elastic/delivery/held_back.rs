@@ -1,7 +1,7 @@
 //! Members that only the broker keeps from being faster. Their commits show neither lag nor speed.
 //!
 //! A quota or a rate limit alone does not show that: a client that prefetches runs into both, however slow its
-//! application is. The member must also get through what it is delivered.
+//! application is. The member must also get through what it is delivered, and the group must reach its rate limit.
 
 use super::Limiter;
 use crate::elastic::Elastic;
@@ -28,7 +28,10 @@ impl Elastic {
     fn holding_back(&self, group: GroupView<'_>, state: &MemberState, now_ms: u64) -> Option<Limiter> {
         let member = &state.member;
         let pacer = self.delivery.pacers.get(group.id);
-        let limiter = if pacer.is_some_and(|pacer| pacer.holds_back(&member.member_id, now_ms)) {
+        let is_paced = pacer.zip(group.brakes().rate).is_some_and(|(pacer, limit)| {
+            pacer.holds_back(&member.member_id, now_ms) && pacer.is_reached(limit)
+        });
+        let limiter = if is_paced {
             Limiter::Rate
         } else if self
             .clients

@@ -1,7 +1,8 @@
 //! The delivery of slices: all that a Fetch reads or changes, and the offset commits that let it go on.
 //!
 //! - `verdict`: how much a Fetch gets, and all reasons why it gets no more.
-//! - `rate_limit`: which fetches a group's rate limit applies to; `pacer` has its token bucket.
+//! - `rate_limit`: which fetches a group's rate limit applies to; `pacer` has its token bucket, and `prefetch_growth` shows
+//!   whether the members keep up with it.
 //! - `held_back`: members that only the broker keeps from being faster.
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
@@ -28,6 +29,7 @@ mod last_offset_commits;
 mod offset_maps;
 mod pacer;
 mod partition_end;
+mod prefetch_growth;
 mod ramp;
 mod rate_limit;
 pub(super) mod search;

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::prefetch_growth::{PrefetchGrowth, Remainder};
 use crate::cursor::{SliceId, SliceOffset};
 use crate::group::model::TopicPartition;
 use crate::group::{Connection, RateLimit};
@@ -36,6 +37,9 @@ const RECENT_MS: u64 = 2 * COMMIT_INTERVAL_ASSUMED_MS;
 /// A reader is forgotten after Kafka's default `max.poll.interval.ms` without a look.
 const FORGOTTEN_MS: u64 = 300_000;
 
+/// A group falls short of its limit if its prefetched records grow by this fraction of the rate.
+const SHORTFALL_MIN: f64 = 0.1;
+
 /// What one partition of a Fetch could get without the limit.
 #[derive(Debug)]
 pub(super) struct Demand<'a> {
@@ -47,6 +51,8 @@ pub(super) struct Demand<'a> {
     /// The open slices of its chain; none in an unsplit partition.
     pub(super) slices: Vec<SliceId>,
     pub(super) records: u64,
+    /// Whether the group's commits may never cover these records, so that the reader must not wait for them.
+    pub(super) may_be_outsider: bool,
 }
 
 /// What it gets.
@@ -93,6 +99,10 @@ struct Reader {
     ready_ms: u64,
     queued_until_ms: u64,
     uncommitted: VecDeque<Delivered>,
+    /// What its latest look has said of the group's commit, and of [`Demand::may_be_outsider`].
+    committed: Option<SliceOffset>,
+    may_be_outsider: bool,
+    growth: PrefetchGrowth,
     /// When the rate last held it back, and when it last waited for a commit, in the time of groups.
     held_ms: Option<u64>,
     blocked_ms: Option<u64>,
@@ -123,12 +133,14 @@ impl Reader {
         }
         if std::mem::replace(&mut self.slice, demand.from.slice()) != self.slice {
             self.away_ms = [0; 2];
+            self.growth = PrefetchGrowth::default();
         }
         demand.member_id.clone_into(&mut self.member_id);
         self.looked_ms = now_ms;
         self.has_records = demand.records > 0;
         self.queued_until_ms = 0;
         self.blocked_ms = None;
+        self.may_be_outsider = demand.may_be_outsider;
         self.uncommitted.retain(|Delivered { last, .. }| {
             let is_open = last
                 .slice()
@@ -140,6 +152,14 @@ impl Reader {
             let is_dropped = demand.from.slice() == last.slice() && demand.from <= *last;
             is_open && !is_committed && !is_dropped
         });
+        if std::mem::replace(&mut self.committed, demand.committed) != demand.committed {
+            let oldest = self.uncommitted.front();
+            let left = Remainder {
+                records: self.uncommitted.iter().map(|delivered| delivered.records).sum(),
+                waited_ms: oldest.map_or(0, |oldest| now_ms.saturating_sub(oldest.since_ms)),
+            };
+            self.growth.committed(now_ms, left);
+        }
     }
 }
 
@@ -264,7 +284,7 @@ impl Pacer {
                 .readers
                 .range((demand.tp, Connection(0))..=(demand.tp, Connection(u64::MAX)));
             let of_log = same.filter(|(_, reader)| reader.slice.is_none() && is_active(reader));
-            let may_be_outsider = demand.slices.is_empty() && of_log.count() > 1;
+            let may_be_outsider = demand.may_be_outsider || (demand.slices.is_empty() && of_log.count() > 1);
             let reader = self.readers.entry((demand.tp, connection)).or_default();
             reader.pause_ms = parts as f64 * 1e3 / limit.records_per_second as f64;
             if may_be_outsider {
@@ -338,6 +358,33 @@ impl Pacer {
         self.readers
             .values()
             .any(|reader| is_recent(reader.held_ms, group_ms) && reader.member_id == member_id)
+    }
+
+    /// Returns whether the members process about as many records as the limit lets them fetch.
+    pub(super) fn is_reached(&self, limit: RateLimit) -> bool {
+        let now_ms = self.refilled_ms.unwrap_or(0);
+        let present = self
+            .readers
+            .values()
+            .filter(|reader| now_ms < reader.looked_ms + SETTLE_MS);
+        let shortfall: f64 = present.map(|reader| reader.growth.records_per_second()).sum();
+        shortfall < SHORTFALL_MIN * limit.records_per_second as f64
+    }
+
+    /// Returns whether a connection has got records of a partition from near the group's position, and they are uncommitted.
+    pub(super) fn has_uncommitted(&self, tp: TopicPartition, connection: Connection) -> bool {
+        let reader = self.readers.get(&(tp, connection));
+        reader.is_some_and(|reader| !reader.may_be_outsider && !reader.uncommitted.is_empty())
+    }
+
+    /// Returns whether another connection reads a partition near the group's position.
+    pub(super) fn has_other_reader(&self, tp: TopicPartition, connection: Connection, now_ms: u64) -> bool {
+        let mut readers = self
+            .readers
+            .range((tp, Connection(0))..=(tp, Connection(u64::MAX)));
+        readers.any(|(key, reader)| {
+            key.1 != connection && !reader.may_be_outsider && is_recent(Some(reader.looked_ms), now_ms)
+        })
     }
 
     /// Returns whether a reader gets no records until its member commits.

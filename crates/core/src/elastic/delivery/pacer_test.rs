@@ -36,6 +36,7 @@ fn run(records_per_second: u64, starting: u64, clients: &mut [Client]) -> Vec<u6
                 committed: (!client.is_stalled).then(|| at(client.offset)),
                 slices: Vec::new(),
                 records: u64::MAX,
+                may_be_outsider: false,
             };
             let now = Moment {
                 real_ms: now_ms,
@@ -111,4 +112,48 @@ fn a_handover_that_hangs_keeps_no_part_of_the_rate() {
     let late: u64 = delivered[20_000..].iter().sum();
     assert!(early <= 60, "{early}");
     assert!(late >= 39 * 40, "{late}");
+}
+
+/// Returns whether a limit of 40 counts as reached after 12 s. The client prefetches, and commits every 5 s what it had
+/// processed `delay_ms` earlier.
+fn is_reached(processed_per_second: i64, delay_ms: i64) -> bool {
+    let limit = RateLimit {
+        records_per_second: 40,
+        ahead_ms: 30_000,
+    };
+    let at = |offset| SliceOffset::new(None, offset).unwrap();
+    let tp = (TopicId::default(), 0);
+    let mut pacer = Pacer::default();
+    let mut fetched = 0;
+    let mut committed = 0;
+    for now_ms in (0..12_000_i64).step_by(50) {
+        if now_ms % 5_000 == 0 {
+            committed = ((now_ms - delay_ms) * processed_per_second / 1_000).clamp(0, fetched);
+        }
+        let demand = Demand {
+            tp,
+            member_id: "m",
+            from: at(fetched),
+            committed: Some(at(committed)),
+            slices: Vec::new(),
+            records: u64::MAX,
+            may_be_outsider: false,
+        };
+        let now = Moment {
+            real_ms: now_ms as u64,
+            group_ms: now_ms as u64,
+        };
+        if let Grant::Records(records) = pacer.grant(limit, Connection(0), &[demand], now)[0] {
+            fetched += records as i64;
+            pacer.delivered(Connection(0), tp, at(fetched - 1), records);
+        }
+    }
+    pacer.is_reached(limit)
+}
+
+#[test]
+fn a_limit_is_reached_only_while_the_application_processes_what_its_client_prefetches() {
+    assert!(is_reached(40, 0));
+    assert!(is_reached(40, 3_000), "late commits are no slow application");
+    assert!(!is_reached(30, 0));
 }

@@ -2,6 +2,9 @@
 //!
 //! A slice names its group. A Fetch of the log names none, so it counts if its client looks like a member that reads the
 //! topic. Ownership does not decide: a client may keep a response that it got in the middle of a rebalance.
+//!
+//! A reader far beyond the group's position is another application's, if the members are seen to read elsewhere.
+//! Otherwise it may be a member that has sought there. It then counts, but never waits for the group's commits.
 
 use super::pacer::{Demand, Grant, Moment};
 use super::{FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
@@ -10,7 +13,7 @@ use crate::elastic::Elastic;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{MemberState, Sharing};
 use crate::group::step::Step;
-use crate::group::{Caller, Topics};
+use crate::group::{Caller, RateLimit, Topics};
 
 impl Elastic {
     /// Returns whether a client looks like a member of a group with a rate limit.
@@ -44,7 +47,10 @@ impl Elastic {
                         Some(SliceFetch::Read(read)) => {
                             slice_demand(group, step.topics, verdict.request.key, read)?
                         }
-                        _ => self.log_demand(group, step.topics, &alike, verdict)?,
+                        _ => {
+                            let demand = self.log_demand(group, step.topics, &alike, verdict)?;
+                            self.unless_outsider(group, limit, fetch, demand)?
+                        }
                     };
                     demand.records = demand.records.min(verdict.room() as u64);
                     Some((verdict, demand))
@@ -77,6 +83,37 @@ impl Elastic {
         }
     }
 
+    /// Returns a demand of the log unless it cannot be a member's.
+    fn unless_outsider<'a>(
+        &self,
+        group: GroupView<'_>,
+        limit: RateLimit,
+        fetch: FetchAttempt<'_>,
+        mut demand: Demand<'a>,
+    ) -> Option<Demand<'a>> {
+        let tp = demand.tp;
+        if group.brakes().is_suspended && demand.member_id.is_empty() {
+            return None;
+        }
+        let connection = fetch.caller.connection;
+        let pacer = self.delivery.pacers.get(group.id);
+        let ahead = demand
+            .committed
+            .and_then(|committed| u64::try_from(demand.from.offset() - committed.offset()).ok());
+        // Compaction may have left few records between a member's commit and its position.
+        let is_far = ahead > Some(limit.records_in(2 * limit.ahead_ms))
+            && !pacer.is_some_and(|pacer| pacer.has_uncommitted(tp, connection));
+        let reads_elsewhere = || {
+            group.is_split(tp)
+                || pacer.is_some_and(|pacer| pacer.has_other_reader(tp, connection, fetch.real_ms))
+        };
+        if is_far && reads_elsewhere() {
+            return None;
+        }
+        demand.may_be_outsider = is_far || group.is_split(tp);
+        Some(demand)
+    }
+
     /// Returns the demand of a read of the log; `None` unless one of the members that are `alike` its client reads the topic.
     fn log_demand<'a>(
         &self,
@@ -107,6 +144,7 @@ impl Elastic {
             } else {
                 0
             },
+            may_be_outsider: false,
         })
     }
 }
@@ -140,5 +178,6 @@ fn slice_demand<'a>(
         committed: SliceOffset::new(Some(chain.position().slice), chain.position().offset),
         slices: chain.slices().iter().map(|slice| slice.id).collect(),
         records: u64::try_from(left).unwrap_or(0),
+        may_be_outsider: false,
     })
 }

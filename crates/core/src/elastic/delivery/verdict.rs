@@ -36,6 +36,9 @@ pub enum Limiter {
     Prefetch,
     /// A quota delays the client's next request, or the reads of a node.
     Quota,
+    /// The group is suspended, and a node has yet to take it from Kafka.
+    #[doc(hidden)]
+    Suspension,
 }
 
 /// One look at a whole Fetch.

@@ -243,7 +243,8 @@ impl<'a> Gather<'a> {
             })
             .collect();
         receivers.sort_by(|a, b| (a.load, a.slots, &a.id).cmp(&(b.load, b.slots, &b.id)));
-        let has_room = sharers(divided) < view.settings.slices_max;
+        let slices_max = self.slices_allowed((topic, partition), view);
+        let has_room = sharers(divided) < slices_max;
         self.choose_receivers(&mut receivers, view.settings.handover, has_room);
         receivers.truncate(RECEIVERS_MAX);
         let mut inputs = GrantInputs {
@@ -254,7 +255,7 @@ impl<'a> Gather<'a> {
             for_ms: self.age(loose.since_ms),
             receivers,
             sharers: sharers(divided),
-            slices_max: view.settings.slices_max,
+            slices_max,
             split_min_remaining: part_records(
                 self.snapshot.median_record_us(),
                 &view.settings,

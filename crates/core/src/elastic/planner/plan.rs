@@ -58,8 +58,8 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     if !snapshot.paused {
         planning.cut(planning.gather.deal_standing());
         planning.keep_together(snapshot);
-        planning.calm_down(snapshot);
     }
+    planning.calm_down(snapshot);
     planning.plan
 }
 

@@ -5,14 +5,19 @@ use anabranch_wire::ErrorCode;
 use super::moves::World;
 use super::steering::fetcher;
 use crate::elastic::Mode;
-use crate::group::Brakes;
+use crate::group::elastic::{FetchAttempt, Limiter};
 use crate::group::tests::consumer_fixture::Consumers;
 use crate::group::tests::fixture::Bench;
+use crate::group::{Brakes, CommitPartition, OffsetCommit, PartitionRequest, TopicRef};
 
 impl Bench {
     fn set_suspended(&mut self, is_suspended: bool) {
+        self.set_brake(Brakes::SUSPENDED, &is_suspended.to_string());
+    }
+
+    fn set_brake(&mut self, name: &str, value: &str) {
         let before = self.coordinator.brakes("g");
-        let settings = [(Brakes::SUSPENDED.to_owned(), is_suspended.to_string())].into();
+        let settings = [(name.to_owned(), value.to_owned())].into();
         self.coordinator.set_brakes("g", Some(&settings));
         let effects = self
             .coordinator
@@ -22,6 +27,50 @@ impl Bench {
 }
 
 impl World {
+    fn pause(&mut self) {
+        let bench = &mut self.bench;
+        let (_, effects) = bench.coordinator.set_paused(bench.now, &bench.topics, "g", true);
+        bench.take(effects);
+    }
+
+    fn try_commit(&mut self, member: &str, offset: i64) -> ErrorCode {
+        self.bench
+            .commit(member, self.members[member].member_epoch, "t", 0, offset)
+    }
+
+    /// Returns what limits a Fetch of the log by a client like the members, and delivers one record if it gets any.
+    fn fetch_log(&mut self, client: &str, offset: i64) -> Option<Limiter> {
+        let key = self.key();
+        let bench = &mut self.bench;
+        let request = PartitionRequest {
+            key,
+            offset,
+            arrived_ms: bench.now.mono_ms,
+            until_ms: bench.now.mono_ms + 500,
+        };
+        let attempt = FetchAttempt {
+            caller: &fetcher(client),
+            partitions: &[(0, request)],
+            wants_large_responses: true,
+            real_ms: bench.now.mono_ms,
+        };
+        let (verdicts, effects) = bench
+            .coordinator
+            .fetch_verdicts(bench.now, &bench.topics, attempt);
+        bench.take(effects);
+        let verdict = verdicts.first()?;
+        if verdict.is_counted {
+            let record = crate::cursor::Record {
+                offset,
+                slot: super::moves::slot(0),
+            };
+            bench
+                .coordinator
+                .records_delivered(&fetcher(client), key, None, &[record]);
+        }
+        verdict.limiter
+    }
+
     fn holder_count(&self) -> usize {
         let group = self.bench.coordinator.model().view("g");
         group
@@ -44,10 +93,8 @@ fn split_among(names: &[&'static str]) -> World {
 fn a_lower_maximum_merges_a_paused_split_at_once_and_repeats_nothing() {
     let mut world = split_among(&["a", "b", "c", "d", "e"]);
     let before = world.bench.coordinator.resume_points("g", world.key());
-    let bench = &mut world.bench;
-    let (_, effects) = bench.coordinator.set_paused(bench.now, &bench.topics, "g", true);
-    bench.take(effects);
-    bench.topics.elastic.slices_max = 2;
+    world.pause();
+    world.bench.topics.elastic.slices_max = 2;
     world.live(5);
     assert_eq!(world.holder_count(), 2);
     assert_eq!(world.bench.coordinator.resume_points("g", world.key()), before);
@@ -153,4 +200,127 @@ fn a_group_that_continues_in_kafka_is_assigned_nothing_unless_its_release_is_can
     }
     set_returning(&mut world, false);
     assert_eq!(world.holder_count(), 1);
+}
+
+#[test]
+fn a_paused_split_stays_until_the_mode_is_turned_off() {
+    let mut world = split_among(&["a", "b", "c"]);
+    world.pause();
+    world.live(5);
+    assert_eq!(world.holder_count(), 3);
+    world.bench.topics.elastic.mode = Mode::Off;
+    world.live(5);
+    assert_eq!(world.holder_count(), 1);
+}
+
+#[test]
+fn one_member_continues_a_split_whose_mode_was_turned_off_during_a_suspension() {
+    let mut world = split_among(&["a", "b", "c"]);
+    world.bench.set_suspended(true);
+    world.live(3);
+    world.bench.topics.elastic.mode = Mode::Off;
+    world.bench.set_suspended(false);
+    let counts = Vec::from_iter((0..6).map(|_| {
+        world.live(1);
+        world.holder_count()
+    }));
+    assert_eq!(counts.iter().max(), Some(&1), "{counts:?}");
+}
+
+/// Returns a suspended group that was reset from offset 100 to 7.
+fn rewound() -> World {
+    let mut world = World::new(&["a", "b"]);
+    world.bench.set_suspended(true);
+    world.calm();
+    assert!(
+        world.try_commit("a", 100).is_ok(),
+        "a late commit counts before a reset"
+    );
+    assert!(world.bench.commit("", -1, "t", 0, 7).is_ok());
+    world
+}
+
+#[test]
+fn no_member_undoes_a_reset_before_it_is_assigned_the_partition_again() {
+    for restarts in [false, true] {
+        let mut world = rewound();
+        world.join("c");
+        world.calm();
+        if restarts {
+            world.restart();
+            world.bench.set_suspended(true);
+            world.step(|coordinator, step, _| {
+                step.effects = coordinator.recover_slices(step.now, step.topics)
+            });
+            world.calm();
+        }
+        for member in ["a", "b", "c"] {
+            assert_eq!(world.try_commit(member, 400), ErrorCode::StaleMemberEpoch);
+        }
+        world.bench.set_suspended(false);
+        world.calm();
+        let owner = world.sole_owner();
+        let other = if owner == "a" { "b" } else { "a" };
+        assert!(world.try_commit(&owner, 9).is_ok());
+        if restarts {
+            world.restart();
+        }
+        assert_eq!(world.try_commit(other, 400), ErrorCode::StaleMemberEpoch);
+        assert_eq!(world.bench.committed("t", 0), 9);
+    }
+}
+
+#[test]
+fn an_offset_from_before_a_reset_fails_no_commit_of_the_members_own_partition() {
+    let mut world = World::on(Bench::new(&[("t", 2)]), &["a", "b"]);
+    world.bench.set_suspended(true);
+    world.calm();
+    for partition in 0..2 {
+        assert!(world.bench.commit("", -1, "t", partition, 7).is_ok());
+    }
+    world.bench.set_suspended(false);
+    world.calm();
+    let owner = world.sole_owner();
+    let partitions = [0, 1].map(|partition| CommitPartition {
+        partition,
+        offset: 400,
+        leader_epoch: -1,
+        metadata: None,
+    });
+    let response = world.bench.send_commit(&OffsetCommit {
+        version: 9,
+        group_id: "g".to_owned(),
+        generation_or_epoch: world.members[owner.as_str()].member_epoch,
+        member_id: owner,
+        retention_ms: -1,
+        topics: vec![(TopicRef::Name("t".to_owned()), partitions.into())],
+        ..OffsetCommit::default()
+    });
+    assert!(response[0].1.iter().all(|(_, error)| error.is_ok()));
+    assert_eq!(
+        [0, 1].map(|partition| world.bench.committed("t", partition)),
+        [400, 7]
+    );
+}
+
+#[test]
+fn a_reader_far_beyond_a_limited_group_never_waits_for_its_commits() {
+    for member_reads in [false, true] {
+        let mut world = World::with_backlog(&["a"], 60_000);
+        world.bench.set_brake(Brakes::RATE, "1");
+        for second in 0..60 {
+            world.bench.pass(1_000);
+            world.beat();
+            if member_reads {
+                assert!(world.fetch_log("a", 100 + second).is_some());
+            }
+            let limiter = world.fetch_log("neighbour", 50_000 + second);
+            // Alone, it may be the member after a seek.
+            assert_eq!(
+                limiter,
+                (!member_reads).then_some(Limiter::Rate),
+                "second {second}"
+            );
+        }
+    }
 }

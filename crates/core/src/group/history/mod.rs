@@ -97,6 +97,11 @@ impl History {
         self.bytes
     }
 
+    /// Returns whether it has an event of one kind, without decoding any.
+    pub(crate) fn contains(&self, kind: EventKind) -> bool {
+        self.events.iter().any(|event| event.kind == kind)
+    }
+
     /// Counts the events of one kind that no other has followed.
     pub(crate) fn trailing(&self, kind: EventKind) -> usize {
         self.events

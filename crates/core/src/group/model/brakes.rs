@@ -72,10 +72,18 @@ impl Model {
     pub(crate) fn set_brakes(&mut self, group: &str, brakes: Brakes) {
         self.brakes.remove(group);
         self.rate_limited.remove(group);
+        self.suspended.remove(group);
         if brakes != Brakes::default() {
             self.brakes.insert(group.to_owned(), brakes);
         }
         self.rate_limited.extend(brakes.rate.map(|_| group.to_owned()));
+        self.suspended
+            .extend(brakes.is_suspended.then(|| group.to_owned()));
+    }
+
+    /// Iterates over the suspended groups, which need not exist.
+    pub(crate) fn suspended(&self) -> impl Iterator<Item = GroupView<'_>> {
+        self.suspended.iter().map(|id| self.view(id))
     }
 
     /// Iterates over the existing groups that have a rate limit.

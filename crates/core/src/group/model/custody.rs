@@ -23,6 +23,10 @@ pub(crate) struct Passed {
     pub(crate) has_committed: bool,
     /// The latest planning round would have moved work.
     pub(crate) is_wanted: bool,
+    /// The obstacle is that members are connected to Kafka directly. The others pass by themselves.
+    pub(crate) has_direct_members: bool,
+    /// The members are to drop what they have prefetched before a new rate limit, once the group is taken.
+    pub(crate) must_drop_prefetched: bool,
 }
 
 impl Model {

@@ -54,9 +54,10 @@ pub(crate) struct Model {
     /// Not durable.
     custody: std::collections::BTreeMap<String, custody::Custody>,
     pub(crate) reach: parts::Reach,
-    /// Derived from the settings of groups. Every Fetch looks at the ids of those with a rate limit.
+    /// Derived from the settings of groups. Every Fetch looks at the ids of those with a rate limit or a suspension.
     brakes: std::collections::BTreeMap<String, brakes::Brakes>,
     rate_limited: std::collections::BTreeSet<String>,
+    suspended: std::collections::BTreeSet<String>,
 }
 
 impl Model {

@@ -9,11 +9,12 @@
 //!
 //! Whoever was expelled is unknown, and its late commit changes nothing. But a group without members takes that
 //! commit if it has no epoch, as Java's has after its member was fenced. Its slice offsets are rejected even then: they
-//! say nothing of the other slices.
+//! say nothing of the other slices. After the reset of a suspended group, [`super::reset_fences`] blocks further commits.
 
 use anabranch_wire::ErrorCode;
 
 use super::find;
+use super::reset_fences::blocked_error;
 use crate::cursor::{Cursor, Fault, Plain, SliceOffset};
 use crate::group::api::{Caller, CommitAnswer, CommitPartition, OffsetCommit, TopicRef};
 use crate::group::client_assigned::Phase;
@@ -77,6 +78,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         };
         let is_former_member = !committer.group_has_members
             && self.is_from_member(caller, &request.group_id, &request.member_id);
+        let is_of_member = committer.group_has_members || is_former_member;
+        let mut blocked = None;
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
         let mut answer = Vec::with_capacity(request.topics.len().min(64));
         for (topic, partitions) in &request.topics {
@@ -90,6 +93,16 @@ impl<H: Hooks> GroupCoordinator<H> {
                 }
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
+                    let view = self.model.view(&request.group_id);
+                    if is_of_member
+                        && self
+                            .reset_fences
+                            .blocks(view, &request.member_id, key, partition.offset)
+                    {
+                        let error = *blocked.get_or_insert_with(|| blocked_error(view, topics, request));
+                        answered.push((partition.partition, error));
+                        continue;
+                    }
                     let mut plain = to_plain(now, request, partition);
                     let mut group = self.model.edit(&mut step, &request.group_id);
                     if !committer.group_has_members {
@@ -105,6 +118,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                     }
                     if error.is_ok() && !committer.group_has_members {
                         reset.push((partition.partition, offset));
+                        self.reset_fences.reset(self.model.view(&request.group_id), key);
                     }
                 }
                 answered.push((partition.partition, error));

@@ -2,6 +2,7 @@
 
 mod commit;
 mod pending;
+pub(super) mod reset_fences;
 
 use std::collections::BTreeSet;
 

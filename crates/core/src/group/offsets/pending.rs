@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use anabranch_wire::ErrorCode;
 
 use super::commit::{answer_all, to_plain};
+use super::reset_fences::blocked_error;
 use super::{find, none_committed};
 use crate::cursor::{Cursor, Plain, SliceOffset};
 use crate::group::api::{CommitAnswer, FetchAnswer, OffsetCommit};
@@ -51,6 +52,16 @@ impl<H: Hooks> GroupCoordinator<H> {
                 answered.push((partition.partition, error));
             }
             answer.push((topic.clone(), answered));
+        }
+        let view = self.model.view(group);
+        let named = staged.len();
+        staged.retain(|tp, plain| {
+            !self
+                .reset_fences
+                .blocks(view, &request.member_id, *tp, plain.offset)
+        });
+        if staged.len() < named && !blocked_error(view, topics, request).is_ok() {
+            return (answer_all(request, ErrorCode::IllegalGeneration), step.effects);
         }
         let is_new = |tp: &&TopicPartition| {
             self.pending(group, **tp)

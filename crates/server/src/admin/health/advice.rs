@@ -8,6 +8,9 @@ const RESTART_SAMPLES: usize = 24;
 /// The samples in which members that have left count while the group stays smaller: about a quarter of an hour.
 const LOSS_SAMPLES: usize = 180;
 
+/// Within so many milliseconds of a release, the samples show that its members have left and joined again.
+const REJOIN_MS: u64 = 12_000;
+
 /// Fewer unread records, none of them older than so many milliseconds, may only wait for the next commit.
 const FEW_RECORDS: u64 = 100;
 const YOUNG_MS: u64 = 30_000;
@@ -51,6 +54,15 @@ impl Facts {
     /// Returns whether no member is left of a split. A single stall beside slices that have caught up points at its record.
     pub(super) fn has_died_after_split(&self) -> bool {
         self.was_split() && self.disconnected >= self.client_ids.len() && self.stalls.len() != 1
+    }
+
+    /// Leaves out the members that a node has removed at this time to give their group back to Kafka. They join again.
+    pub(super) fn ignore_release(&mut self, at_ms: i64) {
+        let samples = self.samples.iter_mut();
+        for sample in samples.filter(|sample| sample.time_ms.abs_diff(at_ms) <= REJOIN_MS) {
+            sample.joined = 0;
+            sample.left = 0;
+        }
     }
 
     fn has_lost_members(&self) -> bool {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use anabranch_core::elastic::{MemberState, Mode, PartitionView, Reading, Snapshot};
 use anabranch_core::group::Topics;
+use anabranch_core::group::history::EventKind;
 use anabranch_core::ids::TopicId;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -121,6 +122,9 @@ pub(super) async fn take(
     facts.direct_members = passed.map_or(0, |custody| custody.direct_members as u64);
     facts.samples = admin.monitor().lag(&group, &visible);
     let findings = admin.order_watch().sentences(&group, &visible);
+    if let Some(at_ms) = passed.and_then(|_| released_at(&broker, &group)) {
+        facts.ignore_release(at_ms);
+    }
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
         fullest.sort_by_cached_key(|one| {
             let view = snapshot
@@ -173,6 +177,17 @@ pub(super) async fn take(
     });
     retention::describe(&mut health, &broker, &visible, &in_kafka).await?;
     Ok(health)
+}
+
+/// Returns when a group whose mode is `off` was last given back to Kafka, in milliseconds since 1970.
+fn released_at(broker: &Broker, group: &str) -> Option<i64> {
+    let history = broker.with(|core| {
+        let groups = core.node().groups();
+        let is_released = groups.is_released(&core.node().partitions(), group);
+        groups.histories().get(group).filter(|_| is_released).cloned()
+    })?;
+    let release = history.events().rfind(|event| event.kind == EventKind::Release)?;
+    Some(release.at_ms)
 }
 
 /// Adds the records that a group has lost, which no lag shows.

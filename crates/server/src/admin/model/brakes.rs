@@ -11,7 +11,8 @@ pub struct GroupBrakes {
     pub group: String,
     /// Whether its members are to have nothing assigned.
     pub suspended: bool,
-    /// Whether it is suspended and no member is at work any more, so that its offsets can be reset.
+    /// Whether it is suspended and no member is at work any more, so that its offsets can be reset. At a node it is
+    /// also locked in Kafka.
     pub stopped: bool,
     /// The ids of the members of a suspended group that have yet to revoke their partitions.
     pub stopping_members: Vec<String>,
@@ -21,6 +22,22 @@ pub struct GroupBrakes {
     pub slices_max: Option<u64>,
     /// Why the suspension or the rate limit does not hold as it should now.
     pub obstacle: Option<String>,
+    /// Whether the obstacle is one of the rate limit's that a node is removing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub limit_pending: bool,
+}
+
+/// The response to a pause of the planner, or to its end. It can be read as [`super::Decisions`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct PlannerSwitch {
+    /// Empty: the planner decides in its next round.
+    pub decisions: Vec<super::Decision>,
+    /// Whether the group is suspended, which neither request changes.
+    #[serde(default)]
+    pub suspended: bool,
 }
 
 /// Changes the limits of a group. A field that is absent keeps its limit, and `null` removes it.

@@ -13,6 +13,10 @@ pub struct Ordering {
     pub holds: bool,
     /// Those splits, in the topics that the user may describe.
     pub pending: Vec<FormerSplit>,
+    /// Whether they cannot end now, because the group is suspended or has no members.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub needs_operator: bool,
     /// The topics that the group reads with an ordering key, by name.
     pub topics: Vec<TopicOrdering>,
     /// This in words.

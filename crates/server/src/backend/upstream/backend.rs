@@ -350,6 +350,17 @@ impl Backend for Shard {
         })
     }
 
+    fn gather_topics<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let read = Vec::from_iter(self.host.0.with(|core| core.node().topics_read_by(group)));
+            if read.iter().any(|topic| self.is_elsewhere(topic))
+                && let Err(refused) = spread::admit(self, group, &read, true).await
+            {
+                tracing::debug!(group, %refused, "the topics of a group were not brought to its node");
+            }
+        })
+    }
+
     fn hold_group<'a>(
         &'a self,
         group: &'a str,

@@ -37,6 +37,15 @@ fn rejected_join(error: ErrorCode, member_id: String) -> JoinGroupResponse {
     }
 }
 
+fn owns_partitions(join: &JoinGroup) -> bool {
+    let subscription = join
+        .protocols
+        .first()
+        .and_then(|(_, metadata)| Subscription::parse(metadata).ok());
+    join.protocol_type == "consumer"
+        && subscription.is_some_and(|one| one.owned.iter().any(|(_, partitions)| !partitions.is_empty()))
+}
+
 impl<H: Host> Forwarder<H> {
     /// Returns whether a member has an assignor in common with the others here, apart from the placeholder's.
     fn shares_assignor(&self, join: &JoinGroup) -> bool {
@@ -60,12 +69,7 @@ impl<H: Host> Forwarder<H> {
 
     /// Returns whether a member was removed here, and joins with the partitions that it had. That is true only once.
     fn take_unnoticed_removal(&self, join: &JoinGroup) -> bool {
-        let subscription = join
-            .protocols
-            .first()
-            .and_then(|(_, metadata)| Subscription::parse(metadata).ok());
-        join.protocol_type == "consumer"
-            && subscription.is_some_and(|one| one.owned.iter().any(|(_, partitions)| !partitions.is_empty()))
+        owns_partitions(join)
             && !self.is_member(&join.group_id, &join.member_id)
             && self.passage().verified.remove(&join.member_id)
     }
@@ -105,10 +109,14 @@ impl<H: Host> Forwarder<H> {
             });
         }
         let (group, time) = (&request.group_id, rebalance_time(request.rebalance_timeout_ms));
-        let response = match self.send(group, &request, time).await {
+        if !self.is_member(group, &join.member_id) && !owns_partitions(&join) {
+            self.passage().unanswered.sent(&join, self.shard.now() + 2 * time);
+        }
+        let response = match self.send_interruptible(group, &request, time).await {
             Ok(response) => response,
             Err(failure) => return rejected_join(failure.code_or(UNAVAILABLE), join.member_id),
         };
+        self.passage().unanswered.answered(&join);
         let error = self.check(group, &join.member_id, response.error_code);
         if error == ErrorCode::InconsistentGroupProtocol && self.may_be_locked(group).await {
             self.shard.runtime.wait(REFUSAL_TIME).await;
@@ -150,7 +158,7 @@ impl<H: Host> Forwarder<H> {
         if !self.is_member(group, member_id) {
             request.generation_id = NO_GENERATION;
         }
-        let response = self.send(group, &request, rebalance_time(0)).await;
+        let response = self.send_interruptible(group, &request, rebalance_time(0)).await;
         let response = response.unwrap_or_else(|_| SyncGroupResponse {
             error_code: UNAVAILABLE.code(),
             ..Default::default()

@@ -1,4 +1,5 @@
-//! Forwards the heartbeats of the consumer protocol (KIP-848), and withholds assignments while the group is taken.
+//! Forwards the heartbeats of the consumer protocol (KIP-848), and withholds assignments while the group is taken or
+//! suspended.
 
 use anabranch_core::group::{ConsumerHeartbeat, Observed};
 use anabranch_core::ids::TopicId;
@@ -133,7 +134,8 @@ impl<H: Host> Forwarder<H> {
                     )
                 })
         };
-        let is_withheld = passage.is_draining && !is_spared();
+        let is_suspended = self.shard.read(|node| node.groups().brakes(group).is_suspended);
+        let is_withheld = is_suspended || (passage.is_draining && !is_spared());
         observe(
             &self.shard,
             group,

@@ -10,12 +10,16 @@
 //! | `commit_queue` | the commits that a connection has in flight |
 //! | `watch` | the group's task: direct members, their offsets, and when to take the group |
 //! | `taking` | moving the members from Kafka's coordinator to the shard's |
+//! | `suspended` | the same for a suspended group, which need not be stable |
+//! | `unanswered` | members that only Kafka lists, because their join got no response |
 
 mod classic;
 mod commit_queue;
 mod commits;
 mod consumer;
+mod suspended;
 mod taking;
+mod unanswered;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +47,7 @@ use super::offsets::{drop_cursors, drop_outdated};
 use super::{Host, Shard};
 use crate::cluster::Target;
 use crate::description::{self, Description};
+use crate::kafka::unless;
 use crate::placeholder::{self, Occupants};
 use crate::{Failure, lock};
 
@@ -76,6 +81,7 @@ pub(super) struct Passage {
     commits: BTreeMap<Connection, commit_queue::CommitQueue>,
     /// Each join in flight has a clone.
     joins: Arc<()>,
+    unanswered: unanswered::UnansweredJoins,
     /// Counts changes of members and commits, so that an older response of Kafka does not undo them in the copy.
     sequence: u64,
     members_changed: u64,
@@ -286,6 +292,18 @@ impl<H: Host> Forwarder<H> {
         cluster
             .call(Target::Group(group), versions, request, timeout)
             .await
+    }
+
+    /// Sends a request that waits for a rebalance, until the takeover of a suspended group interrupts it.
+    async fn send_interruptible<R: Request>(
+        &self,
+        group: &str,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, Failure> {
+        let interrupted = self.entered.lock.interrupt.notified();
+        let response = unless(interrupted, self.send(group, request, timeout)).await;
+        response.unwrap_or(Err(Failure::Rejected(UNAVAILABLE)))
     }
 
     /// Returns the error of a response, and forgets a coordinator that has moved or a member that is gone.

@@ -17,10 +17,10 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::ConsumerGroupHeartbeatRequest;
 
 use super::consumer::LEAVE;
-use super::copy_offsets;
+use super::{Passage, copy_offsets};
 use crate::cluster::{TIMEOUT, Target};
 use crate::description::direct_members;
-use crate::kafka::Mutant;
+use crate::kafka::{Mutant, unless};
 use crate::shard::mirror::{Mirror, State};
 use crate::shard::{Host, Shard, group_lock};
 use crate::{Failure, lock};
@@ -28,12 +28,23 @@ use crate::{Failure, lock};
 /// How long a takeover waits for the requests in flight. New ones wait meanwhile.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
+const BETWEEN_PROTOCOLS: &str = "it is between the classic and the consumer protocol";
+
 /// Why a group is still passed through.
 pub(super) enum NotTaken {
     Rebalancing,
     /// Nothing was tried.
     Obstacle(String),
     Failed(String),
+}
+
+/// What a takeover waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// A stable group, so that its members keep working.
+    Planned,
+    /// As little as possible: see [`super::suspended`].
+    Suspension,
 }
 
 impl From<Failure> for NotTaken {
@@ -68,13 +79,17 @@ pub async fn take_before_join(shard: &Shard<impl Host>, group: &str, instance: O
 impl<H: Host> Mirror<H> {
     /// Takes the group. Members that must revoke get `patience` for that.
     pub(super) async fn take_members(&mut self, patience: Duration) -> Result<State, NotTaken> {
-        let is_classic = self.check_members().await?.iter().all(Member::is_classic);
+        let is_classic = self
+            .check_members(Urgency::Planned)
+            .await?
+            .iter()
+            .all(Member::is_classic);
         self.keep_starts();
         let taken = async {
             if !is_classic && !self.shard.runtime.breaks(Mutant::TakenUnrevoked) {
                 self.drain(patience).await?;
             }
-            self.switch().await
+            self.switch(Urgency::Planned).await
         };
         let taken = taken.await;
         let has_drained = std::mem::take(&mut lock(&self.lock.passage).is_draining);
@@ -94,9 +109,21 @@ impl<H: Host> Mirror<H> {
     }
 
     /// Returns the members if they are all of Kafka's group, and the broker could assign their partitions.
-    async fn check_members(&self) -> Result<Vec<Member>, NotTaken> {
+    pub(super) async fn check_members(&self, urgency: Urgency) -> Result<Vec<Member>, NotTaken> {
         let found = self.compare_members().await?.ok_or(NotTaken::Rebalancing)?;
         let passage = lock(&self.lock.passage);
+        let members = self.check_copy(&passage, urgency)?;
+        if urgency == Urgency::Planned && !passage.is_draining && !found.is_stable {
+            return Err(NotTaken::Rebalancing);
+        }
+        if found.protocol.is_none() && members.iter().any(Member::is_classic) {
+            return Err(NotTaken::Failed(BETWEEN_PROTOCOLS.to_owned()));
+        }
+        Ok(members)
+    }
+
+    /// Does the checks of [`Self::check_members`] that need no request to Kafka.
+    pub(super) fn check_copy(&self, passage: &Passage, urgency: Urgency) -> Result<Vec<Member>, NotTaken> {
         let obstacle = |why: &str| Err(NotTaken::Obstacle(why.to_owned()));
         if passage.direct_members > 0 {
             return obstacle(&direct_members(passage.direct_members));
@@ -119,10 +146,10 @@ impl<H: Host> Mirror<H> {
             {
                 return obstacle("only its clients know its assignor");
             }
-            let is_ready = if passage.is_draining {
-                groups.has_revoked_all(id)
-            } else {
-                found.is_stable && groups.is_settled(id)
+            let is_ready = match urgency {
+                Urgency::Suspension => members.iter().any(Member::is_classic) || groups.has_revoked_all(id),
+                Urgency::Planned if passage.is_draining => groups.has_revoked_all(id),
+                Urgency::Planned => groups.is_settled(id) && passage.unanswered.is_empty(),
             };
             if !is_ready
                 || members.is_empty()
@@ -142,10 +169,8 @@ impl<H: Host> Mirror<H> {
                 )));
             }
             let has_classic = members.iter().any(Member::is_classic);
-            if has_classic && (found.protocol.is_none() || !members.iter().all(Member::is_classic)) {
-                return Err(NotTaken::Failed(
-                    "it is between the classic and the consumer protocol".to_owned(),
-                ));
+            if has_classic && !members.iter().all(Member::is_classic) {
+                return Err(NotTaken::Failed(BETWEEN_PROTOCOLS.to_owned()));
             }
             Ok(members)
         })
@@ -155,7 +180,9 @@ impl<H: Host> Mirror<H> {
     async fn drain(&self, patience: Duration) -> Result<(), NotTaken> {
         lock(&self.lock.passage).is_draining = true;
         let revoked = async {
-            while !self.shard.read(|node| node.groups().has_revoked_all(&self.group)) {
+            // A suspension waits for the members without a limit, and also sees those that Kafka removes.
+            while !self.shard.read(|node| node.groups().has_revoked_all(&self.group)) && !self.is_suspended()
+            {
                 self.lock.wake.notified().await;
             }
         };
@@ -169,15 +196,17 @@ impl<H: Host> Mirror<H> {
     }
 
     /// Replaces the members by the placeholder in Kafka, while their requests wait.
-    async fn switch(&mut self) -> Result<State, NotTaken> {
+    pub(super) async fn switch(&mut self, urgency: Urgency) -> Result<State, NotTaken> {
         let exclusive = Arc::clone(&self.lock.is_held).write_owned();
-        let mut is_held = self
-            .shard
-            .runtime
-            .within(QUIET_TIME, exclusive)
-            .await
-            .ok_or(NotTaken::Rebalancing)?;
-        let members = self.check_members().await?;
+        let is_held = match urgency {
+            Urgency::Planned => self.shard.runtime.within(QUIET_TIME, exclusive).await,
+            Urgency::Suspension => unless(self.interrupt_rebalance(), exclusive).await,
+        };
+        let mut is_held = is_held.ok_or(NotTaken::Rebalancing)?;
+        let members = match urgency {
+            Urgency::Planned => self.check_members(urgency).await?,
+            Urgency::Suspension => self.check_suspended().await?,
+        };
         self.copy_final_offsets().await?;
         let next = if members.iter().all(Member::is_classic) {
             (self.confirmed_at, self.has_locked) = (self.shard.now(), false);
@@ -187,7 +216,7 @@ impl<H: Host> Mirror<H> {
                 Err(_) if self.has_locked => State::Unconfirmed(None),
                 Err(Failure::Rejected(ErrorCode::InconsistentGroupProtocol)) => {
                     // Unless a direct member has just come, the coordinator has changed: Kafka stores only the chosen assignor.
-                    let members = self.check_members().await?;
+                    let members = self.check_members(urgency).await?;
                     lock(&self.lock.passage).rejoining =
                         members.into_iter().map(|one| one.member_id).collect();
                     return Err(NotTaken::Failed(

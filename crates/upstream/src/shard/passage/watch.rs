@@ -8,7 +8,7 @@ use anabranch_core::group::{Effects, Observed};
 use tokio::time::Instant;
 
 use super::taking::NotTaken;
-use super::{Passage, copy_offsets, observe, remove_stale_placeholder};
+use super::{Passage, copy_offsets, observe, remove_stale_placeholder, suspended};
 use crate::description::{Description, direct_members};
 use crate::shard::Host;
 use crate::shard::group_lock::retriable;
@@ -32,6 +32,7 @@ impl<H: Host> Mirror<H> {
     pub(in crate::shard) async fn pass(&mut self) -> State {
         let (mut poll_at, mut patience) = (self.shard.now(), PATIENCE_MIN);
         let mut failed: Option<(String, Instant)> = None;
+        let mut was_suspended = false;
         loop {
             self.shard.runtime.within(TICK, self.lock.wake.notified()).await;
             lock(&self.lock.flushes).clear();
@@ -49,26 +50,39 @@ impl<H: Host> Mirror<H> {
                 }
                 poll_at = self.shard.now() + POLL_INTERVAL;
             }
-            failed.take_if(|(_, until)| self.shard.now() >= *until);
-            if !self.review(failed.as_ref().map(|(why, _)| why)) && !is_requested {
+            let is_suspended = self.is_suspended();
+            let is_newly_suspended = is_suspended && !was_suspended;
+            was_suspended = is_suspended;
+            failed.take_if(|(_, until)| is_newly_suspended || self.shard.now() >= *until);
+            if !self.review(failed.as_ref().map(|(why, _)| why), is_suspended) && !is_requested {
                 continue;
             }
-            if !crate::shard::spread::gather(&self.shard, &self.group, None).await {
+            let taken = if is_suspended {
+                patience = PATIENCE_MIN;
+                self.take_suspended().await
+            } else if crate::shard::spread::gather(&self.shard, &self.group, None).await {
+                self.take_members(patience).await
+            } else {
                 continue;
-            }
-            match self.take_members(patience).await {
+            };
+            match taken {
                 Ok(next) => return next,
                 Err(NotTaken::Rebalancing) => {}
                 Err(NotTaken::Obstacle(why)) => self.reject_requests(&why),
                 Err(NotTaken::Failed(why)) => {
                     let why = format!("the group could not be taken from Kafka: {why}");
+                    let pause = if is_suspended {
+                        suspended::RETRY_TIME
+                    } else {
+                        patience
+                    };
                     tracing::warn!(
                         group = self.group,
                         "{why}; it stays there for at least {} s",
-                        patience.as_secs()
+                        pause.as_secs()
                     );
                     self.reject_requests(&why);
-                    failed = Some((why, self.shard.now() + patience));
+                    failed = Some((why, self.shard.now() + pause));
                     (poll_at, patience) = (self.shard.now(), PATIENCE_MAX.min(2 * patience));
                 }
             }
@@ -83,7 +97,10 @@ impl<H: Host> Mirror<H> {
 
     /// Ends the passage of a group without members. A caller that wants it held does not wait for an expected join.
     fn end_if_empty(&self, is_requested: bool) -> bool {
-        let has_members = || self.shard.read(|node| node.groups().has_members(&self.group));
+        let has_members = || {
+            !lock(&self.lock.passage).unanswered.is_empty()
+                || self.shard.read(|node| node.groups().has_members(&self.group))
+        };
         if has_members() || (!is_requested && self.lock.expects_join(self.shard.now())) {
             return false;
         }
@@ -136,14 +153,19 @@ impl<H: Host> Mirror<H> {
         }
         passage.verified.retain(|id| in_kafka.contains(id));
         passage.overridden.retain(|id| in_kafka.contains(id));
+        passage.unanswered.retain(self.shard.now(), &found);
         if found.placeholder().is_none() {
-            passage.note_direct(self.shard.now(), in_kafka.difference(&here).count());
+            let unknown = found.members.iter().filter(|member| !here.contains(&member.id));
+            let direct = unknown
+                .filter(|member| !passage.unanswered.includes(member))
+                .count();
+            passage.note_direct(self.shard.now(), direct);
         }
         Ok(Some(found))
     }
 
     /// Reports to the coordinator why the group cannot be taken. Returns whether it is to be taken now.
-    fn review(&self, failure: Option<&String>) -> bool {
+    fn review(&self, failure: Option<&String>, is_suspended: bool) -> bool {
         let (passage, has_lease) = (lock(&self.lock.passage), self.shard.lease.holds());
         let is_recent = |at| self.shard.now() < at + DIRECT_MEMBER_TIME;
         let obstacle = if passage.direct_members > 0 {
@@ -151,7 +173,7 @@ impl<H: Host> Mirror<H> {
                 "Kafka coordinates the group, since {}",
                 direct_members(passage.direct_members)
             ))
-        } else if passage.direct_seen_at.is_some_and(is_recent) {
+        } else if passage.direct_seen_at.is_some_and(is_recent) && !is_suspended {
             let seconds = DIRECT_MEMBER_TIME.as_secs();
             Some(format!(
                 "Kafka coordinates the group until its last direct member has been gone for {seconds} s"
@@ -165,6 +187,7 @@ impl<H: Host> Mirror<H> {
             if !has_lease || core.node().groups().obstacle(&self.group) != obstacle.as_deref() {
                 core.group(|groups, _, _| {
                     groups.set_obstacle(&self.group, obstacle);
+                    groups.set_has_direct_members(&self.group, passage.direct_members > 0);
                     if !has_lease {
                         groups.lift_fetch_limits(&self.group);
                     }

@@ -22,6 +22,20 @@ fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
 }
 
 impl Gather<'_> {
+    /// Returns whether a split has to end: the mode is off, its topic has become excluded, or its order has changed.
+    fn must_end(&self, place: Place, view: &TopicView) -> bool {
+        view.settings.mode != Mode::Slices || view.excluded.is_some() || self.snapshot.ending.contains(&place)
+    }
+
+    /// Returns how many members may share a split partition: `elastic.slices.max`, or one if the split has to end.
+    pub(super) fn slices_allowed(&self, place: Place, view: &TopicView) -> u32 {
+        if self.must_end(place, view) {
+            1
+        } else {
+            view.settings.slices_max
+        }
+    }
+
     /// Returns the question that merges at `target` all slices whose members may revoke now.
     fn merge_at(&self, of: PartitionRef, split: &DividedView, target: &MemberId) -> Option<Inputs> {
         let snapshot = self.snapshot;
@@ -117,9 +131,17 @@ impl Gather<'_> {
         partition: i32,
         divided: &DividedView,
     ) -> Option<Inputs> {
+        // Like a lower `elastic.slices.max`, the end of a split is no choice of the planner's that a pause could stop.
+        if self.snapshot.paused && !self.must_end((topic, partition), view) {
+            return None;
+        }
         // A topic can become excluded while it is split.
-        let must_end = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
-        let mode = if must_end { Mode::Off } else { view.settings.mode };
+        let is_forbidden = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
+        let mode = if is_forbidden {
+            Mode::Off
+        } else {
+            view.settings.mode
+        };
         let settled = divided.transits.is_empty() && divided.loose.is_empty();
         // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
         // commit will come any more, so that a division which is to end would never do.

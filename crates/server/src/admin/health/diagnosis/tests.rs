@@ -163,6 +163,11 @@ fn more_members_are_advised_only_for_a_backlog_of_healthy_ones() {
         facts.samples[0].joined = 4;
         facts.samples[9].left = 3;
     };
+    let released = health(&|facts| {
+        three_left(facts);
+        facts.ignore_release(0);
+    });
+    assert!(released.action.unwrap().contains("add members"));
     let all_killed = |facts: &mut Facts| {
         facts.disconnected = 1;
         facts.stalls = vec![Stall::default(); 2];
