@@ -1,8 +1,12 @@
 #!/usr/bin/env python3
-"""Does faults to three nodes and three Kafka brokers during splits and moves, and checks every record."""
+"""Does faults to three nodes and three Kafka brokers during splits and moves, and checks every record.
+
+With --operators, operators run commands while members crash and servers restart, and each command is checked.
+"""
 
 import argparse
 import contextlib
+import functools
 import os
 import random
 import shutil
@@ -11,12 +15,14 @@ import statistics
 import sys
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import TypeVar
 
 from runner import clients, setup
 from runner.context import Context, Pool
 from runner.errors import Failure, is_late
+from runner.operator_rounds import BACK_ENDS, GROUPS, Deployment, OperatorRound, deploy
 from runner.outages import KAFKA_FAULTS, NODE_FAULTS, Site
 from runner.rounds import PHASES, Pauses, Round
 
@@ -31,6 +37,8 @@ PROTOCOLS = {
     "cooperative": {"assignor": "cooperative-sticky"},
     "kip848": {"protocol": "consumer"},
 }
+Servers = TypeVar("Servers")
+Outcome = TypeVar("Outcome")
 
 
 def arguments() -> argparse.Namespace:
@@ -50,14 +58,22 @@ def arguments() -> argparse.Namespace:
         metavar="SECONDS",
         help="a fault ends when reading has gone on, or after this time (default 30)",
     )
+    parser.add_argument(
+        "--operators", choices=BACK_ENDS, help="draw operators' commands, on the own log or at two nodes"
+    )
+    parser.add_argument(
+        "--seconds", type=float, default=30, help="how long the operators of a round go on (default 30)"
+    )
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="of the choices")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument(
         "--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are installed"
     )
     options = parser.parse_args()
-    if min(options.rounds, options.first) < 1 or options.outage <= 0:
-        parser.error("--rounds, --first and --outage must be above 0")
+    if min(options.rounds, options.first) < 1 or min(options.outage, options.seconds) <= 0:
+        parser.error("--rounds, --first, --outage and --seconds must be above 0")
+    if options.operators and (options.fault or options.phase or options.tls or options.kafka != "4.3"):
+        parser.error("--operators does not go with --fault, --phase, --kafka and --tls")
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is no program: build it, or name one with --binary")
     return options
@@ -98,21 +114,46 @@ def run_round(
     return fault, pauses
 
 
+def run_operator_round(
+    options: argparse.Namespace,
+    environment: setup.Environment,
+    deployment: Deployment,
+    pool: Pool,
+    number: int,
+) -> None:
+    """Runs and prints the operators' round of this index."""
+    chance = random.Random(f"{options.seed} {number}")
+    print(f"{number + 1:4} {time.strftime('%T')} {options.operators:<6}", end="", flush=True)
+    groups = []
+    for index in range(GROUPS):
+        # Every member is a process, and Java's would take most of a round to start.
+        client = clients.named(chance.choice(options.client or CLIENTS[:1]))
+        context = Context(client, deployment.servers[0], True, pool, deployment.directory, environment)
+        groups.append((context, list(PROTOCOLS.values())[(number + index) % len(PROTOCOLS)]))
+    one = OperatorRound(deployment, chance)
+    one.run(groups, options.seconds)
+    print(f"{one.commands} commands, {one.restarts} restarts, {one.records} records", flush=True)
+
+
 def rounds(
-    options: argparse.Namespace, environment: setup.Environment, problems: list[str]
-) -> Iterator[tuple[str, Pauses]]:
-    """Runs the rounds. One that fails is added to `problems` and keeps its logs; the next gets a new site."""
+    options: argparse.Namespace,
+    environment: setup.Environment,
+    problems: list[str],
+    start: Callable[[str, contextlib.ExitStack], Servers],
+    run: Callable[[argparse.Namespace, setup.Environment, Servers, Pool, int], Outcome],
+) -> Iterator[Outcome]:
+    """Runs the rounds. A failed one is added to `problems` and keeps its logs; the next gets new servers."""
     numbers = list(range(options.first - 1, options.first - 1 + options.rounds))
     while numbers:
         directory = os.path.join(environment.logs, f"from-round-{numbers[0] + 1}")
         os.makedirs(directory)
         with contextlib.ExitStack() as stack:
-            site = Site(environment, directory, 3, stack, 3, KAFKAS[options.kafka], options.tls)
+            servers = start(directory, stack)
             pool = stack.enter_context(contextlib.closing(Pool(environment, directory)))
             while numbers:
                 number = numbers.pop(0)
                 try:
-                    yield run_round(options, environment, site, pool, number)
+                    yield run(options, environment, servers, pool, number)
                 except Exception as error:
                     problems.append(f"round {number + 1} {'was too late' if is_late(error) else 'FAILED'}")
                     print(f"{problems[-1]}: {error!r}; logs in {directory}", flush=True)
@@ -144,17 +185,30 @@ def main() -> int:
     results: dict[str, list[Pauses]] = {}
     problems: list[str] = []
     print(f"seed {options.seed}; logs in {environment.logs}", flush=True)
+    passed = 0
+
+    def start_site(directory: str, stack: contextlib.ExitStack) -> Site:
+        return Site(environment, directory, 3, stack, 3, KAFKAS[options.kafka], options.tls)
+
     try:
-        parts = {clients.named(name).part for name in options.client or CLIENTS}
-        setup.ensure(environment, {KAFKAS[options.kafka], *parts})
-        for fault, pauses in rounds(options, environment, problems):
-            results.setdefault(fault, []).append(pauses)
+        names = options.client or (CLIENTS[:1] if options.operators else CLIENTS)
+        parts = {clients.named(name).part for name in names}
+        setup.ensure(environment, parts if options.operators == "own" else {KAFKAS[options.kafka], *parts})
+        if options.operators:
+            start = functools.partial(deploy, options.operators, environment)
+            for _ in rounds(options, environment, problems, start, run_operator_round):
+                passed += 1
+        else:
+            for fault, pauses in rounds(options, environment, problems, start_site, run_round):
+                results.setdefault(fault, []).append(pauses)
+                passed += 1
     except (Failure, setup.SetupError) as error:
         problems.append(f"{'too late' if is_late(error) else 'FAILED'}: {error}")
     except KeyboardInterrupt:
         problems.append("interrupted")
-    summarise(results)
-    passed, problem = sum(map(len, results.values())), "; ".join(problems)
+    if not options.operators:
+        summarise(results)
+    problem = "; ".join(problems)
     print(f"{passed} of {options.rounds} rounds passed; {problem or 'no record lost, no key out of order'}")
     return 1 if problem else 0
 

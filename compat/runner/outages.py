@@ -3,7 +3,7 @@
 import contextlib
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from .certificates import Certificates
@@ -55,8 +55,12 @@ class Site:
         nodes: int = 2,
         kafka: str = "tools",
         has_tls: bool = False,
+        settings: Mapping[str, str] | None = None,
     ) -> None:
-        """Starts them. `stack` ends them. `kafka` is the part of the set-up that has the brokers' jars."""
+        """Starts them. `stack` ends them. `kafka` is the part of the set-up that has the brokers' jars.
+
+        Both the brokers and the nodes get `settings`.
+        """
 
         def ports() -> list[int]:
             return [PORTS.take() for _ in range(brokers)]
@@ -64,6 +68,8 @@ class Site:
         self.directory = directory
         protocol = "SSL" if has_tls else "PLAINTEXT"
         of_kafka, of_nodes = _tls_settings(directory) if has_tls else ({}, {})
+        of_kafka.update(settings or {})
+        of_nodes.update(settings or {})
         listeners = [Listener(f"NODE{number}", protocol, ports(), ports()) for number in range(nodes)]
         self._links = [Link(listener.advertised, listener.ports) for listener in listeners]
         for link in self._links:
@@ -99,6 +105,10 @@ class Site:
             if time.monotonic() > deadline:
                 raise Late(f"after {SETTLE_SECONDS} s the nodes name the ports {ports} for group {group}")
             time.sleep(0.1)
+
+    def is_locked(self, group: str) -> bool:
+        """Returns whether a node's placeholder is in a group in Kafka."""
+        return any(member.startswith("anabranch-") for member in self.cluster.members(group))
 
     def has_successor(self, group: str, former: Node) -> bool:
         """Returns whether another node coordinates a group."""

@@ -1,0 +1,299 @@
+"""An operator who runs commands on one group, and checks each against what it has said.
+
+A command stores what the operator wants, and then waits until that holds. If it is refused, nothing has
+changed. If it stops waiting, it says what is in force.
+"""
+
+import contextlib
+import http.client
+import json
+import os
+import random
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from .errors import Failure
+from .scenarios.registry import check
+from .workers import Workers, now_us
+from .worklog import Judge
+
+MODE, ORDER, STANDING = "elastic.mode", "elastic.order", "elastic.split.standing"
+SUSPENDED, RATE, SLICES_MAX = "elastic.suspended", "elastic.rate.records.per.second", "elastic.slices.max"
+# What a command meets, and the commands.
+STATES = ("working", "paused", "suspended")
+COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume")
+MEMBERS = 2
+# Whatever a command has stored holds within this time, also if a member crashes and a server restarts.
+HOLD_SECONDS = 90
+LIMIT = 10
+# By these words a command that fails says that its settings are stored, or that it cannot know.
+IN_FORCE = "stays in force"
+UNKNOWN = ("may have taken effect", "may still take effect")
+UNREACHABLE = 4
+
+
+class Result(NamedTuple):
+    """A command's exit code, its standard output, and all that it has printed."""
+
+    code: int
+    output: str
+    text: str
+
+
+class Servers(NamedTuple):
+    """What an operator knows of the servers."""
+
+    bootstrap: str
+    # Returns whether Kafka admits no consumer to a group. It is None on Anabranch's own log.
+    is_locked: Callable[[str], bool] | None
+    # Held while a server restarts.
+    restarting: threading.Lock
+
+
+def check_settings(
+    before: Mapping[str, str], wanted: Mapping[str, str], after: Mapping[str, str], result: Result
+) -> None:
+    """Fails unless a group's settings after a command are those that the command has reported."""
+    if result.code == 0 or IN_FORCE in result.text:
+        allowed = [wanted]
+    elif result.code == UNREACHABLE or any(words in result.text for words in UNKNOWN):
+        allowed = [before, wanted]
+    else:
+        allowed = [before]
+    check(after in allowed, f"exit code {result.code}, and {before} became {after}: {result.text}")
+
+
+class Operator:
+    """Runs commands on a group whose members work, crash and start again."""
+
+    def __init__(self, crew: Workers, servers: Servers, chance: random.Random) -> None:
+        self._crew, self._servers, self._chance = crew, servers, chance
+        self._settings: dict[str, str] = {}
+        self._joined = 0
+        # When `suspend` reported that the group has stopped, in µs.
+        self._stopped_us: int | None = None
+        # The offset of the latest reset.
+        self._start = 0
+        self.commands = 0
+        # A restart or a reset may take the committed offset back.
+        crew.has_moved = lambda: True
+
+    def start(self) -> None:
+        """Starts the members, and waits for a commit."""
+        for _ in range(MEMBERS):
+            self._join()
+        self._until("a member commits", lambda: any(log.last_commit for log in self._crew.logs))
+
+    def meet(self, state: str, command: str) -> None:
+        """Brings the group into one of `STATES`, runs one of `COMMANDS`, and lets the group work again."""
+        self._crew.context.log(f"--- {command} while {state}")
+        # A group that is not split is Kafka's at a node, which is another way to be suspended.
+        if command in ("off", "release", "fewer") or self._chance.random() < 0.3:
+            self._split()
+        if self._chance.random() < 0.4:
+            self._crash()
+        if state == "paused":
+            self._insist("pause")
+        elif state == "suspended":
+            self._suspend()
+        getattr(self, f"_{command}")()
+        if state == "suspended":
+            self._continue()
+        self._await_slices_max()
+        if state == "paused":
+            self._insist("resume")
+
+    def finish(self) -> None:
+        """Waits until all records are worked on, and checks them."""
+        self._crew.hurry()
+        self._until("all records are worked on", lambda: not self._judge(len(self._crew.written)).missing())
+        self._judge(len(self._crew.written)).check()
+
+    def _cli(self, verb: str, *words: str) -> Result:
+        context = self._crew.context
+        line = [context.environment.binary, "group", verb, self._crew.group, *words]
+        listener = f"http://{context.broker.host}:{context.broker.port + 1}"
+        done = subprocess.run(
+            [*line, "--bootstrap", self._servers.bootstrap],
+            capture_output=True,
+            text=True,
+            timeout=2 * HOLD_SECONDS,
+            check=False,
+            env={**os.environ, "ANABRANCH_ADMIN": listener},
+        )
+        return Result(done.returncode, done.stdout, done.stdout + done.stderr)
+
+    def _run(self, verb: str, *words: str, sets: Mapping[str, str | None] | None = None) -> Result:
+        """Runs a command that is to store `sets`, where None deletes a setting."""
+        before = self._settings
+        wanted = {name: value for name, value in {**before, **(sets or {})}.items() if value is not None}
+        result = self._cli(verb, *words)
+        self.commands += 1
+        self._crew.context.log(
+            f"{time.strftime('%T')} {verb} {' '.join(words)}: {result.code}; {result.text[-400:]}"
+        )
+        self._until("the settings are read", self._read_settings)
+        try:
+            check_settings(before, wanted, self._settings, result)
+        except Failure as error:
+            raise Failure(f"group {verb} {' '.join(words)}: {error}") from None
+        return result
+
+    def _insist(self, verb: str, *words: str, sets: Mapping[str, str | None] | None = None) -> Result:
+        """Repeats a command until it succeeds, as an operator does while a server restarts."""
+        results: list[Result] = []
+
+        def succeeds() -> bool:
+            time.sleep(0.5 if results else 0)
+            results.append(self._run(verb, *words, sets=sets))
+            return results[-1].code == 0
+
+        self._until(f"group {verb} succeeds", succeeds)
+        return results[-1]
+
+    def _read_settings(self) -> bool:
+        result = self._cli("config", "--format", "json")
+        if result.code == 0:
+            rows = json.loads(result.output)
+            self._settings = {row["name"]: row["value"] for row in rows if row["source"] == "group"}
+        else:
+            time.sleep(0.5)
+        return result.code == 0
+
+    def _until(self, what: str, holds: Callable[[], object]) -> None:
+        def look() -> object:
+            self._crew.read()
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if holds():
+                    return True
+            time.sleep(0.2)
+            return False
+
+        self._crew.context.until(HOLD_SECONDS, f"{what}, with {self._settings}", look)
+
+    def _join(self) -> None:
+        self._joined += 1
+        # If its first Metadata request fails, librdkafka joins at its next refresh.
+        self._crew.join(f"m{self._joined}", driver=self._crew.context.spawn(), refresh_ms=5_000)
+
+    def _crash(self) -> None:
+        name = self._chance.choice(sorted(self._crew.members))
+        self._crew.context.log(f"{time.strftime('%T')} {name} crashes")
+        self._crew.members[name].driver.kill()
+        self._crew.lose(name)
+        self._join()
+
+    def _holders(self) -> int:
+        """Counts the members with a slice. Fails unless the broker shows the group."""
+        rows = self._crew.shown()["partitions"]
+        return len({share["member"] for row in rows for share in row["shares"] if share["end"] is None})
+
+    def _split(self) -> None:
+        most = str(MEMBERS)
+        sets = {MODE: "slices", ORDER: "key", STANDING: "true", SLICES_MAX: most}
+        self._insist("enable", "--standing", "--slices-max", most, sets=sets)
+
+        def is_split() -> bool:
+            if self._holders() < MEMBERS:
+                self._run("split", f"{self._crew.topic}:0")
+                time.sleep(1)
+            return self._holders() >= MEMBERS
+
+        self._until("the partition is split", is_split)
+
+    def _await_slices_max(self) -> None:
+        if self._settings.get(MODE) == "off" or self._settings.get(SLICES_MAX) == "1":
+            self._until("the slices merge", lambda: self._holders() <= 1)
+
+    def _suspend(self) -> None:
+        if self._chance.random() < 0.3:
+            self._run("suspend", "--wait", "10ms", sets={SUSPENDED: "true"})
+        self._insist("suspend", "--wait", f"{HOLD_SECONDS}s", sets={SUSPENDED: "true"})
+        self._stopped_us = now_us()
+        self._check_stopped()
+
+    def _check_stopped(self) -> None:
+        self._crew.read()
+        since_us = self._stopped_us or now_us()
+        late = [one for log in self._crew.logs for one in log.deliveries if one.begun > since_us]
+        check(not late, lambda: f"{len(late)} records were worked on in a stopped group, first {late[0]}")
+        if self._servers.is_locked:
+            check(self._servers.is_locked(self._crew.group), "a stopped group is not locked in Kafka")
+
+    def _continue(self) -> None:
+        time.sleep(self._chance.uniform(0, 2))
+        self._check_stopped()
+        self._stopped_us = None
+        self._insist("continue", sets={SUSPENDED: None})
+        since_us = now_us()
+        self._until(
+            "the group works again", lambda: any((log.last_commit or 0) > since_us for log in self._crew.logs)
+        )
+
+    def _off(self) -> None:
+        self._insist("config", f"{MODE}=off", sets={MODE: "off"})
+
+    def _release(self) -> None:
+        is_locked = self._servers.is_locked
+        if self._stopped_us or not is_locked:
+            # Forced only where it must be refused, since it would repeat records.
+            for force in ([], ["--force"]):
+                result = self._run("release", *force, "--wait", "5s", sets={MODE: "off"})
+                check(result.code != 0, f"a group that Kafka cannot take was released: {result.text}")
+            return
+        if self._chance.random() < 0.5:
+            self._run("release", "--wait", "10ms", sets={MODE: "off"})
+        self._insist("release", "--wait", f"{HOLD_SECONDS}s", sets={MODE: "off"})
+        check(not is_locked(self._crew.group), "a released group is still locked in Kafka")
+
+    def _fewer(self) -> None:
+        self._insist("limit", "--slices-max", "1", sets={SLICES_MAX: "1"})
+
+    def _rate(self) -> None:
+        self._insist("limit", "--records-per-second", str(LIMIT), sets={RATE: str(LIMIT)})
+        began, first = time.monotonic(), len(self._crew.written)
+        time.sleep(4)
+        done = sum(offset >= first for _, offset in self._crew.done())
+        seconds = time.monotonic() - began
+        # A restart may add a full bucket, which holds the records of a second at most.
+        check(
+            done <= LIMIT * (seconds + 2) + 2,
+            f"{done} new records in {seconds:.1f} s under a limit of {LIMIT}",
+        )
+        self._insist("limit", "--records-per-second", "none", sets={RATE: None})
+
+    def _resume(self) -> None:
+        result = self._insist("resume")
+        check(
+            not self._stopped_us or "group continue" in result.text, f"it is still suspended: {result.text}"
+        )
+
+    def _reset(self) -> None:
+        words = ("--all-topics", "--shift-by", "-50", "--execute", "--format", "json")
+        if not self._stopped_us:
+            check(self._run("reset", *words).code != 0, "a group was reset while its members work")
+            return
+        # The result of a reset that a restart cuts off is not known.
+        with self._servers.restarting:
+            result = self._insist("reset", *words)
+        offset = json.loads(result.output)["partitions"][0]["new_offset"]
+        self._check_stopped()
+        self._judge(offset).check()
+        self._start = offset
+        for log in self._crew.logs:
+            log.deliveries.clear()
+
+    def _judge(self, end: int) -> Judge:
+        """Returns the judge of the work since the latest reset, which must cover all below `end`."""
+        self._crew.read()
+        done = {one.place for log in self._crew.logs for one in log.deliveries}
+        written = dict(self._crew.written).items()
+        due = {
+            place: record
+            for place, record in written
+            if self._start <= place[1] and (place[1] < end or place in done)
+        }
+        return Judge(due, self._crew.logs)
