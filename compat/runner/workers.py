@@ -290,6 +290,10 @@ class Workers(Shown):
 
         self.until(seconds, f"{name} works and commits", look)
 
+    def slow_down(self, record_us):
+        """Members that were given no `record_us` take so long for a record until `hurry` or `drain`."""
+        _set_pace(self._pace, record_us)
+
     def hurry(self):
         """Members that were given no `record_us` are quick from now on."""
         _set_pace(self._pace, self._draining_us)

@@ -197,6 +197,9 @@ impl Advisor<'_> {
         if is_sink && advice.verdict <= Verdict::GainsWithMoreMembers {
             advice.summary += ". Whether that is safe depends on the connector and its data";
         }
+        if advice.verdict <= Verdict::GainsWithMoreMembers {
+            advice.notes.extend(summary::wait_of_others(load));
+        }
         advice.next = self.next(&advice, load, &assessment, is_sink);
         if let Some(barrier) = self.transactions.ahead_of(load, self.samples) {
             self.name_transaction(&mut advice, &barrier);

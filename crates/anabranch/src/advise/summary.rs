@@ -1,6 +1,7 @@
 //! The verdict on one group, and the sentence that says it. The simplest remedy comes first.
 
 use anabranch_advice::{Assessment, Doubt, Estimate, Finding, GroupLoad, Reader, Standing};
+use anabranch_core::limits::QUEUED_AHEAD_MS;
 
 use super::advice::{Advice, DrainTime, HotKey, HotPartition, Verdict};
 use super::obstacles::has_moved;
@@ -97,6 +98,24 @@ fn of_finding(load: &GroupLoad, assessment: &Assessment, advice: &Advice) -> (Ve
             },
         ),
     }
+}
+
+/// Says what a split costs the partitions that keep up, if records arrive in any.
+pub(super) fn wait_of_others(load: &GroupLoad) -> Option<String> {
+    let keeping_up = load
+        .readers
+        .iter()
+        .filter(|one| one.standing == Standing::KeepsUp);
+    let partitions = keeping_up.flat_map(|one| &one.backlogs);
+    let count = partitions.filter(|one| one.arrivals_per_s > 0.0).count() as u64;
+    (count > 0).then(|| {
+        format!(
+            "while members help with the backlog, the records of {} without one wait about {} s longer, or for one \
+             batch of the application. They also wait for the rebalance of each move",
+            plural(count, "partition"),
+            QUEUED_AHEAD_MS.div_ceil(1_000)
+        )
+    })
 }
 
 fn drain_time(seconds: f64) -> String {

@@ -126,6 +126,21 @@ fn uniform(description: GroupDescription, rates: &[i64]) -> Advice {
 }
 
 #[test]
+fn a_gain_names_the_wait_of_the_partitions_that_keep_up() {
+    let flows = [flow("orders", 0, 50_000, 0, 100), flow("orders", 1, 0, 2, 2)];
+    let advice = advise_flows(group(2, 2), &flows);
+    assert_eq!(advice.verdict, Verdict::Gains);
+    let wait = "the records of 1 partition without one wait about 2 s longer";
+    assert!(advice.notes.concat().contains(wait), "{:?}", advice.notes);
+    assert!(
+        !uniform(group(4, 1), &[100])
+            .notes
+            .concat()
+            .contains("without one")
+    );
+}
+
+#[test]
 fn a_gain_has_its_times() {
     let advice = uniform(group(4, 1), &[100]);
     assert_eq!((advice.verdict, advice.idle_members), (Verdict::Gains, 3));

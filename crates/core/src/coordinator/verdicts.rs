@@ -57,6 +57,14 @@ impl Coordinator {
             self.locate(verdict);
         }
         let (model, elastic) = self.inner.parts_mut();
+        let traffic = &elastic.control.traffic;
+        elastic.delivery.limit_queues(
+            (model, &elastic.ownership),
+            &step,
+            fetch,
+            &mut verdicts,
+            |group, tp, offset| traffic.may_expire_soon(group, tp, offset),
+        );
         elastic.pace(model, &step, fetch, &mut verdicts);
         for verdict in &verdicts {
             self.report(caller, verdict);

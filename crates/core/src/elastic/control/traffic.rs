@@ -107,12 +107,7 @@ impl Traffic {
     }
 
     /// Returns whether two more deletions like a recent one would pass an offset.
-    pub(in crate::elastic) fn may_expire_soon(
-        &self,
-        group: &str,
-        tp: TopicPartition,
-        offset: Offset,
-    ) -> bool {
+    pub(crate) fn may_expire_soon(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
         let meter = self.partitions.get(group, tp);
         meter
             .and_then(|meter| meter.log_start.zip(meter.deletion))

@@ -9,6 +9,7 @@
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
+//! - `queue_limit`: members that read more than one partition from one queue; `client_queue` has the rules.
 //! - `slow_start`: responses that a member gets through soon, so that it can revoke; `ramp` has their sizes.
 //! - `draining`: members whose commits have to catch up before they revoke.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
@@ -19,6 +20,7 @@
 //! It reports assignments, fetches and commits to the members' [estimators](super::estimator).
 //! All its state is volatile, and none of that bears on order or loss.
 
+mod client_queue;
 mod deleted_records;
 mod draining;
 mod fetch;
@@ -30,6 +32,7 @@ mod offset_maps;
 mod pacer;
 mod partition_end;
 mod prefetch_growth;
+mod queue_limit;
 mod ramp;
 mod rate_limit;
 pub(super) mod search;
@@ -70,6 +73,7 @@ use search::{Departure, Search, Suspects};
 pub(crate) struct Delivery {
     pub(super) estimators: Estimators,
     flows: FlowControl,
+    queues: queue_limit::ClientQueues,
     pub(super) gaps: GapStalls,
     last_offsets: LastOffsetCommits,
     pub(super) suspects: Suspects,
@@ -127,6 +131,10 @@ impl Delivery {
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
         let estimator = self.estimators.get_or_start(now_ms, group.id, member_id);
         estimator.committed(now_ms, before.saturating_sub(after));
+        let queue = self.queues.get_mut(group.id, member_id);
+        if queue.is_some_and(|queue| queue.committed(now_ms, tp, before, after)) {
+            estimator.withheld(now_ms);
+        }
         let pace = self.estimators.pace(group.id, member_id);
         let flow = self.flows.get_or_start(now_ms, group.id, tp, member_id, pace);
         flow.committed(now_ms, before, after, pace);
@@ -180,6 +188,9 @@ impl Delivery {
             estimator.assigned(group.now().mono_ms);
             if state.current.partitions() != before.partitions() {
                 estimator.interrupted(group.now().mono_ms);
+                if let Some(queue) = self.queues.get_mut(group.id, member_id) {
+                    queue.interrupted();
+                }
             }
         }
     }
@@ -253,6 +264,7 @@ impl Delivery {
     pub(crate) fn limit_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
         self.slow_start.observe(group, snapshot);
         self.flows.note_settings(group.id, snapshot);
+        self.queues.observe(group.id, snapshot);
         self.gaps.note_settings(group, snapshot);
     }
 
@@ -323,6 +335,7 @@ impl Delivery {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.estimators.forget_group(group);
         self.flows.forget_group(group);
+        self.queues.forget_group(group);
         self.gaps.forget_group(group);
         self.last_offsets.forget_group(group);
         self.suspects.retain(group, |search| search.is_for_letter);

@@ -22,7 +22,7 @@ pub enum Limiter {
     FailingRecord,
     /// The member is to get through the response soon.
     SlowStart,
-    /// The member's flow control window.
+    /// The member's flow control window, or the records that wait in its client.
     Window,
     /// The broker searches for a record that takes longer than the group waits.
     SlowRecord,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::speed::{Recovery, Speed};
+use super::speed::{Recovery, Speed, SpeedMeter};
 use super::{Estimator, Timed, Work};
 use crate::elastic::planner::ROUGH_RECORDS_MAX;
 use crate::elastic::{ASSUMED_BUSY, MemberState, Progress, STANDARD_ERRORS, Snapshot};
@@ -137,6 +137,21 @@ impl Estimators {
             interval_ms: median_by(intervals, |ms| *ms),
             ..Pace::default()
         })
+    }
+
+    /// Returns how fast a member is expected to work on a backlog, or `None` if no member was measured with one.
+    pub(in crate::elastic) fn backlog_speed(&self, group: &str, member_id: &str) -> Option<Speed> {
+        let own = self.get(group, member_id).map(|member| &member.speed);
+        let measured = own.and_then(SpeedMeter::smoothed).or_else(|| {
+            let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());
+            median_by(speeds, |speed| speed.record_us())
+        })?;
+        let latest = own.and_then(SpeedMeter::latest);
+        Some(
+            latest
+                .filter(|speed| speed.record_us() < measured.record_us())
+                .unwrap_or(measured),
+        )
     }
 
     /// Returns for how many milliseconds a member with records has committed none, if it is stalled.

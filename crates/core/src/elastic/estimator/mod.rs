@@ -223,6 +223,11 @@ impl Estimator {
         self.speed.latest()
     }
 
+    /// Returns how fast the member commits while it keeps up, which is its load. It is `None` while it has lag.
+    pub(super) fn keeping_up_speed(&self) -> Option<Speed> {
+        self.speed.latest().filter(|_| !self.lag.has_lag())
+    }
+
     /// Returns the most records of an unsplit partition that the member may not have processed. It is 0 if
     /// the member is from before a restart of the broker and has not committed since.
     pub(super) fn unprocessed_max(&self) -> u64 {

@@ -47,6 +47,11 @@ impl Speed {
         (ms as f64 * 1e3 / self.record_us).round() as u64
     }
 
+    /// Returns the records that are processed in a second.
+    pub(in crate::elastic) fn per_second(self) -> f64 {
+        1e6 / self.record_us
+    }
+
     /// Returns the milliseconds that so many records take.
     pub(in crate::elastic) fn ms_for(self, records: u64) -> u64 {
         (records as f64 * self.record_us / 1e3) as u64
