@@ -22,6 +22,7 @@ mod admin_offsets;
 mod brakes;
 mod custody;
 mod dead_letters;
+mod deferred;
 mod deleted_records;
 mod drill;
 mod history;

@@ -39,7 +39,8 @@ impl Coordinator {
         step.effects
     }
 
-    /// Coordinates a group that was passed through. Its members keep their ids, epochs and partitions.
+    /// Coordinates a group that was passed through. Its members keep their ids, epochs and partitions. If they have
+    /// revoked all for a plan, that is applied.
     pub fn adopt(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         let mut step = Step::new(now, topics);
         let must_drop = self.must_drop_prefetched(group);
@@ -47,6 +48,7 @@ impl Coordinator {
         if must_drop {
             self.drop_prefetched(&mut step, group);
         }
+        self.resume_plan(&mut step, group);
         step.effects
     }
 
@@ -254,6 +256,7 @@ impl Coordinator {
         group: &str,
         snapshot: &Snapshot,
         plan: &mut Plan,
+        counts: &dyn Counts,
     ) -> bool {
         let view = self.model().view(group);
         let Some(passed) = view.passed() else {
@@ -284,6 +287,7 @@ impl Coordinator {
         if pays && may_revoke {
             let lulls = &mut self.inner.parts_mut().1.control.siblings.lulls;
             lulls.await_takeover(group, step.now.mono_ms);
+            self.keep_plan(step.topics, group, snapshot, decisions, counts);
         }
         is_early || (pays && may_revoke)
     }

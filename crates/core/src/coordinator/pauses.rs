@@ -13,6 +13,8 @@ use crate::ids::Now;
 pub(super) enum Initiator {
     Planner,
     Operator,
+    /// A plan that waited for a takeover. No member has a partition then, so none can have paused one.
+    Takeover,
 }
 
 impl Initiator {

@@ -367,7 +367,7 @@ impl Coordinator {
                 .for_round(group, &elastic.ownership, snapshot)
         });
         let mut plan = elastic::plan(&snapshot);
-        if self.defer_plan(step, group, &snapshot, &mut plan) {
+        if self.defer_plan(step, group, &snapshot, &mut plan, counts) {
             return BTreeSet::new();
         }
         // The backlogs that this round moves or counts are no candidates for the members that are left.

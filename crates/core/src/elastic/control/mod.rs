@@ -2,6 +2,7 @@
 //!
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
 //! - `snapshot` and `slice_view`: the planner's view of a group.
+//! - `deferred`: the plan for which a node takes a group from Kafka.
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
 //! - `hot_keys`: hot keys that must not move again.
@@ -17,6 +18,7 @@
 //! epoch may have to be raised between them.
 
 mod admin;
+mod deferred;
 mod gains;
 mod gate;
 mod hot_keys;
@@ -35,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
+pub(crate) use deferred::DeferredPlan;
 pub(crate) use gains::is_idle_beside_backlog;
 pub use snapshot::Counts;
 
@@ -89,6 +92,7 @@ struct GroupPlanning {
     repeats: BTreeMap<u64, u64>,
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
+    deferred: Option<Box<DeferredPlan>>,
     gate: gate::Gate,
     moved_keys: hot_keys::MovedKeys,
     standing: standing::Standing,
@@ -269,6 +273,16 @@ impl Control {
         admitted
     }
 
+    /// Sets the plan that waits for a group's takeover, and returns the one before.
+    pub(crate) fn replace_deferred(
+        &mut self,
+        group: &str,
+        plan: Option<DeferredPlan>,
+    ) -> Option<DeferredPlan> {
+        let state = self.groups.get_mut(group)?;
+        std::mem::replace(&mut state.deferred, plan.map(Box::new)).map(|plan| *plan)
+    }
+
     /// Notes that an operator has asked for a change, so that it is neither counted nor undone.
     pub(crate) fn exempt(&mut self, group: &str, change: &Change) {
         let state = self.group_mut(group);
@@ -277,7 +291,7 @@ impl Control {
     }
 
     /// Notes that a member has revoked partitions.
-    pub(super) fn revoked(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
+    pub(crate) fn revoked(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
         if let Some((state, consumer)) = self.groups.get_mut(group.id).zip(group.view().consumer()) {
             let now_ms = group.now().mono_ms;
             state

@@ -165,7 +165,16 @@ impl Delivery {
         match view.cursor(tp) {
             None => estimator.committed_first(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
             Some(Cursor::Plain(before)) if offset > before.offset => {
-                estimator.committed(now_ms, between(before.offset, offset));
+                // A member works through what it has fetched, deleted or not. But its first commit, and one that
+                // reaches the log start, may follow an offset reset.
+                let is_overtaken =
+                    offset < topics.log_start(tp.0, tp.1) && estimator.commits().last_ms.is_some();
+                let records = if is_overtaken {
+                    offset.abs_diff(before.offset.max(0))
+                } else {
+                    between(before.offset, offset)
+                };
+                estimator.committed(now_ms, records);
                 if view.sharers(tp).is_some() {
                     estimator.committed_to_revoke();
                 }

@@ -72,7 +72,7 @@ impl Ownership {
     }
 
     /// Adds the slot of its last record to what a member gets back of a partition that it has just revoked.
-    pub(super) fn keep_last_slot(&mut self, group: &GroupEdit<'_, '_>, tp: TopicPartition, member_id: &str) {
+    pub(crate) fn keep_last_slot(&mut self, group: &GroupEdit<'_, '_>, tp: TopicPartition, member_id: &str) {
         let view = group.view();
         let committed = self.positions(view).lowest(tp);
         let Some(records) = self.last_records.get_mut(group.id, tp) else {

@@ -123,7 +123,7 @@ impl Siblings {
     }
 
     /// Returns a partition and its siblings, in the order of topic names. The planner sees the first for all.
-    pub(in crate::elastic) fn of(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
+    pub(crate) fn of(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
         match self.set(group, tp.0) {
             Some(set) => set.iter().map(|topic| (*topic, tp.1)).collect(),
             None => vec![tp],

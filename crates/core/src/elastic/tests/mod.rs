@@ -58,6 +58,7 @@ mod stalls;
 mod starts;
 mod stateful_groups;
 mod steering;
+mod takeover;
 mod transactions;
 
 use super::Change;

@@ -96,6 +96,9 @@ impl Topics for TestTopics {
     fn log_end(&self, topic: TopicId, partition: i32) -> i64 {
         self.ends.get(&(topic, partition)).copied().unwrap_or(0)
     }
+    fn records_between(&self, _: TopicId, _: i32, from: i64, upto: i64) -> u64 {
+        u64::try_from(upto.saturating_sub(from.max(self.start))).unwrap_or(0)
+    }
     fn log_start(&self, _: TopicId, _: i32) -> i64 {
         self.start
     }

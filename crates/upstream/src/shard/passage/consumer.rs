@@ -3,6 +3,7 @@
 
 use anabranch_core::group::{ConsumerHeartbeat, Observed};
 use anabranch_core::ids::TopicId;
+use anabranch_core::limits::HEARTBEAT_WHILE_IDLE_MS;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use anabranch_wire::msg::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -120,6 +121,12 @@ impl<H: Host> Forwarder<H> {
         let (group, id, mut passage) = (&request.group_id, &request.member_id, self.passage());
         let caller = &self.caller;
         let epoch = response.member_epoch;
+        if passage.is_draining {
+            passage
+                .unhurried
+                .retain(|other| other != id && self.is_member(group, other));
+            response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(HEARTBEAT_WHILE_IDLE_MS);
+        }
         // An outage may have begun since the planner asked for the group. Unless it ends soon, the takeover fails.
         let is_spared = || {
             passage.requests.is_empty()
@@ -135,7 +142,8 @@ impl<H: Host> Forwarder<H> {
                 })
         };
         let is_suspended = self.shard.read(|node| node.groups().brakes(group).is_suspended);
-        let is_withheld = is_suspended || (passage.is_draining && !is_spared());
+        let is_withheld =
+            is_suspended || (passage.is_draining && passage.unhurried.is_empty() && !is_spared());
         observe(
             &self.shard,
             group,

@@ -68,6 +68,9 @@ pub(super) struct Passage {
     pub(super) is_open: bool,
     /// Members of the consumer protocol are told to revoke all partitions.
     pub(super) is_draining: bool,
+    /// The owners of partitions that have not been told the short heartbeat interval of a takeover yet. No member
+    /// revokes before they have, or its partitions would wait for their heartbeats.
+    unhurried: BTreeSet<String>,
     pub(super) direct_members: usize,
     /// Callers that wait for the group to be held.
     pub(super) requests: Vec<Reply>,

@@ -2,6 +2,7 @@
 //!
 //! Classic members keep working: the placeholder joins beside them, and only then are they removed from Kafka's group.
 //! A group of the consumer protocol cannot be locked while it has members, so those revoke their partitions first.
+//! The coordinator then applies the plan for which the group is taken, so that they come back with their slices.
 //!
 //! The copy is durable before the placeholder joins. So a successor that finds the placeholder holds the group, and
 //! one that does not passes it through.
@@ -178,7 +179,21 @@ impl<H: Host> Mirror<H> {
 
     /// Withholds the assignments of all members until they have revoked their partitions.
     async fn drain(&self, patience: Duration) -> Result<(), NotTaken> {
-        lock(&self.lock.passage).is_draining = true;
+        let owners = self.shard.read(|node| {
+            let consumer = node
+                .groups()
+                .groups()
+                .get(&self.group)
+                .and_then(|group| group.consumer());
+            let members = consumer.into_iter().flat_map(|consumer| &consumer.members);
+            let owners = members.filter(|(_, state)| !state.current.assigned.is_empty());
+            owners.map(|(id, _)| id.clone()).collect()
+        });
+        {
+            let mut passage = lock(&self.lock.passage);
+            passage.is_draining = true;
+            passage.unhurried = owners;
+        }
         let revoked = async {
             // A suspension waits for the members without a limit, and also sees those that Kafka removes.
             while !self.shard.read(|node| node.groups().has_revoked_all(&self.group)) && !self.is_suspended()
