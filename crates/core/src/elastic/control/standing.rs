@@ -1,4 +1,5 @@
 //! When the partitions of a standing split are evened out: once, after members and partitions have stopped changing.
+//! And which of its members do not catch up.
 //!
 //! All moments are monotonic milliseconds.
 
@@ -7,10 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::elastic::{Decision, MemberId, Mode, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
-use crate::limits::{STANDING_START_MS, STANDING_WAIT_MS, STANDING_WAIT_MS_MAX};
+use crate::limits::{SPLIT_FIRST_WORK_MS, STANDING_START_MS, STANDING_WAIT_MS, STANDING_WAIT_MS_MAX};
 
 /// A move can be withdrawn or overtaken. After so many, a partition stays as it is until the next change.
 const ATTEMPTS_MAX: u8 = 3;
+
+/// A member is catching up while its backlog falls to this part in each [`SPLIT_FIRST_WORK_MS`].
+const CATCHING_UP: f64 = 0.8;
+
+/// The backlog of a member that is behind, when it last had fallen.
+#[derive(Clone, Copy, Debug)]
+struct Backlog {
+    at_ms: u64,
+    work_ms: u64,
+}
 
 /// The state of one group.
 #[derive(Debug, Default)]
@@ -27,6 +38,7 @@ pub(super) struct Standing {
     attempts: BTreeMap<TopicPartition, u8>,
     /// The partitions that several members hold.
     shared: BTreeSet<TopicPartition>,
+    backlogs: BTreeMap<MemberId, Backlog>,
 }
 
 impl Standing {
@@ -38,6 +50,7 @@ impl Standing {
         }
         let now_ms = snapshot.now.mono_ms;
         self.note_merges(snapshot);
+        self.note_backlogs(snapshot);
         self.is_starting &= now_ms < self.changed_ms.saturating_add(STANDING_START_MS);
         self.is_starting |= self.shared.is_empty();
         if self.note_shape(snapshot) {
@@ -72,6 +85,27 @@ impl Standing {
         }
         self.attempts
             .extend(snapshot.newly_even().into_iter().map(|tp| (tp, ATTEMPTS_MAX)));
+    }
+
+    /// Adds to a snapshot the members whose backlog has not fallen, whatever their estimates say.
+    fn note_backlogs(&mut self, snapshot: &mut Snapshot) {
+        let before = std::mem::take(&mut self.backlogs);
+        let behind = snapshot
+            .members
+            .iter()
+            .filter(|(_, member)| member.progress.is_behind);
+        for (id, member) in behind {
+            let now = Backlog {
+                at_ms: snapshot.now.mono_ms,
+                work_ms: member.progress.backlog_ms,
+            };
+            let has_not_fallen = |then: &Backlog| now.work_ms as f64 > then.work_ms as f64 * CATCHING_UP;
+            let then = before.get(id).copied().filter(has_not_fallen).unwrap_or(now);
+            if now.at_ms.saturating_sub(then.at_ms) >= SPLIT_FIRST_WORK_MS {
+                snapshot.memory.stay_behind.insert(id.clone());
+            }
+            self.backlogs.insert(id.clone(), then);
+        }
     }
 
     /// Makes the partitions due that a merge, a seek or a reset has left with one member.

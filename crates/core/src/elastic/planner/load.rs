@@ -229,6 +229,13 @@ impl Snapshot {
                 .max(held.whole_per_min.min(measured_per_min.unwrap_or(0) as f64));
             let within = |ms: u64| (per_min * ms as f64 / 60e3) as u64;
             progress.arrivals = within(LOAD_HORIZON_MS);
+            // A member without lag gets through all that arrives, although its average may include a silence. A
+            // standing split has no idle member that could help until that average has caught up.
+            if self.settings.is_standing && !progress.has_lag {
+                progress.keeping_up_per_min = progress
+                    .keeping_up_per_min
+                    .map(|kept| kept.max(progress.steady_per_min));
+            }
             // Half as many again, since records do not come evenly.
             progress.usual_uncommitted = match progress.is_behind {
                 true => 0,

@@ -70,6 +70,8 @@ pub struct Memory {
     pub(in crate::elastic) pinned: BTreeSet<((TopicId, i32), Slot)>,
     /// The members that get through all that a rate limit or a quota lets them have.
     pub(in crate::elastic) held_back: BTreeSet<MemberId>,
+    /// The members of a standing split whose backlog has stayed high.
+    pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
 }
 
 /// What a member is doing.

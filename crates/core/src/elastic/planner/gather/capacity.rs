@@ -23,6 +23,10 @@ const BUSY_MAX: f64 = 0.85;
 /// Members that join less than so many milliseconds apart are served by one cut, for up to [`SPLIT_WORK_MS`].
 const JOINS_APART_MS: u64 = 1_000;
 
+/// A member of a standing split that cannot keep up gives keys as if it were so many times slower. What arrives in
+/// its small slices is known only roughly, and it would not get rid of its lag if it were left fully busy.
+const RELIEF_MARGIN: f64 = 1.5;
+
 /// A group is busy if its members need at least this part of their time for their own records.
 const BUSY_MIN: f64 = 0.3;
 
@@ -116,7 +120,12 @@ impl<'g, 'a> Deal<'g, 'a> {
             .iter()
             .filter(|(id, member)| member.takes() && !gather.is_in_a_move(member) && !gather.is_moved(id));
         for (id, member) in settled {
-            let capacity = member.capacity(usual_s, gather.load(id).0);
+            let mut capacity = member.capacity(usual_s, gather.load(id).0);
+            let is_overwhelmed = member.progress.is_behind
+                && (capacity.is_overloaded(&member.progress) || snapshot.memory.stay_behind.contains(id));
+            if snapshot.settings.is_standing && is_overwhelmed && capacity.busy() >= 1.0 {
+                capacity.record_s *= RELIEF_MARGIN;
+            }
             let seat = Seat {
                 member,
                 capacity,
@@ -204,6 +213,9 @@ impl<'g, 'a> Deal<'g, 'a> {
             true => SPLIT_WORK_MS.max(2 * handover_ms(gather.snapshot, seat.member)),
             false => SPLIT_FIRST_WORK_MS,
         };
+        // The others' pause counts only against a member that catches up by itself.
+        let stays_behind = gather.snapshot.memory.stay_behind.contains(holding.owner);
+        let others_busy = if stays_behind { 0.0 } else { others_busy };
         let own_s = seat.backlog_to_move_s(gather.price_s(Some(&holding)), others_busy);
         let is_short = own_s * 1e3 < least_ms as f64 || gather.load(holding.owner).0 < RECORDS_MIN;
         if is_short || holding.view.settings.mode != Mode::Slices || progress.unwatched_records != Some(0) {
