@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::outage::Outage;
 use super::settings::Setting;
+use super::topics::TopicLayout;
 
 /// The broker's default for `elastic.merge.delay.ms`.
 pub(super) const MERGE_DELAY_S: f64 = 300.0;
@@ -204,6 +205,8 @@ pub(super) struct Application {
     pub(super) members: usize,
     pub(super) scaling: Scaling,
     pub(super) partitions: i32,
+    /// Whether the first partition is a topic by itself, and the others are a second one.
+    pub(super) has_second_topic: bool,
     pub(super) cost: Cost,
     /// Whether callbacks take no time before the load, so that a group with slow ones has formed by then.
     pub(super) has_free_start: bool,
@@ -250,6 +253,13 @@ impl Arrivals {
 }
 
 impl Application {
+    pub(super) fn layout(&self) -> TopicLayout {
+        TopicLayout {
+            partitions: self.partitions,
+            in_first: if self.has_second_topic { 1 } else { self.partitions },
+        }
+    }
+
     pub(super) fn is_java_kip848(&self) -> bool {
         self.library != Library::Librdkafka && matches!(self.protocol, Protocol::Consumer(_))
     }
@@ -432,6 +442,9 @@ impl fmt::Display for Application {
         }
         if let Some(outage) = self.outage {
             writeln!(out, "    work: {outage:.1?}")?;
+        }
+        if self.has_second_topic {
+            writeln!(out, "    topic: all partitions but the first are a second topic")?;
         }
         for setting in &self.settings {
             writeln!(out, "    setting: {setting}")?;

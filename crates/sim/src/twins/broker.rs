@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anabranch_core::elastic::{Entry, Snapshot, Workload};
 use anabranch_core::group::{Answer, Caller, Coordinator, Effects, OffsetLookup, Token, Topics};
-use anabranch_core::ids::{LogId, Now, Offset, TopicId};
+use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_core::meta::Resource;
@@ -29,10 +29,9 @@ use bytes::Bytes;
 use super::application::OffsetReset;
 use super::settings::Overrides;
 use super::time::{Micros, ORIGIN, seconds};
+use super::topics::{TOPIC, TopicLayout};
 
 pub(super) const GROUP: &str = "g";
-pub(super) const TOPIC: TopicId = TopicId([1; 16]);
-pub(super) const TOPIC_NAME: &str = "t";
 
 /// The server's least pause between two planning rounds that nothing has asked for.
 const PLAN_PAUSE: Micros = 50_000;
@@ -64,12 +63,15 @@ pub(super) enum Response {
 struct PendingFetch {
     fetch: Arc<Fetch>,
     caller: Arc<Caller>,
+    /// The application's numbers of its partitions, in the order of the request.
+    partitions: Vec<i32>,
     progress: Progress,
     until: Micros,
 }
 
 pub(super) struct Broker {
     engine: Engine<Arc<Store>>,
+    layout: TopicLayout,
     cache: ScanCache,
     counting: Counting,
     group_clock: GroupClock,
@@ -112,8 +114,8 @@ pub(super) fn clocks_at(time: Micros) -> Now {
 }
 
 impl Broker {
-    /// Starts a broker and creates the topic. Fails if the broker rejects a setting.
-    pub(super) fn start(partitions: i32, overrides: Overrides) -> Result<Self> {
+    /// Starts a broker and creates the topics. Fails if the broker rejects a setting.
+    pub(super) fn start(layout: TopicLayout, overrides: Overrides) -> Result<Self> {
         let now = clocks_at(ORIGIN);
         let mut recovery = Recovery::new(Options {
             started: now,
@@ -129,6 +131,7 @@ impl Broker {
         let store = Store::open_manual(Path::new("/data"), disk, options, &mut recovery)?;
         let mut broker = Self {
             engine: recovery.finish(now, Arc::new(store)),
+            layout,
             cache: ScanCache::new(SCAN_CACHE_BYTES_MAX),
             counting: Counting::default(),
             group_clock: GroupClock::default(),
@@ -136,7 +139,7 @@ impl Broker {
             next_deadline: Micros::MAX,
             next_plan: ORIGIN,
             effort: 0,
-            round_effort: partitions as usize,
+            round_effort: layout.partitions as usize,
             waiting: BTreeMap::new(),
             parked: BTreeMap::new(),
             fetch_timers: BTreeSet::new(),
@@ -148,16 +151,18 @@ impl Broker {
         };
         let outcome = broker.engine.resume_slices(now);
         broker.pass_on(outcome);
-        let topic = CreateTopic {
-            name: TOPIC_NAME.to_owned(),
-            partitions,
-            replication_factor: 1,
-            assignments: Vec::new(),
-            configs: Vec::new(),
-        };
         let settings = Vec::from_iter(overrides.group.into_iter().map(|(key, value)| (key, Some(value))));
         let (result, outcome) = broker.engine.update(now, |update| {
-            update.run(update.node().create_topic(now, &topic, TOPIC.0)?);
+            for topic in layout.topics() {
+                let request = CreateTopic {
+                    name: topic.name.to_owned(),
+                    partitions: topic.partitions.len() as i32,
+                    replication_factor: 1,
+                    assignments: Vec::new(),
+                    configs: Vec::new(),
+                };
+                update.run(update.node().create_topic(now, &request, topic.id.0)?);
+            }
             let group = Resource::Group(GROUP.to_owned());
             update.run(update.node().alter_configs(&group, &settings)?);
             anyhow::Ok(())
@@ -207,9 +212,8 @@ impl Broker {
 
     fn log(&self, partition: i32) -> Result<&Log> {
         let node = self.engine.node();
-        let log = node
-            .topic_by_id(TOPIC)
-            .and_then(|topic| node.log(topic.log(partition)?));
+        let (id, index) = self.layout.locate(partition);
+        let log = node.topic_by_id(id).and_then(|topic| node.log(topic.log(index)?));
         log.with_context(|| format!("the topic has no partition {partition}"))
     }
 
@@ -232,7 +236,7 @@ impl Broker {
         partition: i32,
         reset: OffsetReset,
     ) -> Result<Offset> {
-        let key = (TOPIC, partition);
+        let key = self.layout.locate(partition);
         let log = self.log(partition)?;
         let numbering = self.engine.node().groups().numbering(caller, key);
         let numbering = numbering.map_err(|error| anyhow!("ListOffsets has failed with {error:?}"))?;
@@ -295,22 +299,26 @@ impl Broker {
         caller: &Arc<Caller>,
         from: &[(i32, Offset)],
     ) -> Result<()> {
-        let want = |&(partition, offset)| Want {
+        let want = |partition, offset| Want {
             partition,
             leader_epoch: -1,
             offset,
             bytes_max: PARTITION_BYTES_MAX,
         };
+        let by_topic = self.layout.by_topic(from.iter().copied(), want);
         let fetch = Arc::new(Fetch {
             bytes_min: 1,
             bytes_max: FETCH_BYTES_MAX,
-            topics: vec![WantTopic {
-                place: Place::Id(TOPIC),
-                partitions: from.iter().map(want).collect(),
-            }],
+            topics: Vec::from_iter(by_topic.map(|(topic, partitions)| WantTopic {
+                place: Place::Id(topic.id),
+                partitions,
+            })),
         });
         let now_ms = clocks_at(self.now).mono_ms;
+        let mut partitions = Vec::from_iter(from.iter().map(|(partition, _)| *partition));
+        partitions.sort_by_key(|partition| self.layout.locate(*partition).0);
         let pending = PendingFetch {
+            partitions,
             progress: Progress::new(Arc::clone(&fetch), false, now_ms, now_ms + FETCH_WAIT_MS),
             fetch,
             caller: Arc::clone(caller),
@@ -354,15 +362,18 @@ impl Broker {
                 }
                 Step::Respond(reads, _) => {
                     let found = pending.fetch.wants().zip(pending.progress.look()).zip(reads);
-                    let partitions = found.map(|((want, seen), read)| FetchedPartition {
-                        partition: want.partition,
-                        requested: want.offset,
-                        batches: match (seen, read) {
-                            (Ok(seen), Ok(read)) => Ok(renumbered(read.batches, seen.part.id_bits())),
-                            (Err(error), _) => Err(*error),
-                            (_, Err(error)) => Err(error.code()),
-                        },
-                    });
+                    let partitions =
+                        found
+                            .zip(&pending.partitions)
+                            .map(|(((want, seen), read), partition)| FetchedPartition {
+                                partition: *partition,
+                                requested: want.offset,
+                                batches: match (seen, read) {
+                                    (Ok(seen), Ok(read)) => Ok(renumbered(read.batches, seen.part.id_bits())),
+                                    (Err(error), _) => Err(*error),
+                                    (_, Err(error)) => Err(error.code()),
+                                },
+                            });
                     self.responses
                         .push((member, Response::Fetch(partitions.collect())));
                     return Ok(());
@@ -460,10 +471,10 @@ impl Broker {
     /// `anabranch_group_desired_members`. Returns `None` until the broker has measured a member's speed.
     pub(super) fn members_needed(&self, arrivals_per_s: f64) -> Option<u64> {
         let node = self.engine.node();
-        let partitions = node.topic_by_id(TOPIC)?.partitions();
+        let partitions = self.layout.partitions;
         let unread = |partition| {
             node.groups()
-                .unread(&node.partitions(), GROUP, (TOPIC, partition))
+                .unread(&node.partitions(), GROUP, self.layout.locate(partition))
         };
         let workload = Workload {
             backlog: (0..partitions).map(unread).sum(),

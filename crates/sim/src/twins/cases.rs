@@ -1,5 +1,8 @@
 //! Named applications that were also run with real clients. `TWINS.md` has their figures.
 
+mod quiet;
+pub(super) mod standing;
+
 use super::application::{
     Application, Arrivals, CacheCost, Commit, Cost, Incident, Keys, Library, OffsetReset, Protocol,
     Retention, Scaling, Slowdown, Stream,
@@ -8,7 +11,6 @@ use super::history::{History, percentile};
 use super::input::{Record, arrived_by};
 use super::oracles::{HelpRule, Oracle};
 use super::outage;
-use super::settings::{STANDING, Setting};
 use super::time::{micros, seconds};
 
 pub(super) struct Case {
@@ -35,7 +37,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(super) const ALL: [Case; 23] = [
+pub(super) const ALL: [Case; 25] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -87,17 +89,29 @@ pub(super) const ALL: [Case; 23] = [
     case("hot_key_on_slow_machine", hot_key_on_slow_machine),
     Case {
         seeds: 2,
+        known_failures: &[Oracle::OthersFlow],
         ..case("costly_hot_key", |seed| {
             costly_hot_key(seed, 3, 2 + (seed % 2) as i32)
         })
     },
     Case {
         help_rule: HelpRule::AnyLength,
-        ..case("standing_librdkafka", standing)
+        ..case("standing_librdkafka", standing::first_backlog)
     },
     Case {
         help_rule: HelpRule::AnyLength,
-        ..case("standing_java", |seed| java(standing(seed)))
+        ..case("standing_java", |seed| java(standing::first_backlog(seed)))
+    },
+    Case {
+        measure: Some(standing::last_waits),
+        seeds: 2,
+        known_failures: &[Oracle::OthersFlow],
+        ..case("standing_slow_machine", standing::slow_machine)
+    },
+    Case {
+        measure: Some(quiet::measure),
+        seeds: 4,
+        ..case("quiet_partitions", quiet::application)
     },
     Case {
         seeds: outage::VARIANTS,
@@ -130,6 +144,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         members,
         scaling: Scaling::Fixed,
         partitions,
+        has_second_topic: false,
         cost: Cost::default(),
         has_free_start: false,
         is_busy: false,
@@ -479,14 +494,5 @@ pub(super) fn costly_hot_key(seed: u64, members: usize, partitions: i32) -> Appl
     Application {
         is_declared: true,
         ..group(seed, members, partitions, vec![hot, others])
-    }
-}
-
-/// The README's backlog is the first of a group with a standing split.
-fn standing(seed: u64) -> Application {
-    Application {
-        is_declared: true,
-        settings: vec![Setting::new(STANDING, "true")],
-        ..group(seed, 8, 1, vec![burst(0.0, 3_600, 0.1)])
     }
 }

@@ -26,6 +26,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod time;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -46,6 +47,7 @@ use run::Twin;
 use settings::Overrides;
 pub use settings::Setting;
 use summary::Summary;
+use topics::TopicLayout;
 
 /// Which applications to run, and how.
 #[derive(Debug)]
@@ -264,7 +266,7 @@ fn select(name: Option<&str>) -> Result<Vec<Option<&'static Case>>> {
 /// Fails if the case is unknown, the broker rejects a setting, or `out` or the file of failures cannot be written.
 pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
     let overrides = Overrides::default().with(options.settings, Twin::Elastic);
-    Broker::start(1, overrides).context("cannot apply --set")?;
+    Broker::start(TopicLayout::single(1), overrides).context("cannot apply --set")?;
     let cases = select(options.case)?.into_iter();
     // A bad path fails before the runs, which can take an hour.
     options.write_failures("# The run has not ended.\n")?;

@@ -153,7 +153,7 @@ pub(super) fn run_longer(
     is_traced: bool,
     extra: Micros,
 ) -> Result<(History, Vec<String>)> {
-    let mut broker = Broker::start(application.partitions, Overrides::of(application, twin))?;
+    let mut broker = Broker::start(application.layout(), Overrides::of(application, twin))?;
     broker.trace = is_traced.then(Vec::new);
     let mut run = Run {
         world: World {
@@ -196,7 +196,7 @@ impl Run<'_> {
         let application = self.world.application;
         // The group has committed offsets, like a service that has run before.
         let offsets = (0..application.partitions).map(|partition| (partition, 0));
-        let request = commit_request("", -1, offsets);
+        let request = commit_request(application.layout(), "", -1, offsets);
         let broker = &mut self.world.broker;
         broker.request(|groups, topics, now| groups.commit(now, topics, &Caller::default(), &request));
         for machine in 0..application.members {

@@ -10,9 +10,10 @@ use anabranch_core::ids::Offset;
 use anabranch_wire::batch::BatchBuilder;
 
 use crate::twins::application::Application;
-use crate::twins::broker::{TOPIC_NAME, clocks_at};
+use crate::twins::broker::clocks_at;
 use crate::twins::input::Record;
 use crate::twins::time::{Micros, micros};
+use crate::twins::topics::TOPIC_NAME;
 
 /// The default of `--sample-bytes`.
 const SAMPLE_BYTES: u64 = 64 << 20;

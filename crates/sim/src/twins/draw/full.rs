@@ -1,6 +1,7 @@
 //! The full draws: the basic ones, busy groups and long incidents, with a price for rebalances and uneven costs.
 
 use super::{Draw, Load, POLL_MAX_S};
+use crate::rng::Rng;
 use crate::twins::application::{
     Application, Arrivals, CacheCost, Commit, Incident, Keys, OffsetReset, Retention, Scaling, Slowdown,
 };
@@ -27,6 +28,9 @@ const PRICE_MAX_S: f64 = 15.0;
 /// A busy group's stream lasts so many seconds longer than one member needs to catch up.
 const BUSY_EXTRA_S: f64 = 240.0;
 
+/// So many seeds in a hundred have a backlog in one partition beside others that keep up.
+const ONE_BACKLOG_PERCENT: u64 = 10;
+
 /// Draws the application of a seed.
 pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut draw = Draw::new(seed);
@@ -34,7 +38,11 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     draw.partitions = draw.partitions.min(PARTITIONS_MAX);
     let mut has_retention = false;
     let mut is_busy = false;
+    // With dice of its own, so that the other seeds keep the applications that lists of failures name.
+    let mut kind = Rng::new(seed.rotate_left(16));
+    let has_one_backlog = kind.percent(ONE_BACKLOG_PERCENT);
     match draw.rng.below(100) {
+        _ if has_one_backlog => draw.one_backlog(),
         0..60 => {
             draw.short_incident();
             draw.late_start();
@@ -52,6 +60,7 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     }
     let mut application = draw.finish(seed);
     application.is_busy = is_busy;
+    application.has_second_topic = has_one_backlog && kind.percent(40);
     if has_retention {
         draw.retention(&mut application);
     }
@@ -130,6 +139,24 @@ impl Draw {
         let work_s = self.between(10.0, 40.0);
         self.burst(from_s, work_s);
         self.even_load((from_s + work_s / (1.0 - busy) + BUSY_EXTRA_S).round(), busy);
+    }
+
+    /// Draws the ordinary incident: each member has a light stream, and one partition gets a backlog.
+    fn one_backlog(&mut self) {
+        self.members = self.rng.between(2, 8) as usize;
+        self.partitions = self.members as i32 * self.pick(&[1, 1, 2]) + self.pick(&[0, 1]);
+        let from_s = self.between(10.0, 40.0).round();
+        let ideal_s = self.magnitude(60.0, 600.0);
+        self.loads.push(Load {
+            from_s,
+            for_s: 0.0,
+            work_s: ideal_s * self.members as f64,
+            is_ramp: false,
+            partitions: 1,
+        });
+        self.incidents.push(Incident { from_s, to_s: from_s });
+        let busy = self.magnitude(0.01, 0.3);
+        self.even_load((from_s + 1.5 * ideal_s).round(), busy);
     }
 
     /// Draws the group of a long incident. Returns the incident's length, and the work that the group can do in it.

@@ -373,6 +373,7 @@ impl Draw {
             members: self.members,
             scaling: self.scaling,
             partitions: self.partitions,
+            has_second_topic: false,
             cost,
             has_free_start: false,
             is_busy: false,

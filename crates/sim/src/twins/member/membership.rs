@@ -19,13 +19,15 @@ use anabranch_core::group::{
 };
 use anabranch_wire::ErrorCode;
 
+use super::assignors::partitions_of;
 use super::fetcher::Fetcher;
 use super::{Event, RETRY_BACKOFF, assignors};
 use crate::rng::Rng;
 use crate::twins::application::{Commit, Library, Protocol};
-use crate::twins::broker::{GROUP, TOPIC, TOPIC_NAME};
+use crate::twins::broker::GROUP;
 use crate::twins::run::World;
 use crate::twins::time::{Micros, ORIGIN, micros};
+use crate::twins::topics::TopicLayout;
 
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const POLL_INTERVAL_MS: i32 = 300_000;
@@ -90,14 +92,6 @@ pub(super) struct Membership {
     rng: Rng,
 }
 
-/// Returns the partitions of an assignment that has one topic at most.
-fn partitions_of<T>(topics: Vec<(T, Vec<i32>)>) -> BTreeSet<i32> {
-    topics
-        .into_iter()
-        .flat_map(|(_, partitions)| partitions)
-        .collect()
-}
-
 impl Membership {
     pub(super) fn new(member: usize, caller: Arc<Caller>, seed: u64) -> Self {
         Self {
@@ -158,12 +152,12 @@ impl Membership {
         self.state == State::Stable
     }
 
-    pub(super) fn receive(&mut self, answer: Answer) {
+    pub(super) fn receive(&mut self, layout: TopicLayout, answer: Answer) {
         match answer {
             Answer::Join(joined) => self.joined = Some(joined),
             Answer::Sync(synced) if synced.error.is_ok() => {
                 let topics = decode_assignment(&synced.assignment).unwrap_or_default();
-                self.latest = partitions_of(topics);
+                self.latest = partitions_of(&topics, |name, index| layout.number_by_name(name, index));
                 self.target = Some(self.latest.clone());
                 self.state = State::Assigning;
             }
@@ -267,7 +261,8 @@ impl Membership {
                 return self.consumer_heartbeat(world, Some(BTreeSet::new()));
             }
         };
-        let subscription = assignors::subscription(assignor, &fetcher.assigned(), &self.latest);
+        let layout = world.application.layout();
+        let subscription = assignors::subscription(layout, assignor, &fetcher.assigned(), &self.latest);
         let is_librdkafka = world.application.library == Library::Librdkafka;
         let request = JoinGroup {
             version: if is_librdkafka { 5 } else { 9 },
@@ -300,7 +295,7 @@ impl Membership {
             return self.on_error(world, joined.error);
         }
         let request = SyncGroup {
-            assignments: assignors::assign(&joined, world.application.partitions),
+            assignments: assignors::assign(&joined, world.application.layout()),
             group_id: GROUP.to_owned(),
             generation_id: joined.generation_id,
             member_id: joined.member_id.clone(),
@@ -383,8 +378,9 @@ impl Membership {
             return;
         };
         let is_first = self.epoch == 0;
+        let layout = world.application.layout();
         let by_topic = |owned: BTreeSet<i32>| {
-            Vec::from_iter((!owned.is_empty()).then(|| (TOPIC, Vec::from_iter(owned))))
+            Vec::from_iter(layout.indexes(owned.iter()).map(|(topic, all)| (topic.id, all)))
         };
         let request = ConsumerHeartbeat {
             version: 1,
@@ -392,7 +388,7 @@ impl Membership {
             member_id: self.id.clone(),
             member_epoch: self.epoch,
             rebalance_timeout_ms: if is_first { POLL_INTERVAL_MS } else { -1 },
-            topic_names: is_first.then(|| vec![TOPIC_NAME.to_owned()]),
+            topic_names: is_first.then(|| layout.topics().map(|topic| topic.name.to_owned()).collect()),
             assignor: is_first.then(|| assignor.to_owned()),
             owned: owned.map(by_topic),
             ..ConsumerHeartbeat::default()
@@ -403,7 +399,9 @@ impl Membership {
         match response {
             Ok(response) => {
                 self.epoch = response.member_epoch;
-                let assignment = response.assignment.map(partitions_of);
+                let assignment = response
+                    .assignment
+                    .map(|topics| partitions_of(&topics, |id, index| layout.number(*id, index)));
                 if let Some(changed) = assignment.filter(|new| is_first || *new != self.latest) {
                     self.latest.clone_from(&changed);
                     self.target = Some(changed);

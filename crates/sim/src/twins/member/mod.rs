@@ -138,7 +138,9 @@ impl Member {
                 return Ok(());
             }
             Event::Response(Response::Fetch(partitions)) => self.fetcher.receive(world, partitions)?,
-            Event::Response(Response::Group(answer)) => self.membership.receive(answer),
+            Event::Response(Response::Group(answer)) => {
+                self.membership.receive(world.application.layout(), answer);
+            }
             Event::Resume => self.thread = Thread::Polling,
             Event::HeartbeatTimer => {
                 self.membership.on_heartbeat_timer(world);

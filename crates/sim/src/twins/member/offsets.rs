@@ -5,17 +5,19 @@ use anabranch_core::ids::Offset;
 
 use super::{Event, Member, RETRY_BACKOFF, fetcher};
 use crate::twins::application::Commit;
-use crate::twins::broker::{GROUP, TOPIC};
+use crate::twins::broker::GROUP;
 use crate::twins::run::World;
 use crate::twins::time::micros;
+use crate::twins::topics::TopicLayout;
 
 /// Builds an OffsetCommit of these partitions and offsets.
 pub(in crate::twins) fn commit_request(
+    layout: TopicLayout,
     member_id: &str,
     epoch: i32,
-    offsets: impl Iterator<Item = (i32, Offset)>,
+    offsets: impl Iterator<Item = (i32, Offset)> + Clone,
 ) -> OffsetCommit {
-    let partitions = offsets.map(|(partition, offset)| CommitPartition {
+    let topics = layout.by_topic(offsets, |partition, offset| CommitPartition {
         partition,
         offset,
         leader_epoch: -1,
@@ -28,7 +30,7 @@ pub(in crate::twins) fn commit_request(
         member_id: member_id.to_owned(),
         instance_id: None,
         retention_ms: -1,
-        topics: vec![(TopicRef::Id(TOPIC), partitions.collect())],
+        topics: Vec::from_iter(topics.map(|(topic, partitions)| (TopicRef::Id(topic.id), partitions))),
     }
 }
 
@@ -55,11 +57,14 @@ impl Member {
             return false;
         }
         let membership = &self.membership;
-        let request = commit_request(&membership.id, membership.epoch, offsets.iter().copied());
+        let layout = world.application.layout();
+        let request = commit_request(layout, &membership.id, membership.epoch, offsets.iter().copied());
         let response = world
             .broker
             .request(|groups, topics, now| groups.commit(now, topics, &membership.caller, &request));
-        for (partition, error) in response.into_iter().flat_map(|(_, partitions)| partitions) {
+        // A response lists the partitions as its request does, which is in ascending order.
+        let errors = response.into_iter().flat_map(|(_, partitions)| partitions);
+        for (&(partition, _), (_, error)) in offsets.iter().zip(errors) {
             if error.is_ok() {
                 self.fetcher.note_committed(partition);
                 let now = world.now();
@@ -84,11 +89,13 @@ impl Member {
         }
         let names_itself = world.application.is_java_kip848();
         let membership = &self.membership;
+        let asked = self.fetcher.without_position();
+        let topics = world.application.layout().indexes(asked.iter());
         let request = OffsetFetch {
             group_id: GROUP.to_owned(),
             member_id: names_itself.then(|| membership.id.clone()),
             member_epoch: if names_itself { membership.epoch } else { -1 },
-            topics: Some(vec![(TopicRef::Id(TOPIC), self.fetcher.without_position())]),
+            topics: Some(topics.map(|(topic, all)| (TopicRef::Id(topic.id), all)).collect()),
         };
         let response = world
             .broker
@@ -97,8 +104,8 @@ impl Member {
         let found = Vec::from_iter(partitions.flat_map(|(_, partitions)| partitions));
         // Both libraries repeat the whole request if one partition has a retriable error.
         if found.iter().all(|one| one.error.is_ok()) {
-            for one in found {
-                self.fetcher.seek(one.partition, one.offset.max(0));
+            for (partition, one) in asked.into_iter().zip(found) {
+                self.fetcher.seek(partition, one.offset.max(0));
             }
         }
         if self.fetcher.lacks_positions() {

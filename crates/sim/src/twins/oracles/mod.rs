@@ -3,6 +3,7 @@
 mod apart;
 mod drift;
 mod moves;
+mod partitions;
 mod settling;
 mod standing;
 
@@ -16,6 +17,7 @@ use super::time::seconds;
 pub(super) use apart::kinds_apart;
 pub(super) use drift::Drift;
 use moves::Moves;
+pub(super) use partitions::PartitionWait;
 pub(super) use settling::Settling;
 pub(super) use standing::{Evenness, slots_by_member};
 
@@ -51,6 +53,7 @@ pub(super) const MERGE_WATCH_S: f64 = 60.0;
 pub(super) enum Oracle {
     Untouched,
     NeverSlower,
+    OthersFlow,
     Help,
     Ends,
     Settles,
@@ -125,6 +128,8 @@ pub(super) struct Comparison {
     /// [`Application::step_s`].
     pub(super) step_s: f64,
     pub(super) help_rule: HelpRule,
+    /// The healthy partition of the off twin that the elastic twin delays most; `None` if no partition is healthy.
+    pub(super) most_delayed: Option<PartitionWait>,
     pub(super) settling: Option<Settling>,
     pub(super) drift: Drift,
     /// Whether records are deleted, and no member is killed.
@@ -159,9 +164,10 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 13] = [
         Self::Untouched,
         Self::NeverSlower,
+        Self::OthersFlow,
         Self::Help,
         Self::Ends,
         Self::Settles,
@@ -178,6 +184,7 @@ impl Oracle {
         match self {
             Self::Untouched => "healthy stays untouched",
             Self::NeverSlower => "never slower",
+            Self::OthersFlow => "others keep flowing",
             Self::Help => "help",
             Self::Ends => "it ends",
             Self::Settles => "it settles",
@@ -194,7 +201,7 @@ impl Oracle {
     /// Returns the percentage of the seeds that must meet the oracle, of those that it applies to.
     pub(super) fn required_percent(self) -> usize {
         match self {
-            Self::Untouched | Self::NeverSlower | Self::Settles | Self::Retention => 99,
+            Self::Untouched | Self::NeverSlower | Self::OthersFlow | Self::Settles | Self::Retention => 99,
             Self::Help | Self::Together => 95,
             Self::Ends | Self::FewMoves | Self::Even | Self::Outage | Self::NoLoss | Self::KeyOrder => 100,
         }
@@ -274,6 +281,12 @@ impl Comparison {
             handover_s: handover_s(application, off),
             step_s: application.step_s(cost_s / records.len().max(1) as f64),
             help_rule: HelpRule::Usual,
+            most_delayed: PartitionWait::most_delayed(
+                application.partitions,
+                records,
+                [off, elastic],
+                healthy_wait_s(application),
+            ),
             settling: Settling::of(application, records, off, elastic),
             drift: Drift::of(application, records, elastic),
             races_retention: application.retention.is_some() && !is_killed,
@@ -305,6 +318,7 @@ impl Comparison {
             Oracle::Untouched | Oracle::Ends if self.standing.is_some() => false,
             Oracle::Even if self.standing.is_none() => false,
             Oracle::Untouched | Oracle::Even => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
+            Oracle::OthersFlow => self.most_delayed.is_some(),
             Oracle::Help => self.efficiency().is_some(),
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
@@ -327,6 +341,7 @@ impl Comparison {
                 let efficiency = self.efficiency().filter(|value| *value < EFFICIENCY_MIN)?;
                 Some(format!("the efficiency is {efficiency:.2}"))
             }
+            Oracle::OthersFlow => self.most_delayed?.violation(self.handover_s),
             Oracle::Ends => self.late_merge(),
             Oracle::Settles => self.settling?.violation(),
             Oracle::FewMoves => elastic.moves.violation(),

@@ -8,7 +8,7 @@ mod standing;
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};
 use super::input::Record;
-use super::oracles::{Drift, Figures, HelpRule, Ideal, Oracle};
+use super::oracles::{Drift, Figures, HelpRule, Ideal, Oracle, PartitionWait};
 use super::time::micros;
 use super::*;
 
@@ -51,6 +51,7 @@ fn healthy() -> Comparison {
         handover_s: 7.0,
         step_s: 0.0,
         help_rule: HelpRule::NoAllowance,
+        most_delayed: None,
         settling: None,
         drift: Drift::Unmeasured,
         races_retention: false,
@@ -108,6 +109,21 @@ fn a_healthy_group_gets_no_revocation_repeat_or_slice_that_its_twin_lacks() {
     revoked.off.longest_wait_s = 10.5;
     assert_eq!(violated(&revoked), []);
     assert_eq!(violated_after(revoked, |it| it.batch_time_s = 1.0), untouched);
+}
+
+#[test]
+fn a_healthy_partition_may_wait_one_handover_and_three_seconds_longer() {
+    let violated_by = |elastic_s| {
+        violated_after(backlog(110.0), |it| {
+            it.most_delayed = Some(PartitionWait {
+                partition: 1,
+                off_s: 0.5,
+                elastic_s,
+            });
+        })
+    };
+    assert_eq!(violated_by(10.5), []);
+    assert_eq!(violated_by(10.6), [Oracle::OthersFlow]);
 }
 
 #[test]

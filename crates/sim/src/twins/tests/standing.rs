@@ -104,6 +104,17 @@ fn a_costly_hot_key_stays_and_its_neighbours_leave_it() {
 }
 
 #[test]
+fn a_slow_machine_is_relieved_soon_after_a_silence() {
+    let application = cases::standing::slow_machine(1);
+    let records = input::records(&application);
+    let history = history_of(&application, Twin::Elastic);
+    let p99_wait_s = Figures::of(&application, &records, &history).p99_wait_s;
+    assert!(p99_wait_s < 12.0, "{p99_wait_s}");
+    let last_s = cases::standing::last_p99_wait_s(&records, &history);
+    assert!(last_s < 1.0, "{last_s}");
+}
+
+#[test]
 fn a_slow_machine_with_more_slices_than_takers_is_relieved_by_one_move() {
     let application = Application {
         is_declared: true,

@@ -1,0 +1,58 @@
+//! *Others keep flowing*: a partition that is healthy without a split does not wait for the help that another gets.
+
+use crate::twins::history::History;
+use crate::twins::input::Record;
+use crate::twins::time::seconds;
+
+/// Its records may wait so many seconds longer, beyond one handover.
+const EXTRA_WAIT_S: f64 = 3.0;
+
+/// The longest wait of one partition in both twins, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(in crate::twins) struct PartitionWait {
+    pub(in crate::twins) partition: usize,
+    pub(in crate::twins) off_s: f64,
+    pub(in crate::twins) elastic_s: f64,
+}
+
+/// Returns the longest wait of each partition; `None` for one without records.
+fn longest_waits_s(partitions: i32, records: &[Record], history: &History) -> Vec<Option<f64>> {
+    let mut longest = vec![None; partitions as usize];
+    for (id, record) in records.iter().enumerate() {
+        let of_partition = &mut longest[record.partition as usize];
+        *of_partition = (*of_partition).max(Some(history.processing(id).began - record.arrival));
+    }
+    longest.into_iter().map(|wait| wait.map(seconds)).collect()
+}
+
+impl PartitionWait {
+    /// Returns the partition that loses most, of those that wait at most `healthy_s` in the off twin.
+    pub(super) fn most_delayed(
+        partitions: i32,
+        records: &[Record],
+        [off, elastic]: [&History; 2],
+        healthy_s: f64,
+    ) -> Option<Self> {
+        let both = longest_waits_s(partitions, records, off)
+            .into_iter()
+            .zip(longest_waits_s(partitions, records, elastic));
+        let waits = both.enumerate().filter_map(|(partition, (off_s, elastic_s))| {
+            Some(Self {
+                partition,
+                off_s: off_s.filter(|wait_s| *wait_s <= healthy_s)?,
+                elastic_s: elastic_s?,
+            })
+        });
+        waits.max_by(|a, b| (a.elastic_s - a.off_s).total_cmp(&(b.elastic_s - b.off_s)))
+    }
+
+    pub(super) fn violation(self, handover_s: f64) -> Option<String> {
+        let limit_s = self.off_s + handover_s + EXTRA_WAIT_S;
+        (self.elastic_s > limit_s).then(|| {
+            format!(
+                "partition {} waits {:.1} s against {:.1} s; the limit is {limit_s:.1} s",
+                self.partition, self.elastic_s, self.off_s
+            )
+        })
+    }
+}
