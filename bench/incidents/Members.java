@@ -15,13 +15,16 @@ public final class Members {
         var input = new Scanner(System.in);
         while (input.hasNextLine()) {
             String[] words = input.nextLine().split(" ");
-            new Thread(() -> consume(arguments[0], arguments[1], Long.parseLong(words[1]), words[0])).start();
+            String protocol = words.length > 2 ? words[2] : "classic";
+            long workMs = Long.parseLong(words[1]);
+            new Thread(() -> consume(arguments[0], arguments[1], workMs, words[0], protocol)).start();
         }
         System.exit(0);
     }
 
-    private static void consume(String bootstrap, String topic, long workMs, String name) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", topic, "client.id", name);
+    private static void consume(String bootstrap, String topic, long workMs, String name, String protocol) {
+        Map<String, Object> settings =
+                Map.of("bootstrap.servers", bootstrap, "group.id", topic, "client.id", name, "group.protocol", protocol);
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic));
             while (true) {

@@ -11,23 +11,27 @@ from pathlib import Path
 from typing import NamedTuple
 
 from brokers import KAFKA, NODE, OWN_LOG, STANDING, WIDE, WIDE_PARTITIONS, Brokers
-from loads import JOIN_SECONDS, LAST_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
+from loads import CLASSIC, JOIN_SECONDS, LAST_SECONDS, LIBRDKAFKA, PARALLEL, STREAM_SECONDS, Incident
 
 from runner import batch, messages, setup
 from runner.figures import rounded
 from runner.scenarios import console
 from runner.scenarios.registry import check
 from runner.shown import Shown
+from runner.wire import Wire
 
 HERE = Path(__file__).resolve().parent
 FORM_SECONDS, LONGEST_SECONDS = 180, 1_500
 # The default of auto.commit.interval.ms.
 COMMIT_SECONDS = 5
+# A backlog is split by then.
+SPLIT_SECONDS = 30
 # The broker's bounds on the slices of one partition, and of a standing split.
 SLICES_MAX = 64
 STANDING_SLICES_MAX = 512
 # The value of a record that comes before the incident, and is not measured.
 EARLIER = "earlier"
+CONSUMER_GROUP_DESCRIBE = 69
 JVM = ("java", "-Xmx512m", "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
@@ -36,9 +40,13 @@ class Outcome(NamedTuple):
 
     seconds: list[float]
     repeats: int
+    # The second figure of an incident with quiet partitions, which is no time.
+    spare_capacity_used: float | None = None
 
     def text(self, figure: int) -> str:
         """Formats the figure with this index."""
+        if figure == 1 and self.spare_capacity_used is not None:
+            return f"{self.spare_capacity_used:.2f}"
         seconds = self.seconds[figure]
         shown = f"{rounded(seconds * 1000)} ms" if seconds < 0.05 else f"{rounded(seconds)} s"
         return shown + (f", {self.repeats} repeats" if self.repeats and figure == 0 else "")
@@ -68,6 +76,27 @@ def command(environment: setup.Environment, library: str, incident: Incident) ->
 def wide_partition(partition: int, key: bytes) -> int:
     """Hashes a key to one of `WIDE_PARTITIONS`. Each partition of an incident has keys of its own."""
     return hashlib.sha256(b"%d/%s" % (partition, key)).digest()[0] % WIDE_PARTITIONS
+
+
+def stable_consumers(wire: Wire, group: str) -> int | None:
+    """Counts the members of a KIP-848 group; `None` unless it is stable.
+
+    A length takes one byte, so the group's name and its members must number less than 127.
+    """
+    name = group.encode()
+    request = bytes([0, 2, len(name) + 1]) + name + bytes([0, 0])
+    response = wire.call(CONSUMER_GROUP_DESCRIBE, 0, request)
+
+    def text() -> bytes:
+        return bytes(response.raw(max(response.unpack("B") - 1, 0)))
+
+    *_, error = response.unpack("BiBh")
+    if error:
+        return None
+    _message, _name, state = text(), text(), text()
+    response.unpack("ii")
+    text()
+    return int(response.unpack("B")) - 1 if state == b"Stable" else None
 
 
 class Group:
@@ -167,7 +196,8 @@ class Group:
         for _ in range(count):
             work_ms = self.incident.work_ms * (1 if self._members else self.incident.slowness)
             self._members += 1
-            print(f"{self._topic}-{self._members} {work_ms}", file=self._process.stdin, flush=True)
+            protocol = "" if self.incident.protocol == CLASSIC else f" {self.incident.protocol}"
+            print(f"{self._topic}-{self._members} {work_ms}{protocol}", file=self._process.stdin, flush=True)
 
     def _record(self, number: int, key: int) -> tuple[bytes, bytes]:
         if self.incident.has_ordering_key:
@@ -193,6 +223,8 @@ class Group:
 
     def _is_formed(self) -> bool:
         time.sleep(0.5)
+        if self.incident.protocol != CLASSIC:
+            return stable_consumers(self._wire, self._topic) == self._members
         group = messages.describe_group(self._wire, self._topic)
         return bool(group["state"] == "Stable" and len(group["members"]) == self._members)
 
@@ -212,7 +244,10 @@ class Group:
     def run(self) -> Outcome:
         """Runs the incident until all records are done."""
         incident, began = self.incident, time.time()
-        if incident.backlog:
+        if incident.has_quiet_partitions():
+            self._write(0, incident.backlog)
+            self._write_stream(began)
+        elif incident.backlog:
             for partition in range(incident.partitions):
                 self._write(partition, incident.backlog // incident.partitions)
             time.sleep(JOIN_SECONDS)
@@ -243,6 +278,11 @@ class Group:
             waits.append(first[number] - sent)
             if sent >= began + STREAM_SECONDS - LAST_SECONDS:
                 last_waits.append(waits[-1])
+        repeats = len(begun) - len(first)
+        if self.incident.has_quiet_partitions():
+            return Outcome(
+                [p99(waits[self.incident.backlog :])], repeats, self._spare_capacity_used(first, began)
+            )
         if self.incident.backlog:
             costs = self._costs or [1.0] * len(first)
             ends = (at + costs[number] * self.incident.work_ms / 1000 for number, at in first.items())
@@ -251,4 +291,11 @@ class Group:
             seconds = [statistics.median(waits)]
         else:
             seconds = [p99(waits), p99(last_waits)]
-        return Outcome(seconds, len(begun) - len(first))
+        return Outcome(seconds, repeats)
+
+    def _spare_capacity_used(self, first: dict[int, float], began: float) -> float:
+        """Returns the backlog's rate from `SPLIT_SECONDS` on, over the rate that the stream leaves."""
+        begun = [first[number] - began for number in range(self.incident.backlog)]
+        end = min(STREAM_SECONDS, max(begun))
+        done = sum(SPLIT_SECONDS <= at < end for at in begun)
+        return done / max(end - SPLIT_SECONDS, 1) / self.incident.spare_per_second()

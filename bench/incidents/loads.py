@@ -4,14 +4,16 @@ import random
 from typing import NamedTuple
 
 JAVA, LIBRDKAFKA, PARALLEL = "Java", "librdkafka", "parallel"
+CLASSIC, KIP848 = "classic", "consumer"
 STREAM_SECONDS = 120
 # The end of a stream, which shows whether the group has recovered.
 LAST_SECONDS = 30
 JOIN_SECONDS = 10
+SPARE_CAPACITY = "the backlog's part of the capacity that they leave"
 
 
 class Incident(NamedTuple):
-    """A backlog that arrives at once, or a stream with so many records a second for each partition."""
+    """A backlog that arrives at once, a stream with so many records a second for each partition, or both."""
 
     title: str
     members: int
@@ -41,6 +43,16 @@ class Incident(NamedTuple):
     has_varying_cost: bool = False
     # All records have one record key. The `keys` are ids in JSON values, and the group's ordering key.
     has_ordering_key: bool = False
+    # The members' `group.protocol`. Parallel Consumer has only the classic one.
+    protocol: str = CLASSIC
+
+    def has_quiet_partitions(self) -> bool:
+        """Returns whether the backlog is in the first partition, while the others have a stream."""
+        return bool(self.backlog and self.stream)
+
+    def spare_per_second(self) -> float:
+        """Returns how many records of the backlog the members can do in a second, beside the stream."""
+        return self.members * 1000 / self.work_ms - sum(self.stream)
 
     def costs(self) -> list[float]:
         """Returns each record's time over `work_ms`, exponentially distributed; none if all take the same."""
@@ -57,6 +69,8 @@ class Incident(NamedTuple):
 
     def figures(self) -> list[tuple[str, str]]:
         """Returns the name and the ideal of each figure. The first covers the whole incident."""
+        if self.has_quiet_partitions():
+            return [("p99 wait of the quiet partitions", "below 0.5 s"), (SPARE_CAPACITY, "1")]
         if self.backlog:
             return [("time to drain", f"{self.ideal_seconds():.0f} s")]
         if self.is_healthy:
@@ -64,8 +78,23 @@ class Incident(NamedTuple):
         return [("p99 wait", "below 0.5 s"), (f"p99 wait in the last {LAST_SECONDS} s", "below 0.5 s")]
 
 
+BACKLOG = Incident("a backlog: 3,600 records of 100 ms, 8 members", 8, 100, backlog=3_600)
+# The backlog outlasts the stream.
+QUIET_PARTITIONS = Incident(
+    "quiet partitions: 4 members and partitions; one has 10,000 records of 50 ms, the others 2 a second",
+    4,
+    50,
+    backlog=10_000,
+    stream=(0, 2, 2, 2),
+    stage=10,
+)
 INCIDENTS = {
-    "backlog": Incident("a backlog: 3,600 records of 100 ms, 8 members", 8, 100, backlog=3_600),
+    "backlog": BACKLOG,
+    "backlog-kip848": BACKLOG._replace(title="the backlog with KIP-848", protocol=KIP848, stage=11),
+    "quiet-partitions": QUIET_PARTITIONS,
+    "quiet-partitions-kip848": QUIET_PARTITIONS._replace(
+        title="the quiet partitions with KIP-848", protocol=KIP848, stage=12
+    ),
     "varying-cost": Incident(
         "the backlog with records of varying cost, 100 ms on average",
         8,

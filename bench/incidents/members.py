@@ -1,8 +1,8 @@
 """librdkafka consumers with default settings. Arguments: the broker, and the name of the topic and group.
 
-Each line of input starts a member, and has its client id and its milliseconds for a record. A member prints
-the value of each record that it has finished, and when it began it, in microseconds since 1970. A value is
-TEXT or TEXT@COST, where the cost multiplies the member's time.
+Each line of input starts a member, and has its client id, its milliseconds for a record, and perhaps its
+`group.protocol`. A member prints the value of each record that it has finished, and when it began it, in
+microseconds since 1970. A value is TEXT or TEXT@COST, where the cost multiplies the member's time.
 """
 
 import os
@@ -13,9 +13,10 @@ import time
 from confluent_kafka import Consumer
 
 
-def consume(bootstrap: str, topic: str, name: str, work_ms: str) -> None:
+def consume(bootstrap: str, topic: str, name: str, work_ms: str, protocol: str = "classic") -> None:
     """Runs one member."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": topic, "client.id": name})
+    settings = {"bootstrap.servers": bootstrap, "group.id": topic, "client.id": name}
+    consumer = Consumer({**settings, "group.protocol": protocol})
     consumer.subscribe([topic])
     while True:
         record = consumer.poll(1)

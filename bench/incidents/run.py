@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
@@ -20,15 +21,24 @@ sys.path.insert(0, str(ROOT / "compat"))
 # ruff: noqa: E402
 from brokers import KAFKA, NODE, OWN_LOG, SETTLE_SECONDS, STANDING, WIDE, WIDE_PARTITIONS, Brokers
 from group import Group, Outcome, classpath
-from loads import BACKLOGS, INCIDENTS, JAVA, LIBRDKAFKA, PARALLEL, Incident
+from loads import BACKLOGS, CLASSIC, INCIDENTS, JAVA, LIBRDKAFKA, PARALLEL, Incident
 
 from runner import setup
 from runner.errors import Failure
 
 # The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
 EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
+# What KIP-848 adds to the backlog's time, in seconds.
+KIP848_SECONDS_MAX = 6
+# The quiet partitions' p99 wait in seconds, and the backlog's part of the capacity that they leave.
+QUIET_WAIT_MAX, SPARE_CAPACITY_MIN = 3, 0.95
+# The p99 waits of a standing split beside the slow machine, in seconds: in all, and at the end.
+STANDING_WAITS_MAX = (12, 1)
 # On a busier machine, members and brokers also wait for a core.
 BUSY_MAX = 0.8
+
+# Its text, the measured value, and whether that meets it.
+Target = tuple[str, float, bool]
 
 
 class Cell(NamedTuple):
@@ -40,6 +50,8 @@ class Cell(NamedTuple):
 
     def is_measured(self) -> bool:
         """Returns whether the cell is run. More partitions are tried for Java groups that lag in order."""
+        if self.incident.protocol != CLASSIC and (self.library == PARALLEL or self.side == WIDE):
+            return False
         if self.side != WIDE:
             return True
         return self.library == JAVA and not self.incident.is_healthy and self.incident.order != "none"
@@ -172,6 +184,36 @@ def print_targets(outcomes: dict[Cell, Outcome]) -> None:
         else:
             continue
         print_target(target, cell.library, value, is_met)
+    for cell, outcome in outcomes.items():
+        for target, value, is_met in further_targets(cell, outcome, outcomes):
+            print_target(target, cell.library, value, is_met)
+
+
+def further_targets(cell: Cell, outcome: Outcome, outcomes: dict[Cell, Outcome]) -> Iterator[Target]:
+    """Yields a cell's targets for KIP-848, for quiet partitions and for a standing split."""
+    incident = cell.incident
+    if cell.side == STANDING and incident == INCIDENTS["slow-machine"]:
+        for (figure, _), value, most in zip(
+            incident.figures(), outcome.seconds, STANDING_WAITS_MAX, strict=True
+        ):
+            yield f"a standing split beside the slow machine: {figure} at most {most} s", value, value <= most
+    if cell.side != NODE:
+        return
+    classic = outcomes.get(cell._replace(incident=INCIDENTS["backlog"]))
+    if incident == INCIDENTS["backlog-kip848"] and classic:
+        added = outcome.seconds[0] - classic.seconds[0]
+        yield (
+            f"KIP-848 adds at most {KIP848_SECONDS_MAX} s to the backlog",
+            added,
+            added <= KIP848_SECONDS_MAX,
+        )
+    if outcome.spare_capacity_used is not None:
+        name = "quiet partitions" if incident.protocol == CLASSIC else "quiet partitions with KIP-848"
+        wait = outcome.seconds[0]
+        yield f"{name}: p99 wait at most {QUIET_WAIT_MAX} s", wait, wait <= QUIET_WAIT_MAX
+        used = outcome.spare_capacity_used
+        target = f"{name}: the backlog gets {SPARE_CAPACITY_MIN} of the capacity that they leave"
+        yield target, used, used >= SPARE_CAPACITY_MIN
 
 
 def print_efficiency(environment: setup.Environment) -> None:
