@@ -253,6 +253,17 @@ pub(super) const STEPS: &[Step] = &[
     .needs(&["build", "clients"])
     // Both matrices at once make clients miss their deadlines on two cores.
     .after(&["compat"]),
+    step("operators", Timed, |depth| match depth {
+        Depth::Default => tasks::run_faults(Build::Test, &["--operators", "own", "--rounds", "1"]),
+        Depth::Full => ["own", "nodes"].into_iter().try_for_each(|back_end| {
+            tasks::run_faults(Build::Release, &["--operators", back_end, "--rounds", "10"])
+        }),
+    })
+    .runs(&[BROKER])
+    .reads(tasks::CLIENT_FILES)
+    .tools(tasks::CLIENT_TOOLS)
+    .needs(&["build", "clients"])
+    .after(&["compat"]),
     step("faults", Timed, |depth| {
         tasks::run_faults(depth.build(), &["--rounds", "24"])?;
         tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
