@@ -73,6 +73,7 @@ impl Ownership {
         new: &str,
     ) {
         if let Some(held) = group.view().member(new).map(|state| state.current.clone()) {
+            self.grants.replace_member(group.id, old, new);
             self.forget_reader(group.view(), old, Some(new));
             self.renew_chains(group, old, new, &held);
         }

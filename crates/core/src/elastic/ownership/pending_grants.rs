@@ -126,6 +126,21 @@ impl PendingGrants {
         });
     }
 
+    /// Passes the pending grants of a static member to the process that took its place.
+    pub(super) fn replace_member(&mut self, group: &str, old: &str, new: &str) {
+        self.partitions.retain(group, |_, grants| {
+            if let Some(slots) = grants.remove(old) {
+                grants.insert(new.to_owned(), slots);
+            }
+            true
+        });
+        if let Some(receivers) = self.held_up.get_mut(group)
+            && receivers.remove(old)
+        {
+            receivers.insert(new.to_owned());
+        }
+    }
+
     pub(super) fn forget_group(&mut self, group: &str) {
         self.partitions.remove_group(group);
         self.held_up.remove(group);

@@ -1,8 +1,10 @@
 //! `elastic.handover=revoke`: slots change owner only with a revocation and an assignment.
 
 use super::moves::World;
-use crate::elastic::Handover;
-use crate::group::tests::fixture::alive;
+use super::sharers::{half, moves};
+use crate::elastic::{Handover, How};
+use crate::group::ConsumerHeartbeat;
+use crate::group::tests::fixture::{alive, modern};
 use crate::ids::Offset;
 
 impl World {
@@ -92,4 +94,27 @@ fn a_marked_group_is_unsplit_until_it_is_resumed() {
         world.bench.coordinator.eligibility(&topics, "g", world.key().0),
         Ok(())
     );
+}
+
+#[test]
+fn a_static_member_that_is_replaced_during_a_split_gets_the_slots_of_its_predecessor() {
+    let mut world = World::new(&["a"]);
+    world.bench.topics.elastic.handover = Handover::Revoke;
+    let as_instance = |request| ConsumerHeartbeat {
+        instance_id: Some("i".to_owned()),
+        ..request
+    };
+    let joined = world.bench.consumer(&as_instance(modern("b", &["t"]))).unwrap();
+    world.members.insert("b", joined);
+    world.calm();
+    let parts = [("a", half(false)), ("b", half(true))];
+    world.act(&moves(world.key(), How::Divide, Some("a"), &parts));
+
+    world.bench.consumer(&as_instance(alive("b", -2, None))).unwrap();
+    world.members.remove("b");
+    let joined = world.bench.consumer(&as_instance(modern("c", &["t"]))).unwrap();
+    world.members.insert("c", joined);
+    world.calm();
+    assert_eq!(world.slots("a"), half(false));
+    assert_eq!(world.slots("c"), half(true));
 }
