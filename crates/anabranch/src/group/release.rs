@@ -9,7 +9,7 @@ use anabranch_wire::ErrorCode;
 use serde_json::json;
 
 use super::uncommitted::{self, Uncommitted, WATCH_TIME};
-use super::waiting::{Wait, unless_rejected};
+use super::waiting::{Wait, unless_rejected, with_in_force};
 use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
@@ -114,6 +114,12 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         return print_released(group, repeated, &uncommitted(), args, format);
     }
     store_release(&admin, group)?;
+    // Scripts rely on `group enable` alone to undo a release.
+    if before.split_partitions > 0 && api.group(group).is_ok_and(|found| found.elastic.paused) {
+        api.switch(group, "resume")
+            .map_err(|failure| with_in_force(failure, "elastic.mode=off stays in force"))?;
+        output::note("resumed the group, which was paused", format);
+    }
     let after = await_release(api, url, args, format)?;
     print_released(group, after.repeated_records, &uncommitted(), args, format)
 }

@@ -145,8 +145,24 @@ pub(super) async fn release(
         let after = forced
             .map_err(|why| unavailable("unavailable", &format!("{why}; elastic.mode=off stays in force")))?;
         durable(&broker, after).await?;
+    } else if before.split_partitions > 0
+        && is_paused(&broker, &group)
+        && let Some(after) = broker.set_paused(&group, false)
+    {
+        // Programs rely on the route `enable` alone to undo a release.
+        durable(&broker, after).await?;
     }
     Ok(Json(before))
+}
+
+fn is_paused(broker: &Broker, group: &str) -> bool {
+    broker.with(|core| {
+        core.node()
+            .groups()
+            .groups()
+            .get(group)
+            .is_some_and(|state| state.paused)
+    })
 }
 
 /// Says in a sentence who coordinates a group.
