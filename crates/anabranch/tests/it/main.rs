@@ -37,6 +37,7 @@ mod queues;
 mod redrive;
 #[cfg(test)]
 mod release;
+#[cfg(test)]
 mod released;
 #[cfg(test)]
 mod running;

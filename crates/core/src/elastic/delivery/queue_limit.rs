@@ -17,6 +17,7 @@ use anabranch_wire::slot::SLOTS;
 
 use super::client_queue::{ClientQueue, Expectation, SliceDemand};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch};
+use crate::cursor::SliceOffset;
 use crate::elastic::Snapshot;
 use crate::elastic::clients::Family;
 use crate::elastic::estimator::{Estimator, Estimators, Speed};
@@ -159,7 +160,7 @@ impl Delivery {
             };
             for SliceRequest { verdict, demand } in requests {
                 let room = usize::try_from(queue.room(demand.tp)).unwrap_or(usize::MAX);
-                let offset = verdict.position().map_or(0, |at| at.offset());
+                let offset = verdict.position().map_or(0, SliceOffset::offset);
                 if room >= verdict.room() || may_expire_soon(group, demand.tp, offset) {
                     continue;
                 }

@@ -250,7 +250,7 @@ fn no_member_undoes_a_reset_before_it_is_assigned_the_partition_again() {
             world.restart();
             world.bench.set_suspended(true);
             world.step(|coordinator, step, _| {
-                step.effects = coordinator.recover_slices(step.now, step.topics)
+                step.effects = coordinator.recover_slices(step.now, step.topics);
             });
             world.calm();
         }

@@ -13,7 +13,7 @@ use anabranch_wire::ErrorCode;
 use super::find;
 use crate::cursor::SliceOffset;
 use crate::group::api::OffsetCommit;
-use crate::group::history::EventKind;
+use crate::group::history::{EventKind, History};
 use crate::group::hooks::Event;
 use crate::group::model::change::GroupChange;
 use crate::group::model::{GroupView, TopicPartition};
@@ -112,9 +112,10 @@ impl ResetFences {
             let mut reset = BTreeSet::new();
             let mut has_continued = false;
             let mut newcomers = BTreeSet::new();
-            for event in history.into_iter().flat_map(|history| history.events()).rev() {
+            for event in history.into_iter().flat_map(History::events).rev() {
                 match event.kind {
-                    EventKind::Pause => has_continued = true,
+                    // With a topic, the entry is about an ordering key.
+                    EventKind::Pause if event.topic.is_empty() => has_continued = true,
                     EventKind::Join if !has_continued => drop(newcomers.insert(event.member)),
                     EventKind::Reset if has_continued => {
                         reset.extend(topics.by_name(&event.topic).map(|topic| topic.id));
