@@ -92,6 +92,8 @@ pub(super) fn faults(file: &str, text: &str) -> Vec<String> {
     {
         for (line, number) in text.lines().zip(1..) {
             let code = line.split("//").next().unwrap_or_default();
+            // An entry of a group's history is no entry of a shard's journal.
+            let code = &code.replace("EventKind::Release", "");
             if let Some(pattern) = rule.patterns.iter().find(|pattern| has(code, pattern)) {
                 faults.push(format!("{file}:{number}: `{pattern}`: {}", rule.advice));
             }
@@ -124,6 +126,11 @@ mod tests {
             ),
             ("SimDisk::new(0)", "server/src/backend", "server/tests"),
             ("fetch.is_enough(&reads)", "sim/src", "engine/src"),
+            (
+                "append(Kind::Release, EventKind::Release)",
+                "server/src",
+                "upstream/src/shard",
+            ),
             ("follower.claim(id)", "sim/src", "upstream/src/shard"),
             ("Cursor::Divided(_)", "server/src/backend", "upstream/src/shard"),
             ("Instant::now()", "upstream/src/shard", "server/src/backend"),
@@ -135,7 +142,7 @@ mod tests {
 
     #[test]
     fn comments_and_longer_names_are_allowed() {
-        let text = "// broker.store\nself.stored; node.upstream_id; flag.store(true, order); Failed::Store";
+        let text = "// broker.store\nself.stored; node.upstream_id; flag.store(true, order); Failed::Store; EventKind::Release";
         assert_eq!(faults("crates/server/src/api/a.rs", text), [""; 0]);
     }
 }

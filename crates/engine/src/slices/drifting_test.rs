@@ -199,7 +199,7 @@ fn unequal_members_cost_little_more_than_two_passes() {
 }
 
 #[test]
-fn many_members_of_a_compressed_log_cost_two_passes_and_get_compressed_records() {
+fn many_members_of_a_compressed_log_cost_two_passes_and_get_compressed_records_in_depth() {
     let mut fake = Fake::new();
     for batch in 0..500 {
         let keys = Vec::from_iter((0..40).map(|n| format!("key-{batch}-{n}")));

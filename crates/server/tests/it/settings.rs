@@ -29,6 +29,14 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "elastic.rate.records.per.second",
         "the coordinator, at a Fetch of a limited group",
     ),
+    (
+        "elastic.released",
+        "a node, when it reports groups without members",
+    ),
+    (
+        "metrics.kafka.series.enable",
+        "the server, at a scrape of its metrics",
+    ),
     ("elastic.suspended", "the coordinator, when it assigns partitions"),
     (
         "elastic.split.transactional",

@@ -135,7 +135,7 @@ fn revoking(change: impl FnOnce(&mut Setting)) -> Setting {
 }
 
 #[test]
-fn each_output_is_committed_once() {
+fn each_output_is_committed_once_in_depth() {
     // The long runs have to be asked for: all by `--only transactions`, one by its name.
     let holds = |name: &str, setting: &Setting| {
         if wanted().is_none_or(|wanted| wanted == "transactions" || wanted == name) {

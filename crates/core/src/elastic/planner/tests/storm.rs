@@ -78,7 +78,7 @@ impl Storm {
 }
 
 #[test]
-fn e9_half_an_hour_of_flapping_costs_at_most_a_split_per_joiner_and_a_merge_per_leaver() {
+fn e9_half_an_hour_of_flapping_costs_at_most_a_split_per_joiner_and_a_merge_per_leaver_in_depth() {
     for (seed, odds) in [(1, 5), (2, 20)] {
         let seen = storm(seed, odds);
         assert!(seen.joined + seen.left > 1_000 / odds as usize, "{seen:?}");

@@ -79,38 +79,61 @@ fn squares(world: &World) -> u128 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(10))]
 
-    /// No ping-pong: in a world that stands still, plan after plan is carried out until there is nothing to decide, soon.
     #[test]
     fn a_world_that_stands_still_comes_to_rest(seed in any::<u64>()) {
-        let mut world = random_world(seed);
-        let mut rounds = 0;
-        loop {
-            let before = squares(&world);
-            let total: u64 = world.parts.values().flat_map(|part| &part.records).sum();
-            let plan = world.step();
-            let after: u64 = world.parts.values().flat_map(|part| &part.records).sum();
-            prop_assert_eq!(total, after);
-            if plan.decisions.is_empty() {
-                break;
-            }
-            let gives = |kind| matches!(kind, Kind::Merge | Kind::Fold | Kind::Plain);
-            let gives_out = |decision: &Decision| gives(decision.change.kind) || decision.change.why == Why::NoHolder;
-            if !plan.decisions.iter().any(gives_out) {
-                prop_assert!(squares(&world) <= before, "loads grew apart: {:?}", plan.decisions);
-            }
-            rounds += 1;
-            prop_assert!(rounds <= 24, "no rest after {rounds} rounds: {:?}", plan.decisions);
-            world.wait(60_000);
-        }
-        // Nor later: no time-out starts anything anew.
-        for wait_ms in [1_000, 60_000, 3_600_000] {
-            world.wait(wait_ms);
-            let plan = world.step();
-            prop_assert!(plan.decisions.is_empty(), "{:?}", plan.decisions);
-        }
+        comes_to_rest(seed)?;
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(90))]
+
+    #[test]
+    fn a_world_that_stands_still_comes_to_rest_in_depth(seed in any::<u64>()) {
+        comes_to_rest(seed)?;
+    }
+}
+
+/// No ping-pong: in a world that stands still, plan after plan is carried out until there is nothing to decide, soon.
+fn comes_to_rest(seed: u64) -> Result<(), proptest::test_runner::TestCaseError> {
+    let mut world = random_world(seed);
+    let mut rounds = 0;
+    loop {
+        let before = squares(&world);
+        let total: u64 = world.parts.values().flat_map(|part| &part.records).sum();
+        let plan = world.step();
+        let after: u64 = world.parts.values().flat_map(|part| &part.records).sum();
+        prop_assert_eq!(total, after);
+        if plan.decisions.is_empty() {
+            break;
+        }
+        let gives = |kind| matches!(kind, Kind::Merge | Kind::Fold | Kind::Plain);
+        let gives_out =
+            |decision: &Decision| gives(decision.change.kind) || decision.change.why == Why::NoHolder;
+        if !plan.decisions.iter().any(gives_out) {
+            prop_assert!(
+                squares(&world) <= before,
+                "loads grew apart: {:?}",
+                plan.decisions
+            );
+        }
+        rounds += 1;
+        prop_assert!(
+            rounds <= 24,
+            "no rest after {rounds} rounds: {:?}",
+            plan.decisions
+        );
+        world.wait(60_000);
+    }
+    // Nor later: no time-out starts anything anew.
+    for wait_ms in [1_000, 60_000, 3_600_000] {
+        world.wait(wait_ms);
+        let plan = world.step();
+        prop_assert!(plan.decisions.is_empty(), "{:?}", plan.decisions);
+    }
+    Ok(())
 }
 
 /// The worlds are worth something: every kind of change, and the refusals that a world can have, happen in them.
