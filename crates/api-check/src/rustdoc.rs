@@ -53,7 +53,15 @@ pub(crate) fn document(checkout: &Path) -> Result<Vec<Crate>> {
         checkout.display()
     );
     let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` describes this program in these. The build script of ring watches them, so Cargo would rebuild ring.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    let status = cargo
         .args(["doc", "--locked", "--quiet", "--no-deps", "--lib", "--target-dir"])
         .arg(&target)
         // The CLI has no library. It gives the dependencies the features with which Clippy has checked them.

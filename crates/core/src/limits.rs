@@ -331,6 +331,7 @@ limits! {
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
         HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
             "What a response has, in a group that may be split. Also what a window has beyond what its member processes until the next commit.";
+        #[doc(hidden)]
         QUEUED_AHEAD_MS: u64 = 1_500, "queued.ahead.ms", "milliseconds of work",
             "What waits of its slices in the client of a member that holds more than one partition. It grows to a batch for an application that needs more records at once.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",

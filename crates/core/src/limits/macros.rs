@@ -11,11 +11,12 @@ macro_rules! key {
 
 macro_rules! limits {
     ($($group:literal {
-        $($constant:ident: $type:ty = $value:expr, $name:literal, $unit:literal $(, key $key:literal)?, $reason:literal;)*
+        $($(#[$attribute:meta])* $constant:ident: $type:ty = $value:expr, $name:literal, $unit:literal $(, key $key:literal)?, $reason:literal;)*
     })*) => {
         $($(
             #[doc = $reason]
             #[doc = concat!("\n\nUnit: ", $unit, ".")]
+            $(#[$attribute])*
             pub const $constant: $type = $value;
         )*)*
 
