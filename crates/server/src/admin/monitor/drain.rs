@@ -69,7 +69,8 @@ pub(in crate::admin) fn forecast(samples: &[LagSample], is_stopped: bool) -> Opt
     // Arrivals between two rare commits make the lag swing, so its lows and highs must both have fallen.
     let (earlier, later) = samples.split_at(samples.len() / 2);
     let lags = |half: &[LagSample]| Vec::from_iter(half.iter().map(|sample| sample.lag));
-    let (earlier, later) = (lags(earlier), lags(later));
+    let earlier = lags(earlier);
+    let later = lags(later);
     let has_fallen = later.iter().min() < earlier.iter().min() && later.iter().max() < earlier.iter().max();
     if per_ms < 0.0 && last.lag < first.lag && (only_falls || has_fallen) {
         return Some(Drain {
