@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Ownership;
-use super::sharers::{are_targets_stale, shared};
+use super::sharers::{are_targets_stale, may_have_old_position, shared};
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
 use crate::elastic::{Change, Handover, How, Move};
 use crate::group::hooks::Rebalance;
@@ -178,20 +178,6 @@ impl Ownership {
         });
         needed
     }
-}
-
-/// Returns whether a member that does not own a partition may still have a position in it.
-///
-/// An eager client that keeps its positions drops one only with an assignment that lacks the partition. It may have
-/// missed every such assignment since it was the owner, so it yields like an owner: its next heartbeat is the proof.
-fn may_have_old_position(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
-    !group.is_owner(tp, member_id)
-        && group.member(member_id).is_some_and(|state| {
-            let member = &state.member;
-            member.client.asks_position
-                && !member.is_cooperative()
-                && !member.recognised().habits().rejoin.proves_release()
-        })
 }
 
 /// Logs that slots stay where they are. Their pending grant holds until they become free, or until the planner

@@ -51,7 +51,20 @@ impl Ownership {
         self.update_siblings(group, subscriptions);
         // This is the new epoch that a consolidation asks for.
         let _ = self.align_siblings(group);
-        let group = group.view();
+        let mut assignment = self.assign_unshared(group.view(), problem);
+        self.await_old_positions(group, &mut assignment);
+        for ((topic, partition), sharers) in shared(group.view()) {
+            for (member_id, sharing) in sharers {
+                if let (Sharing::Holds, Some(assigned)) = (sharing, assignment.get_mut(member_id)) {
+                    assigned.entry(*topic).or_default().insert(*partition);
+                }
+            }
+        }
+        assignment
+    }
+
+    /// Computes the target assignment of the partitions that have no sharers.
+    fn assign_unshared(&mut self, group: GroupView<'_>, problem: &mut Problem) -> Plan {
         problem.shared = shared(group).map(|(tp, _)| *tp).collect();
         // A client's assignor may order members otherwise than the broker's of the same name.
         let kept = group.has_kafkas_targets().then(|| assign::keep_previous(problem));
@@ -61,14 +74,31 @@ impl Ownership {
             .unwrap_or_else(|| assign::assign(group.assignor(), problem));
         self.placements.apply(group, problem, &mut assignment);
         self.assign_with_siblings(group, &mut assignment);
-        for ((topic, partition), sharers) in shared(group) {
-            for (member_id, sharing) in sharers {
-                if let (Sharing::Holds, Some(assigned)) = (sharing, assignment.get_mut(member_id)) {
-                    assigned.entry(*topic).or_default().insert(*partition);
-                }
-            }
-        }
         assignment
+    }
+
+    /// Makes a member yield a split partition that the assignor gives it, if it may still have a position there.
+    ///
+    /// A split partition has no sharers after a suspension, or when its last one has left. The member would go on in
+    /// its old slice, which no longer exists, and would never read the new one.
+    fn await_old_positions(&mut self, group: &mut GroupEdit<'_, '_>, assignment: &mut Plan) {
+        let view = group.view();
+        let split = view.split_cursors().map(|(tp, _)| tp);
+        let unshared = Vec::from_iter(split.filter(|tp| view.sharers(*tp).is_none()));
+        for (topic, partition) in unshared {
+            let tp = (topic, partition);
+            let receiver = assignment
+                .iter_mut()
+                .find(|(_, assigned)| assigned.get(&topic).is_some_and(|set| set.contains(&partition)))
+                .filter(|(member_id, _)| may_have_old_position(group.view(), tp, member_id));
+            let Some((member_id, assigned)) = receiver else {
+                continue;
+            };
+            assigned.entry(topic).or_default().remove(&partition);
+            assigned.retain(|_, partitions| !partitions.is_empty());
+            self.grants.add(group.id, tp, member_id, &SlotSet::all());
+            group.set_sharers(tp, [(member_id.clone(), Sharing::Yields)].into());
+        }
     }
 
     /// Finds which topics of a group are co-partitioned, given the topics that each member subscribes to.
@@ -283,6 +313,20 @@ impl Ownership {
             _ => pending,
         }
     }
+}
+
+/// Returns whether a member that does not own a partition may still have a position in it.
+///
+/// An eager client that keeps its positions drops one only with an assignment that lacks the partition. It may have
+/// missed every such assignment since it was the owner, so it yields like an owner: its next heartbeat is the proof.
+pub(super) fn may_have_old_position(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+    !group.is_owner(tp, member_id)
+        && group.member(member_id).is_some_and(|state| {
+            let member = &state.member;
+            member.client.asks_position
+                && !member.is_cooperative()
+                && !member.recognised().habits().rejoin.proves_release()
+        })
 }
 
 /// Makes a member an ordinary sharer of each partition that it had to yield and has revoked.

@@ -11,7 +11,7 @@ use crate::group::tests::fixture::Bench;
 use crate::group::{Brakes, CommitPartition, OffsetCommit, PartitionRequest, TopicRef};
 
 impl Bench {
-    fn set_suspended(&mut self, is_suspended: bool) {
+    pub(super) fn set_suspended(&mut self, is_suspended: bool) {
         self.set_brake(Brakes::SUSPENDED, &is_suspended.to_string());
     }
 

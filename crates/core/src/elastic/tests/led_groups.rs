@@ -165,6 +165,33 @@ fn a_former_owner_that_keeps_positions_gets_a_slice_only_after_an_assignment_wit
     assert_eq!(group.slice_readers(), 2, "{:?}", group.all[0].assignments);
 }
 
+/// A suspension leaves a split partition without sharers, so the assignor gives it away.
+#[test]
+fn a_member_that_keeps_positions_and_misses_a_suspension_starts_in_its_new_slice() {
+    let mut group = Consumers::with_backlog("range", 1, &[0]);
+    group.add(&["range"]);
+    group.run();
+    group.run();
+    group.live(3);
+    assert_eq!(group.slice_readers(), 2);
+    let old = Vec::from_iter(group.all.iter().map(|one| one.position));
+    for consumer in &mut group.all {
+        consumer.caller.software = ClientSoftware::new("kafka-python", "3.0.12");
+        (consumer.keeps_position, consumer.misses_assignment) = (true, true);
+    }
+    group.bench.set_suspended(true);
+    group.run();
+    group.bench.set_suspended(false);
+    for consumer in &mut group.all {
+        consumer.is_silent = false;
+    }
+    group.run();
+    group.run();
+    let owners = Vec::from_iter(group.all.iter().filter(|one| one.owned.contains(&0)));
+    assert_eq!(owners.len(), 1);
+    assert!(!old.contains(&owners[0].position), "{:?}", owners[0].assignments);
+}
+
 #[test]
 fn a_stable_group_is_split_and_gets_its_leader_back_when_splitting_is_switched_off() {
     for protocol in ["range", "cooperative-sticky"] {
