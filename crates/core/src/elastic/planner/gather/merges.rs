@@ -22,17 +22,20 @@ fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
 }
 
 impl Gather<'_> {
-    /// Returns whether a split has to end: the mode is off, its topic has become excluded, or its order has changed.
-    fn must_end(&self, place: Place, view: &TopicView) -> bool {
-        view.settings.mode != Mode::Slices || view.excluded.is_some() || self.snapshot.ending.contains(&place)
+    /// Returns the mode that holds for a split. It is off if the topic has become excluded, or its order has changed.
+    fn mode(&self, place: Place, view: &TopicView) -> Mode {
+        if view.excluded.is_some() || self.snapshot.ending.contains(&place) {
+            Mode::Off
+        } else {
+            view.settings.mode
+        }
     }
 
     /// Returns how many members may share a split partition: `elastic.slices.max`, or one if the split has to end.
     pub(super) fn slices_allowed(&self, place: Place, view: &TopicView) -> u32 {
-        if self.must_end(place, view) {
-            1
-        } else {
-            view.settings.slices_max
+        match self.mode(place, view) {
+            Mode::Slices => view.settings.slices_max,
+            Mode::Queues | Mode::Off => 1,
         }
     }
 
@@ -57,16 +60,19 @@ impl Gather<'_> {
         merge_now(of, shares)
     }
 
-    /// Returns the questions that merge the slices beyond `elastic.slices.max` into the others.
+    /// Returns the questions that merge the slices beyond `elastic.slices.max` into the others. `off` allows one.
     ///
-    /// That is an operator's request, so it waits for no cooldown, no pause and no quiet time.
+    /// That is an operator's request, so it waits for no cooldown, no pause, no quiet time and no absent member.
     pub(in crate::elastic::planner) fn excess_merges(
         &self,
         (topic, partition): Place,
         view: &TopicView,
         split: &DividedView,
     ) -> Vec<Inputs> {
-        let most = view.settings.slices_max as usize;
+        let most = match self.mode((topic, partition), view) {
+            Mode::Off => 1,
+            Mode::Slices | Mode::Queues => view.settings.slices_max as usize,
+        };
         if split.shares.len() <= most || !split.transits.is_empty() {
             return Vec::new();
         }
@@ -131,17 +137,17 @@ impl Gather<'_> {
         partition: i32,
         divided: &DividedView,
     ) -> Option<Inputs> {
-        // Like a lower `elastic.slices.max`, the end of a split is no choice of the planner's that a pause could stop.
-        if self.snapshot.paused && !self.must_end((topic, partition), view) {
+        let mode = self.mode((topic, partition), view);
+        // The end of a split is no choice of the planner's that a pause could stop.
+        let is_left_alone = match mode {
+            Mode::Slices => self.snapshot.paused,
+            Mode::Queues => false,
+            // Those slices are for `excess_merges`.
+            Mode::Off => divided.shares.len() > 1,
+        };
+        if is_left_alone {
             return None;
         }
-        // A topic can become excluded while it is split.
-        let is_forbidden = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
-        let mode = if is_forbidden {
-            Mode::Off
-        } else {
-            view.settings.mode
-        };
         let settled = divided.transits.is_empty() && divided.loose.is_empty();
         // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
         // commit will come any more, so that a division which is to end would never do.

@@ -91,6 +91,22 @@ fn a_topic_that_is_switched_off_flows_together_at_once() {
 }
 
 #[test]
+fn neither_off_nor_a_maximum_of_one_waits_for_a_member_that_is_away() {
+    for (mode, slices_max) in [(Mode::Off, 64), (Mode::Slices, 1)] {
+        let mut world = shared_by(3, 40_000);
+        world.settings().mode = mode;
+        world.settings().slices_max = slices_max;
+        let mut snapshot = world.look();
+        snapshot.members.get_mut("m1").unwrap().state = MemberState::Away;
+        let plan = plan(&snapshot);
+        assert_eq!(kinds(&plan), [Kind::Fold], "{mode:?}");
+        let moves = &plan.decisions[0].change.moves;
+        assert_eq!(moves.len(), 2);
+        assert!(moves.iter().all(|moved| moved.to != "m1"), "{moves:?}");
+    }
+}
+
+#[test]
 fn where_nothing_is_left_to_read_a_member_that_had_read_again_does_not_keep_a_division_that_is_switched_off()
 {
     let kinds_of = |records, mode| {
