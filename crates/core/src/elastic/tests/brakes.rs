@@ -301,6 +301,8 @@ fn an_offset_from_before_a_reset_fails_no_commit_of_the_members_own_partition() 
         [0, 1].map(|partition| world.bench.committed("t", partition)),
         [400, 7]
     );
+    let mut warnings = world.bench.notices.iter().filter(|notice| notice.is_warning);
+    assert!(warnings.any(|notice| notice.text.starts_with("offset 400 of t-1 is not stored")));
 }
 
 #[test]

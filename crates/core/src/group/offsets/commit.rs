@@ -101,6 +101,14 @@ impl<H: Hooks> GroupCoordinator<H> {
                     {
                         let error = *blocked.get_or_insert_with(|| blocked_error(view, topics, request));
                         answered.push((partition.partition, error));
+                        if self.reset_fences.note_blocked(&request.group_id, key) {
+                            let text = format!(
+                                "offset {} of {}-{} is not stored: the partition was reset, and member {} has not been \
+                                 assigned it since",
+                                partition.offset, found.name, key.1, request.member_id
+                            );
+                            step.warn(&request.group_id, text);
+                        }
                         continue;
                     }
                     let mut plain = to_plain(now, request, partition);

@@ -32,6 +32,8 @@ struct Fence {
     partitions: BTreeSet<TopicPartition>,
     /// The members from before the group continued, each with the partitions that it was assigned since their reset.
     members: BTreeMap<String, BTreeSet<TopicPartition>>,
+    /// The partitions for which the log has told of a blocked commit.
+    logged: BTreeSet<TopicPartition>,
 }
 
 impl ResetFences {
@@ -42,6 +44,7 @@ impl ResetFences {
         }
         let fence = self.groups.entry(group.id.to_owned()).or_default();
         fence.partitions.insert(tp);
+        fence.logged.remove(&tp);
         for state in group.members() {
             let assigned = fence.members.entry(state.member.member_id.clone()).or_default();
             assigned.remove(&tp);
@@ -98,6 +101,13 @@ impl ResetFences {
         })
     }
 
+    /// Notes a blocked commit, and returns whether it is the first for that partition since its reset.
+    pub(in crate::group) fn note_blocked(&mut self, group: &str, tp: TopicPartition) -> bool {
+        self.groups
+            .get_mut(group)
+            .is_some_and(|fence| fence.logged.insert(tp))
+    }
+
     /// Sets the fences that a group may have had before a restart or a move.
     pub(crate) fn recover(&mut self, group: GroupView<'_>, topics: &dyn Topics) {
         let mut members = BTreeMap::from_iter(group.members().map(|state| {
@@ -127,8 +137,12 @@ impl ResetFences {
             members.retain(|id, _| !newcomers.contains(id));
         }
         if !partitions.is_empty() {
-            self.groups
-                .insert(group.id.to_owned(), Fence { partitions, members });
+            let fence = Fence {
+                partitions,
+                members,
+                ..Fence::default()
+            };
+            self.groups.insert(group.id.to_owned(), fence);
         }
     }
 
@@ -140,7 +154,8 @@ impl ResetFences {
 /// Returns the response for the offsets of a commit that a fence blocks: Kafka's error for a stale commit.
 ///
 /// Beside a partition that the member owns they are left out without an error, as leftover slice offsets are. An
-/// application that never clears its map of offsets would otherwise fail at every commit.
+/// application that never clears its map of offsets would otherwise fail at every commit, which it does not on
+/// Kafka. The broker's log tells of them.
 pub(super) fn blocked_error(group: GroupView<'_>, topics: &dyn Topics, request: &OffsetCommit) -> ErrorCode {
     let Some(state) = group.member(&request.member_id) else {
         return ErrorCode::UnknownMemberId;
