@@ -1,6 +1,7 @@
 //! House rules as a check: what a lint cannot see.
 
 mod backends;
+mod elastic_parts;
 mod layers;
 mod server_parts;
 
@@ -42,6 +43,7 @@ pub(crate) fn run() -> Result<()> {
         check(file, &text, &mut faults);
         faults.extend(layers::faults(file, &text));
         faults.extend(backends::faults(file, &text));
+        faults.extend(elastic_parts::faults(file, &text));
         faults.extend(server_parts::faults(file, &text));
         if file.starts_with("crates/") {
             claims.extend(claims::tests_in(&text));

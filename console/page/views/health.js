@@ -45,7 +45,8 @@ export function healthBanner(group) {
   const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
   const custody = h("p", { class: "quiet", hidden: true });
   const ordering = h("p", { class: "quiet", hidden: true });
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows, ordering, custody);
+  const heldBack = h("p", { class: "quiet", hidden: true });
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, heldBack, rows, ordering, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -58,6 +59,8 @@ export function healthBanner(group) {
       putWithCode(action, health.action ?? "");
       putWithCode(ordering, health.ordering?.join(" ") ?? "");
       ordering.hidden = !health.ordering;
+      put(heldBack, health.held_back?.map((held) => held.text).join(" ") ?? "");
+      heldBack.hidden = !health.held_back;
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));

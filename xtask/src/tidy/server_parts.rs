@@ -34,7 +34,7 @@ fn part_of(name: &str) -> &str {
 }
 
 /// Returns the first name of the path that `text` begins with, or of each path in its braces.
-fn first_names(text: &str) -> Vec<&str> {
+pub(super) fn first_names(text: &str) -> Vec<&str> {
     let (mut starts, mut depth) = (vec![0], 0);
     for (at, c) in text.char_indices() {
         depth += i32::from(c == '{') - i32::from(c == '}');

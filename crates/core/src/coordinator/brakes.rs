@@ -25,7 +25,7 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         model.set_brakes(group, brakes);
         if brakes.rate.is_none() {
-            elastic.delivery.pacers.remove(group);
+            elastic.delivery.rate_limit_removed(group);
         }
     }
 
@@ -160,7 +160,7 @@ impl Coordinator {
 
     /// Returns the ids of the members that do not advance in a partition only because the rate limit gives them nothing.
     pub fn awaiting_turn(&self, now: Now, group: &str, key: TopicPartition) -> Vec<&str> {
-        let pacer = self.elastic().delivery.pacers.get(group);
+        let pacer = self.elastic().delivery.pacer(group);
         pacer.map_or_else(Vec::new, |pacer| pacer.awaiting_turn(key, now.mono_ms).collect())
     }
 

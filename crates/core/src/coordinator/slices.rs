@@ -31,9 +31,7 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(connection);
         elastic.dead_letters.connection_closed(connection);
-        for pacer in elastic.delivery.pacers.values_mut() {
-            pacer.connection_closed(connection);
-        }
+        elastic.delivery.connection_closed(connection);
         elastic.steering.connection_closed(model, connection);
     }
 

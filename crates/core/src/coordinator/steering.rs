@@ -3,8 +3,8 @@
 use super::Coordinator;
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::inference::{Ration, Surroundings};
-use crate::elastic::steering::{FetchContext, OffsetLookup, PartitionRequest, Screened, Screening, Steering};
-use crate::group::elastic::{FetchVerdict, Limiter};
+use crate::elastic::steering::{FetchContext, OffsetLookup, Screened, Steering};
+use crate::group::elastic::{FetchVerdict, Limiter, PartitionRequest, Screening};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Topics};
@@ -88,7 +88,14 @@ impl Coordinator {
         request: PartitionRequest,
     ) -> Option<usize> {
         let (model, elastic) = self.inner.parts_mut();
-        let limit = elastic.response_limit((model, topics), caller, request, now.mono_ms)?;
+        let traffic = &elastic.control.traffic;
+        let limit = elastic.delivery.response_limit(
+            (model, topics, &elastic.clients),
+            (caller, request),
+            elastic.steering.ramp(caller.connection, request.key)?,
+            now.mono_ms,
+            |group, tp, offset| traffic.may_expire_soon(group, tp, offset),
+        )?;
         usize::try_from(limit).ok()
     }
 
@@ -102,8 +109,8 @@ impl Coordinator {
     fn ration(&mut self, step: &mut Step<'_>, caller: &Caller, verdict: &mut FetchVerdict, at: SliceOffset) {
         let tp = verdict.request.key;
         let (model, elastic) = self.inner.parts_mut();
-        if elastic.is_draining(
-            model,
+        if elastic.delivery.draining.holds(
+            (model, &elastic.clients),
             caller,
             (tp, at),
             (verdict.request.arrived_ms, step.now.mono_ms),

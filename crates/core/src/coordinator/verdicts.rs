@@ -1,10 +1,15 @@
-//! The one place that decides how much a Fetch gets. Each [`Limiter`] can only lower a [`FetchVerdict`].
+//! The coordinator's limits on a Fetch, in their order. Each [`Limiter`] can only lower a [`FetchVerdict`].
+//!
+//! Two limits need the response itself, so they come later: the engine ends it after a few gaps, and a quota delays it.
 
 use std::ops::Range;
 
 use super::Coordinator;
 use crate::cursor::{Record, SliceId, SliceOffset};
-use crate::group::elastic::{FetchAttempt, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch};
+use crate::elastic::delivery::may_be_paced;
+use crate::group::elastic::{
+    FetchAttempt, FetchLimit, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch,
+};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, PartitionRequest, Topics};
@@ -22,7 +27,7 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         let mut verdicts = Vec::new();
         let caller = fetch.caller;
-        let may_be_paced = self.elastic().may_be_paced(self.model(), caller);
+        let may_be_paced = may_be_paced(self.model(), &self.elastic().clients, caller);
         for &(index, request) in fetch.partitions {
             let mut verdict = FetchVerdict::new(index, request);
             self.screen(&mut step, caller, &mut verdict);
@@ -65,11 +70,18 @@ impl Coordinator {
             &mut verdicts,
             |group, tp, offset| traffic.may_expire_soon(group, tp, offset),
         );
-        elastic.pace(model, &step, fetch, &mut verdicts);
+        let parts = (&*model, &elastic.clients, &elastic.ownership);
+        elastic.delivery.pace(parts, &step, fetch, &mut verdicts);
         for verdict in &verdicts {
             self.report(caller, verdict);
         }
         (verdicts, step.effects)
+    }
+
+    /// Returns why the members of a group got no more records at their latest fetches, as far as the broker is the cause.
+    #[doc(hidden)]
+    pub fn fetch_limits(&self, now: Now, group: &str) -> Vec<FetchLimit> {
+        self.elastic().fetch_limits(self.model().view(group), now.mono_ms)
     }
 
     /// Notes the records of a verdict that [is counted](FetchVerdict::is_counted), before the response leaves.
@@ -84,9 +96,8 @@ impl Coordinator {
             .last()
             .and_then(|last| SliceOffset::new(slice, last.offset))
         {
-            for pacer in self.inner.parts_mut().1.delivery.pacers.values_mut() {
-                pacer.delivered(caller.connection, key, last, records.len() as u64);
-            }
+            let delivery = &mut self.inner.parts_mut().1.delivery;
+            delivery.paced_records_delivered(caller.connection, key, last, records.len() as u64);
         }
     }
 
@@ -162,13 +173,14 @@ impl Coordinator {
         }
     }
 
-    /// Reports a verdict to the code that watches members: one that the broker lets wait has not paused.
+    /// Keeps the reason of a verdict for the operator, and notes that a member which the broker lets wait has not paused.
     fn report(&mut self, caller: &Caller, verdict: &FetchVerdict) {
         // A reader at a wrong position is no sign of the member, and a slow start skips a response only for a busy one.
         let is_waiting = matches!(verdict.screening, Screening::Withhold { .. })
             && !matches!(verdict.limiter, Some(Limiter::Position | Limiter::SlowStart));
+        let steering = &mut self.inner.parts_mut().1.steering;
+        steering.restricted(caller.connection, verdict.request.key, verdict.restriction());
         if is_waiting && verdict.request.offset < SliceOffset::OFFSET_END {
-            let steering = &mut self.inner.parts_mut().1.steering;
             steering.held_back(caller.connection, verdict.request.key);
         }
     }

@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::Elastic;
 use super::clients::{Certain, Family, Identity};
+use super::delivery::FetchProgress;
 use super::starts;
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
@@ -168,7 +169,18 @@ impl Hooks for Elastic {
     }
 
     fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {
-        self.awaits_commits(group, member_id, now_ms)
+        let progress = |member: &Member, tp| {
+            let signs = self.steering.signs(group, &self.ownership, member, tp, now_ms);
+            let held = group.held_chain(tp, member_id);
+            FetchProgress {
+                is_in_slice: held
+                    .is_some_and(|(name, _)| self.steering.is_in_slice(group.id, tp, member_id, name)),
+                delivered_to: signs.delivered_to,
+                is_waiting: signs.waits_at.is_some(),
+            }
+        };
+        self.delivery
+            .awaits_commits((group, &self.ownership), member_id, now_ms, progress)
     }
 
     /// Java's cooperative consumer works on a poll between JoinGroup and SyncGroup, and sends no heartbeat then. A

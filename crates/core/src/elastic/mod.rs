@@ -1,6 +1,6 @@
 //! Elastic groups: the members of a group share the backlog of one partition, by key.
 //!
-//! Each part owns its state and calls only the parts above it:
+//! Each part owns its state, and calls only the parts above it. `xtask/src/tidy/elastic_parts.rs` lists the exceptions.
 //!
 //! | part | owns | decides |
 //! |---|---|---|
@@ -14,6 +14,7 @@
 //! | `pauses` | the members that have not heard of a move | which members are left alone because they may have paused |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
+//! | `held_back` | nothing | why a member gets no more records, and whether only that slows it |
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
 //! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
@@ -36,6 +37,7 @@ pub(crate) mod delivery;
 pub(crate) mod drill;
 mod estimator;
 mod gain;
+pub(crate) mod held_back;
 mod hooks;
 pub(crate) mod inference;
 pub mod names;

@@ -91,10 +91,13 @@ pub mod elastic {
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{
-        DeletedRecords, FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead, SliceRecall,
+        DeletedRecords, FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening, SliceFetch,
+        SliceRead, SliceRecall,
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
+    #[doc(hidden)]
+    pub use crate::elastic::held_back::FetchLimit;
     pub use crate::elastic::inference::GapLimit;
     pub use crate::elastic::skip::NotSkipped;
-    pub use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screening};
+    pub use crate::elastic::steering::OffsetLookup;
 }

@@ -1,4 +1,4 @@
-//! The documents that say when a group will have caught up.
+//! The documents that say when a group will have caught up, and what holds its members back.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,21 @@ use super::model::Overview;
 pub struct Drain {
     /// Milliseconds until then; `None` if the group is not catching up.
     pub empty_in_ms: Option<u64>,
+}
+
+/// Members that got no records, or fewer, at their latest fetches, for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct HeldBack {
+    /// `position`, `draining`, `lull`, `failing-record`, `slow-start`, `window`, `slow-record`, `gaps`, `drill`,
+    /// `rate-limit`, `prefetch-limit`, `quota` or `suspension`.
+    pub reason: String,
+    /// Whether they got no record at all.
+    pub withheld: bool,
+    /// Their ids.
+    pub members: Vec<String>,
+    /// All that as a sentence.
+    pub text: String,
 }
 
 /// What an overview says of a group beside its row.

@@ -10,9 +10,16 @@ use crate::common::request;
 
 /// ConsumerProtocolSubscription version 0 for one topic.
 pub fn subscription(topic: &str) -> Bytes {
-    let mut bytes = vec![0, 0, 0, 0, 0, 1];
-    bytes.extend((topic.len() as i16).to_be_bytes());
-    bytes.extend(topic.as_bytes());
+    subscription_to(&[topic])
+}
+
+fn subscription_to(topics: &[&str]) -> Bytes {
+    let mut bytes = vec![0, 0];
+    bytes.extend((topics.len() as i32).to_be_bytes());
+    for topic in topics {
+        bytes.extend((topic.len() as i16).to_be_bytes());
+        bytes.extend(topic.as_bytes());
+    }
     bytes.extend([0xff; 4]);
     bytes.into()
 }
@@ -34,9 +41,19 @@ pub fn join(group: &str, member: &str, protocol: &str, metadata: Bytes) -> JoinG
 
 /// Sends SyncGroup. A leader assigns partition 0 of "t" to itself, and nothing to the others.
 pub async fn sync(client: &mut Client, group: &str, joined: &JoinGroupResponse) -> SyncGroupResponse {
+    sync_with(client, group, joined, &["t"]).await
+}
+
+async fn sync_with(
+    client: &mut Client,
+    group: &str,
+    joined: &JoinGroupResponse,
+    topics: &[&str],
+) -> SyncGroupResponse {
+    let partitions = Vec::from_iter(topics.iter().map(|topic| ((*topic).to_owned(), vec![0])));
     let own = (joined.leader == joined.member_id).then(|| sync_group::SyncGroupRequestAssignment {
         member_id: joined.member_id.clone(),
-        assignment: encode_assignment(&[("t".to_owned(), vec![0])]),
+        assignment: encode_assignment(&partitions),
     });
     let request = SyncGroupRequest {
         assignments: own.into_iter().collect(),
@@ -91,14 +108,28 @@ impl Library {
 pub struct Member {
     pub client: Client,
     library: Library,
+    assignor: &'static str,
+    topics: &'static [&'static str],
     pub joined: JoinGroupResponse,
 }
 
 impl Member {
     pub async fn enter(server: &impl Endpoint, library: Library) -> Self {
+        Self::enter_with(server, library, "range", &["t"]).await
+    }
+
+    /// Enters with another assignor, or with other topics than "t". Its subscription names no owned partitions.
+    pub async fn enter_with(
+        server: &impl Endpoint,
+        library: Library,
+        assignor: &'static str,
+        topics: &'static [&'static str],
+    ) -> Self {
         let mut member = Self {
             client: library.connect(server).await,
             library,
+            assignor,
+            topics,
             joined: JoinGroupResponse::default(),
         };
         member.join().await;
@@ -108,8 +139,9 @@ impl Member {
     /// Lets a second member enter, which takes this one's part in the rebalance.
     pub async fn admit(&mut self, server: &impl Endpoint) -> Self {
         let (library, has_entered) = (self.library, std::cell::Cell::new(false));
+        let (assignor, topics) = (self.assignor, self.topics);
         let entering = async {
-            let member = Self::enter(server, library).await;
+            let member = Self::enter_with(server, library, assignor, topics).await;
             has_entered.set(true);
             member
         };
@@ -125,7 +157,12 @@ impl Member {
 
     pub async fn join(&mut self) {
         for _ in 0..2 {
-            let request = join("g", &self.joined.member_id, "range", subscription("t"));
+            let request = join(
+                "g",
+                &self.joined.member_id,
+                self.assignor,
+                subscription_to(self.topics),
+            );
             self.joined = self.client.call(self.library.join_version, &request).await;
             if self.joined.error_code == 0 {
                 break;
@@ -133,7 +170,7 @@ impl Member {
         }
         assert_eq!(self.joined.error_code, 0);
         // After REBALANCE_IN_PROGRESS the next heartbeat says so again.
-        let synced = sync(&mut self.client, "g", &self.joined).await;
+        let synced = sync_with(&mut self.client, "g", &self.joined, self.topics).await;
         assert!(matches!(synced.error_code, 0 | 27), "{synced:?}");
     }
 

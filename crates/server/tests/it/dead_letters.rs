@@ -16,7 +16,7 @@ const ENABLED: [(&str, &str); 1] = [("errors.deadletterqueue.group.enable", "tru
 const RECORDS: i64 = 40;
 const POISON: i64 = 17;
 
-async fn prepare(address: SocketAddr, letters: &str) -> Client {
+pub(crate) async fn prepare(address: SocketAddr, letters: &str) -> Client {
     let mut admin = Client::connect(address).await;
     admin.create_topic("t", 1, &[]).await;
     assert_eq!(admin.produce("t", 0, numbered(0..RECORDS)).await.error_code, 0);

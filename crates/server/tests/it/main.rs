@@ -21,6 +21,8 @@ mod faults;
 mod fetch_sessions;
 mod full_disk;
 mod groups;
+#[cfg(test)]
+mod held_back;
 mod history;
 mod hostile;
 mod http_connections;

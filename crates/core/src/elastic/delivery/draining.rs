@@ -11,14 +11,16 @@
 
 use std::collections::BTreeMap;
 
+use super::Delivery;
 use crate::cursor::SliceOffset;
-use crate::elastic::clients::Family;
+use crate::elastic::Snapshot;
+use crate::elastic::clients::{Clients, Family};
 use crate::elastic::estimator::{Estimator, Estimators};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{Elastic, Snapshot};
 use crate::group::model::{GroupView, Model, TopicPartition};
-use crate::group::state::Sharing;
+use crate::group::state::{Member, Sharing};
 use crate::group::{Caller, Connection, Topics};
+use crate::ids::Offset;
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
 /// A member that commits this often does so after each poll, and loses little time by waiting for that.
@@ -219,20 +221,18 @@ impl Draining {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
     }
-}
 
-impl Elastic {
     /// Returns whether a Fetch gets no records, so that its member's commits can catch up.
-    pub(crate) fn is_draining(
+    pub(crate) fn holds(
         &mut self,
-        model: &Model,
+        (model, clients): (&Model, &Clients),
         caller: &Caller,
         (tp, at): (TopicPartition, SliceOffset),
         (arrived_ms, now_ms): (u64, u64),
     ) -> bool {
-        self.delivery.draining.groups.iter_mut().any(|(id, waits)| {
+        self.groups.iter_mut().any(|(id, waits)| {
             let group = model.view(id);
-            let Some(member_id) = self.clients.likely_fetcher(group, caller, (tp, at)) else {
+            let Some(member_id) = clients.likely_fetcher(group, caller, (tp, at)) else {
                 return false;
             };
             let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
@@ -247,15 +247,27 @@ impl Elastic {
                 })
         })
     }
+}
 
+/// What a member's latest fetches of one partition show.
+pub(in crate::elastic) struct FetchProgress {
+    /// Whether it reads the slice that it holds.
+    pub(in crate::elastic) is_in_slice: bool,
+    /// In an unsplit partition: the end of what it was delivered, and whether its latest Fetch got no records.
+    pub(in crate::elastic) delivered_to: Option<Offset>,
+    pub(in crate::elastic) is_waiting: bool,
+}
+
+impl Delivery {
     /// Returns whether a member is still expected to commit records of a partition that it has to yield.
     pub(in crate::elastic) fn awaits_commits(
         &self,
-        group: GroupView<'_>,
+        (group, ownership): (GroupView<'_>, &Ownership),
         member_id: &str,
         now_ms: u64,
+        progress: impl Fn(&Member, TopicPartition) -> FetchProgress,
     ) -> bool {
-        let waits = self.delivery.draining.groups.get(group.id);
+        let waits = self.draining.groups.get(group.id);
         let wait = waits
             .and_then(|waits| waits.get(member_id))
             .filter(|wait| now_ms < wait.until_ms);
@@ -265,26 +277,23 @@ impl Elastic {
         else {
             return false;
         };
-        let positions = self.ownership.positions(group);
-        let estimator = self.delivery.estimators.get(group.id, member_id);
+        let positions = ownership.positions(group);
+        let estimator = self.estimators.get(group.id, member_id);
         let is_futile = |left| estimator.is_some_and(|estimator| wait.is_futile(estimator, left));
         let mut own = yields(group).filter(|(tp, id)| *id == member_id && !wait.has_idled(*tp, now_ms));
         own.any(|(tp, _)| {
+            let progress = progress(&state.member, tp);
             if group.is_split(tp) {
-                return group.held_chain(tp, member_id).is_some_and(|(name, _)| {
-                    positions.uncommitted(tp, name) > 0
-                        && self.steering.is_in_slice(group.id, tp, member_id, name)
-                });
+                return group
+                    .held_chain(tp, member_id)
+                    .is_some_and(|(name, _)| positions.uncommitted(tp, name) > 0 && progress.is_in_slice);
             }
-            let signs = self
-                .steering
-                .signs(group, &self.ownership, &state.member, tp, now_ms);
-            match positions.lowest(tp).zip(signs.delivered_to) {
+            match positions.lowest(tp).zip(progress.delivered_to) {
                 Some((lowest, end)) if lowest < end => {
                     group.is_returning() || !is_futile(end.abs_diff(lowest))
                 }
                 // Unless its latest Fetch got no records, it may have more than that offset shows.
-                Some(_) => signs.waits_at.is_none(),
+                Some(_) => !progress.is_waiting,
                 None => true,
             }
         })

@@ -3,7 +3,6 @@
 //! - `verdict`: how much a Fetch gets, and all reasons why it gets no more.
 //! - `rate_limit`: which fetches a group's rate limit applies to; `pacer` has its token bucket, and `prefetch_growth` shows
 //!   whether the members keep up with it.
-//! - `held_back`: members that only the broker keeps from being faster.
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
@@ -26,7 +25,6 @@ mod draining;
 mod fetch;
 mod flow_control;
 mod flow_window;
-mod held_back;
 mod last_offset_commits;
 mod offset_maps;
 mod pacer;
@@ -44,14 +42,17 @@ mod verdict;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
 pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};
+pub(super) use draining::FetchProgress;
 pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::Flow;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
-pub(super) use ramp::{Ramp, RampPart};
-pub use verdict::{FetchAttempt, FetchVerdict, Limiter};
+pub(crate) use ramp::{Ramp, RampPart};
+pub(crate) use rate_limit::may_be_paced;
+pub(crate) use verdict::Restriction;
+pub use verdict::{FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening};
 
 use std::collections::BTreeMap;
 
@@ -80,7 +81,7 @@ pub(crate) struct Delivery {
     pub(crate) slow_start: slow_start::SlowStart,
     pub(crate) draining: draining::Draining,
     /// By the id of a group with a rate limit.
-    pub(crate) pacers: BTreeMap<String, pacer::Pacer>,
+    pacers: BTreeMap<String, pacer::Pacer>,
 }
 
 impl Delivery {

@@ -103,9 +103,8 @@ struct Reader {
     committed: Option<SliceOffset>,
     may_be_outsider: bool,
     growth: PrefetchGrowth,
-    /// When the rate last held it back, and when it last waited for a commit, in the time of groups.
+    /// When the rate last held it back, in the time of groups.
     held_ms: Option<u64>,
-    blocked_ms: Option<u64>,
 }
 
 /// The bucket and the readers of one group.
@@ -139,7 +138,6 @@ impl Reader {
         self.looked_ms = now_ms;
         self.has_records = demand.records > 0;
         self.queued_until_ms = 0;
-        self.blocked_ms = None;
         self.may_be_outsider = demand.may_be_outsider;
         self.uncommitted.retain(|Delivered { last, .. }| {
             let is_open = last
@@ -212,7 +210,6 @@ impl Pacer {
             grants.push(if demand.records == 0 {
                 Grant::Records(0)
             } else if room == 0 {
-                reader.blocked_ms = Some(now.group_ms);
                 reader.held_ms = None;
                 Grant::AwaitsCommit(retry_ms(RETRY_MS_MAX))
             } else if now.real_ms < reader.ready_ms {
@@ -317,7 +314,7 @@ impl Pacer {
     }
 
     /// Notes the records of a response, up to `last`. Does nothing unless this bucket has granted them.
-    pub(crate) fn delivered(
+    pub(super) fn delivered(
         &mut self,
         connection: Connection,
         tp: TopicPartition,
@@ -354,14 +351,14 @@ impl Pacer {
     }
 
     /// Returns whether the rate has recently held a member back. `group_ms` is the time of groups.
-    pub(super) fn holds_back(&self, member_id: &str, group_ms: u64) -> bool {
+    pub(in crate::elastic) fn holds_back(&self, member_id: &str, group_ms: u64) -> bool {
         self.readers
             .values()
             .any(|reader| is_recent(reader.held_ms, group_ms) && reader.member_id == member_id)
     }
 
     /// Returns whether the members process about as many records as the limit lets them fetch.
-    pub(super) fn is_reached(&self, limit: RateLimit) -> bool {
+    pub(in crate::elastic) fn is_reached(&self, limit: RateLimit) -> bool {
         let now_ms = self.refilled_ms.unwrap_or(0);
         let present = self
             .readers
@@ -387,13 +384,6 @@ impl Pacer {
         })
     }
 
-    /// Returns whether a reader gets no records until its member commits.
-    pub(super) fn awaits_commit(&self, group_ms: u64) -> bool {
-        self.readers
-            .values()
-            .any(|reader| is_recent(reader.blocked_ms, group_ms))
-    }
-
     /// Iterates over the members that have committed all that they got of a partition, and wait for their next turn.
     pub(crate) fn awaiting_turn(&self, tp: TopicPartition, group_ms: u64) -> impl Iterator<Item = &str> {
         let readers = self
@@ -409,7 +399,7 @@ impl Pacer {
         })
     }
 
-    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+    pub(super) fn connection_closed(&mut self, connection: Connection) {
         self.readers.retain(|(_, of), _| *of != connection);
     }
 

@@ -47,7 +47,7 @@ struct Response {
 
 /// What a connection has last fetched of one partition.
 #[derive(Debug, Default)]
-pub(in crate::elastic) struct RampPart {
+pub(crate) struct RampPart {
     at: Option<SliceOffset>,
     /// The most records that it got, and [`Ramp::looks`] then.
     records_max: u64,
@@ -56,7 +56,7 @@ pub(in crate::elastic) struct RampPart {
 
 /// The limit of one connection. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
-pub(in crate::elastic) struct Ramp {
+pub(crate) struct Ramp {
     /// When the latest request arrived, and when it was last looked at.
     arrived_ms: u64,
     answered_ms: u64,

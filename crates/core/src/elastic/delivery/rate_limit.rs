@@ -6,26 +6,55 @@
 //! A reader far beyond the group's position is another application's, if the members are seen to read elsewhere.
 //! Otherwise it may be a member that has sought there. It then counts, but never waits for the group's commits.
 
-use super::pacer::{Demand, Grant, Moment};
-use super::{FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
+use super::pacer::{Demand, Grant, Moment, Pacer};
+use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
 use crate::cursor::SliceOffset;
-use crate::elastic::Elastic;
+use crate::elastic::clients::Clients;
+use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{MemberState, Sharing};
 use crate::group::step::Step;
-use crate::group::{Caller, RateLimit, Topics};
+use crate::group::{Caller, Connection, RateLimit, Topics};
 
-impl Elastic {
-    /// Returns whether a client looks like a member of a group with a rate limit.
-    pub(crate) fn may_be_paced(&self, model: &Model, caller: &Caller) -> bool {
-        let mut members = model.rate_limits().flat_map(|(group, _)| group.members());
-        members.any(|state| self.clients.is_like(&state.member, caller))
+/// Returns whether a client looks like a member of a group with a rate limit.
+pub(crate) fn may_be_paced(model: &Model, clients: &Clients, caller: &Caller) -> bool {
+    let mut members = model.rate_limits().flat_map(|(group, _)| group.members());
+    members.any(|state| clients.is_like(&state.member, caller))
+}
+
+impl Delivery {
+    /// Returns the token bucket of a group with a rate limit, once a Fetch has counted against it.
+    pub(crate) fn pacer(&self, group: &str) -> Option<&Pacer> {
+        self.pacers.get(group)
+    }
+
+    pub(crate) fn rate_limit_removed(&mut self, group: &str) {
+        self.pacers.remove(group);
+    }
+
+    /// Counts the records of a response, up to `last`, against the rate limits that have granted them.
+    pub(crate) fn paced_records_delivered(
+        &mut self,
+        connection: Connection,
+        tp: TopicPartition,
+        last: SliceOffset,
+        records: u64,
+    ) {
+        for pacer in self.pacers.values_mut() {
+            pacer.delivered(connection, tp, last, records);
+        }
+    }
+
+    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+        for pacer in self.pacers.values_mut() {
+            pacer.connection_closed(connection);
+        }
     }
 
     /// Applies the rate limits of all groups to the verdicts on one Fetch.
     pub(crate) fn pace(
         &mut self,
-        model: &Model,
+        (model, clients, ownership): (&Model, &Clients, &Ownership),
         step: &Step<'_>,
         fetch: FetchAttempt<'_>,
         verdicts: &mut [FetchVerdict],
@@ -37,7 +66,7 @@ impl Elastic {
             let alike = Vec::from_iter(
                 group
                     .members()
-                    .filter(|state| self.clients.is_like(&state.member, fetch.caller)),
+                    .filter(|state| clients.is_like(&state.member, fetch.caller)),
             );
             let own = verdicts
                 .iter_mut()
@@ -48,7 +77,7 @@ impl Elastic {
                             slice_demand(group, step.topics, verdict.request.key, read)?
                         }
                         _ => {
-                            let demand = self.log_demand(group, step.topics, &alike, verdict)?;
+                            let demand = log_demand(group, ownership, step.topics, &alike, verdict)?;
                             self.unless_outsider(group, limit, fetch, demand)?
                         }
                     };
@@ -63,7 +92,7 @@ impl Elastic {
                 real_ms: fetch.real_ms,
                 group_ms: step.now.mono_ms,
             };
-            let pacer = self.delivery.pacers.entry(group.id.to_owned()).or_default();
+            let pacer = self.pacers.entry(group.id.to_owned()).or_default();
             pacer.note_starting(now.real_ms, || starting_slices(group));
             let grants = pacer.grant(limit, fetch.caller.connection, &demands, now);
             for (verdict, grant) in own.into_iter().zip(grants) {
@@ -96,7 +125,7 @@ impl Elastic {
             return None;
         }
         let connection = fetch.caller.connection;
-        let pacer = self.delivery.pacers.get(group.id);
+        let pacer = self.pacers.get(group.id);
         let ahead = demand
             .committed
             .and_then(|committed| u64::try_from(demand.from.offset() - committed.offset()).ok());
@@ -113,40 +142,40 @@ impl Elastic {
         demand.may_be_outsider = is_far || group.is_split(tp);
         Some(demand)
     }
+}
 
-    /// Returns the demand of a read of the log; `None` unless one of the members that are `alike` its client reads the topic.
-    fn log_demand<'a>(
-        &self,
-        group: GroupView<'a>,
-        topics: &dyn Topics,
-        alike: &[&MemberState],
-        verdict: &FetchVerdict,
-    ) -> Option<Demand<'a>> {
-        let tp = verdict.request.key;
-        let topic = topics.by_id(tp.0)?;
-        if !alike.iter().any(|state| state.reads(topic)) {
-            return None;
-        }
-        let from = verdict.position()?;
-        let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
-        let committed = self.ownership.positions(group).lowest(tp);
-        Some(Demand {
-            tp,
-            member_id: group
-                .owners(tp)
-                .and_then(|owners| owners.first())
-                .map_or("", String::as_str),
-            from,
-            committed: committed.and_then(SliceOffset::from_wire),
-            slices: Vec::new(),
-            records: if log.contains(&from.offset()) {
-                log.end.abs_diff(from.offset())
-            } else {
-                0
-            },
-            may_be_outsider: false,
-        })
+/// Returns the demand of a read of the log; `None` unless one of the members that are `alike` its client reads the topic.
+fn log_demand<'a>(
+    group: GroupView<'a>,
+    ownership: &Ownership,
+    topics: &dyn Topics,
+    alike: &[&MemberState],
+    verdict: &FetchVerdict,
+) -> Option<Demand<'a>> {
+    let tp = verdict.request.key;
+    let topic = topics.by_id(tp.0)?;
+    if !alike.iter().any(|state| state.reads(topic)) {
+        return None;
     }
+    let from = verdict.position()?;
+    let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
+    let committed = ownership.positions(group).lowest(tp);
+    Some(Demand {
+        tp,
+        member_id: group
+            .owners(tp)
+            .and_then(|owners| owners.first())
+            .map_or("", String::as_str),
+        from,
+        committed: committed.and_then(SliceOffset::from_wire),
+        slices: Vec::new(),
+        records: if log.contains(&from.offset()) {
+            log.end.abs_diff(from.offset())
+        } else {
+            0
+        },
+        may_be_outsider: false,
+    })
 }
 
 /// Counts the slices of a group that are decided, and have yet to start.

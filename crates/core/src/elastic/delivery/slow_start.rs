@@ -7,15 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ramp::Fetch;
+use super::Delivery;
+use super::ramp::{Fetch, Ramp, RampPart};
 use crate::cursor::SliceOffset;
-use crate::elastic::clients::Family;
+use crate::elastic::clients::{Clients, Family};
 use crate::elastic::inference::{Inference, exclusion, split_mode};
-use crate::elastic::{Elastic, Eligibility, MemberId, MemberView, Mode, Snapshot};
+use crate::elastic::{Eligibility, MemberId, MemberView, Mode, Snapshot};
 use crate::group::assign::Plan;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
 use crate::group::{Caller, PartitionRequest, Topics};
-use crate::ids::TopicId;
+use crate::ids::{Offset, TopicId};
 
 /// The partitions whose responses are limited, by group.
 #[derive(Debug, Default)]
@@ -101,25 +102,28 @@ fn allows_splits(group: &GroupEdit<'_, '_>, topic: TopicId) -> bool {
         && exclusion(group.view(), group.topics(), topic).is_none()
 }
 
-impl Elastic {
+impl Delivery {
     /// Returns the most records for the response to one partition of a Fetch, if it is limited. With 0 it has to wait.
+    /// `may_expire_soon` says whether retention is about to pass an offset that a group reads.
     pub(crate) fn response_limit(
         &mut self,
-        (model, topics): (&Model, &dyn Topics),
-        caller: &Caller,
-        request: PartitionRequest,
+        (model, topics, clients): (&Model, &dyn Topics, &Clients),
+        (caller, request): (&Caller, PartitionRequest),
+        (ramp, part): (&mut Ramp, &mut RampPart),
         now_ms: u64,
+        may_expire_soon: impl Fn(&str, TopicPartition, Offset) -> bool,
     ) -> Option<u64> {
         let (tp, at) = (request.key, SliceOffset::from_wire(request.offset)?);
-        let listed = self.delivery.slow_start.by_partition.range((tp, String::new())..);
+        let listed = self.slow_start.by_partition.range((tp, String::new())..);
         let mut groups = listed
             .take_while(|(of, _)| *of == tp)
             .map(|(_, id)| model.view(id));
         let (group, member_id) =
-            groups.find_map(|group| Some((group, self.clients.likely_fetcher(group, caller, (tp, at))?)))?;
-        let family = group.member(member_id)?.member.habits().family;
-        let flow = self.delivery.flows.get(group.id, tp, member_id);
-        let exempt = self.delivery.slow_start.exempt.get(group.id);
+            groups.find_map(|group| Some((group, clients.likely_fetcher(group, caller, (tp, at))?)))?;
+        let state = group.member(member_id)?;
+        let family = state.member.habits().family;
+        let flow = self.flows.get(group.id, tp, member_id);
+        let exempt = self.slow_start.exempt.get(group.id);
         let catches_up_alone = at.slice().is_none() && exempt.is_some_and(|ids| ids.contains(member_id));
         let fetch = Fetch {
             at,
@@ -130,17 +134,14 @@ impl Elastic {
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
-            is_exempt: catches_up_alone || self.control.traffic.may_expire_soon(group.id, tp, at.offset()),
+            is_exempt: catches_up_alone || may_expire_soon(group.id, tp, at.offset()),
         };
-        let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
         if let Some(timed) = timed {
-            self.delivery
-                .estimators
-                .polled(now_ms, group.id, member_id, timed);
+            self.estimators.polled(now_ms, group.id, member_id, timed);
         }
         // Otherwise each member commits a few records on its way to one that fails, and none seems to have failed.
-        let least = self.delivery.suspects.left_uncommitted(group.id, tp, at.offset());
+        let least = self.suspects.left_uncommitted(group.id, tp, at.offset());
         Some(limit?.max(least))
     }
 }

@@ -4,9 +4,44 @@ use super::SliceFetch;
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::recognise;
 use crate::elastic::dead_letters::SearchLimit;
-use crate::elastic::steering::{PartitionRequest, Screening};
 use crate::group::Caller;
+use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientFacts;
+use crate::ids::Offset;
+
+/// One partition of a Fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionRequest {
+    /// The topic and partition.
+    pub key: TopicPartition,
+    /// The offset as the client sent it.
+    pub offset: Offset,
+    /// When the request arrived, in monotonic milliseconds.
+    pub arrived_ms: u64,
+    /// Until when it waits for records.
+    pub until_ms: u64,
+}
+
+/// How to respond to one partition of a Fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Screening {
+    /// Read at the requested offset.
+    Serve,
+    /// Read at this offset instead.
+    Redirect(SliceOffset),
+    /// Respond with only the record at the requested log offset, and report it to
+    /// [`Coordinator::first_record_read`](crate::group::Coordinator::first_record_read).
+    FirstRecord,
+    /// Respond without records.
+    Withhold {
+        /// Whether the high watermark must be the requested offset, because the client can take no other.
+        shows_end: bool,
+    },
+    /// Respond with all records of the log from this slice offset on, under its slice id. The reader is no member.
+    WholeLog(SliceOffset),
+    /// Respond with INVALID_REQUEST: the offset was only meant as a bound for the positions of members.
+    Reject,
+}
 
 /// Why a reader gets no more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +74,60 @@ pub enum Limiter {
     /// The group is suspended, and a node has yet to take it from Kafka.
     #[doc(hidden)]
     Suspension,
+}
+
+impl Limiter {
+    /// Returns its name in JSON.
+    #[doc(hidden)]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Position => "position",
+            Self::Draining => "draining",
+            Self::Lull => "lull",
+            Self::FailingRecord => "failing-record",
+            Self::SlowStart => "slow-start",
+            Self::Window => "window",
+            Self::SlowRecord => "slow-record",
+            Self::Gaps => "gaps",
+            Self::Drill => "drill",
+            Self::Rate => "rate-limit",
+            Self::Prefetch => "prefetch-limit",
+            Self::Quota => "quota",
+            Self::Suspension => "suspension",
+        }
+    }
+
+    /// Returns the reason for an operator, as a clause that follows "because".
+    #[doc(hidden)]
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Position => {
+                "the fetches are outside the assigned slice, as after a seek or during a handover"
+            }
+            Self::Draining => "the commits have to catch up before a revocation",
+            Self::Lull => "co-partitioned topics may be split before these records",
+            Self::FailingRecord => "it is searching for a record that fails",
+            Self::SlowStart => "a short poll lets a member commit and revoke soon",
+            Self::Window => "the records that it has delivered have to be processed first",
+            Self::SlowRecord => "it is searching for a record that takes longer than the group waits",
+            Self::Gaps => "no commit has crossed a gap in the offsets of a slice yet",
+            Self::Drill => "a drill holds the slice back",
+            Self::Rate => "of the group's rate limit",
+            Self::Prefetch => {
+                "the uncommitted records have reached elastic.rate.ahead.ms, so a commit has to come first"
+            }
+            Self::Quota => "a quota delays the fetches",
+            Self::Suspension => "the group is being suspended",
+        }
+    }
+}
+
+/// The reason of a verdict that gives a reader less than it could read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Restriction {
+    pub(crate) limiter: Limiter,
+    /// Whether it gets no record at all.
+    pub(crate) is_withheld: bool,
 }
 
 /// One look at a whole Fetch.
@@ -110,6 +199,18 @@ impl FetchVerdict {
             _ => 0,
         };
         of_source.min(self.records_max.unwrap_or(usize::MAX))
+    }
+
+    /// Returns why the reader gets less than it could read, if it does.
+    pub(crate) fn restriction(&self) -> Option<Restriction> {
+        let is_withheld = matches!(self.screening, Screening::Withhold { .. })
+            || matches!(self.slice, Some(SliceFetch::Full(_) | SliceFetch::Silent));
+        // Every read of a slice has a window, and an unknown slice gets an error.
+        let is_routine = |limiter| matches!(limiter, Limiter::Window | Limiter::Position);
+        let limiter = self
+            .limiter
+            .filter(|limiter| is_withheld || !is_routine(*limiter))?;
+        Some(Restriction { limiter, is_withheld })
     }
 
     /// Allows at most so many records, and has them reported.

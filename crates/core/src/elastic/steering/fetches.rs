@@ -12,36 +12,15 @@
 use super::Steering;
 use super::lookalikes::Reassignment;
 use super::progress::SliceRequest;
-use super::readers::PartitionRequest;
 use super::seeks::{Steer, SteerKind, skips};
 use super::slice_readers::SliceReader;
 use crate::cursor::{Chain, Found, SliceId, SliceOffset};
 use crate::elastic::clients::{Certain, Clients, END_OF_ANY_SLICE};
+use crate::elastic::delivery::PartitionRequest;
 use crate::elastic::ownership::Ownership;
 use crate::group::Caller;
 use crate::group::model::{Model, TopicPartition};
 use crate::ids::Offset;
-
-/// How to respond to one partition of a Fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Screening {
-    /// Read at the requested offset.
-    Serve,
-    /// Read at this offset instead.
-    Redirect(SliceOffset),
-    /// Respond with only the record at the requested log offset, and report it to
-    /// [`Coordinator::first_record_read`](crate::group::Coordinator::first_record_read).
-    FirstRecord,
-    /// Respond without records.
-    Withhold {
-        /// Whether the high watermark must be the requested offset, because the client can take no other.
-        shows_end: bool,
-    },
-    /// Respond with all records of the log from this slice offset on, under its slice id. The reader is no member.
-    WholeLog(SliceOffset),
-    /// Respond with INVALID_REQUEST: the offset was only meant as a bound for the positions of members.
-    Reject,
-}
 
 /// What is to be done about one partition of a Fetch.
 #[derive(Debug)]
@@ -209,6 +188,7 @@ impl Steering {
             .fetch
             .replace((request, fetch.log_end))
             .map(|(before, _)| before);
+        watched.restriction = None;
         let is_new = before != Some(request);
         if let Some(before) = before.filter(|before| before.offset != request.offset) {
             watched.fetched_elsewhere_ms = Some(before.arrived_ms);

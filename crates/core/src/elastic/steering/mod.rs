@@ -30,9 +30,8 @@ mod starts;
 use std::collections::BTreeSet;
 
 pub(super) use commits::Verdict;
-pub use fetches::Screening;
 pub(crate) use fetches::{FetchContext, Screened};
-pub use readers::{OffsetLookup, PartitionRequest};
+pub use readers::OffsetLookup;
 pub(super) use signs::Signs;
 
 use super::clients::Clients;
@@ -172,7 +171,7 @@ impl Steering {
     }
 
     /// Returns the slow start of a connection that has fetched a partition.
-    pub(super) fn ramp(
+    pub(crate) fn ramp(
         &mut self,
         connection: Connection,
         tp: TopicPartition,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::lookups::{ClosedLookup, FoundTimes};
-use super::readers::PartitionRequest;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
+use crate::elastic::delivery::PartitionRequest;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::Connection;
 use crate::group::model::TopicPartition;

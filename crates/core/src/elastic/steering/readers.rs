@@ -8,26 +8,13 @@ use super::lookups::FoundTimes;
 use super::slice_readers::Visit;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
-use crate::elastic::delivery::{Ramp, RampPart};
+use crate::elastic::delivery::{PartitionRequest, Ramp, RampPart, Restriction};
 use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientSoftware;
 use crate::group::state::Member;
 use crate::group::{Caller, Connection};
 use crate::ids::{Offset, TopicId};
 use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, FETCHES_WATCHED_MAX, reached};
-
-/// One partition of a Fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionRequest {
-    /// The topic and partition.
-    pub key: TopicPartition,
-    /// The offset as the client sent it.
-    pub offset: Offset,
-    /// When the request arrived, in monotonic milliseconds.
-    pub arrived_ms: u64,
-    /// Until when it waits for records.
-    pub until_ms: u64,
-}
 
 /// What a ListOffsets asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +59,8 @@ pub(super) struct Reader {
 pub(super) struct Watched {
     /// The latest Fetch, with the log end that it saw.
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
+    /// Why that Fetch got less than it could read.
+    pub(super) restriction: Option<Restriction>,
     /// The offset of the latest Fetch that got a long response of the log, and where that ended.
     pub(super) response: Option<(Offset, Offset)>,
     /// When the latest Fetch of another offset arrived.

@@ -3,12 +3,16 @@
 use std::ops::Range;
 
 use super::Steering;
+use crate::elastic::delivery::{Limiter, Restriction};
 use crate::elastic::ownership::Ownership;
 use crate::group::Connection;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Member;
 use crate::ids::Offset;
-use crate::limits::CONSUMING_SIGN_MS;
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, CONSUMING_SIGN_MS};
+
+/// The reason of a verdict counts for so long after its Fetch has ended, in milliseconds.
+const RESTRICTION_MS: u64 = 2 * COMMIT_INTERVAL_ASSUMED_MS;
 
 /// What the requests of one member show about one partition.
 pub(in crate::elastic) struct Signs {
@@ -51,6 +55,41 @@ impl Steering {
         if let Some(watched) = self.readers.get_mut(connection, tp) {
             watched.response = Some((offsets.start, offsets.end));
         }
+    }
+
+    /// Notes the reason of the verdict on a connection's latest Fetch of a partition.
+    pub(crate) fn restricted(
+        &mut self,
+        connection: Connection,
+        tp: TopicPartition,
+        restriction: Option<Restriction>,
+    ) {
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            watched.restriction = restriction;
+        }
+    }
+
+    /// Returns why a member's latest Fetch of a partition got less than it could read, unless that Fetch is long ago.
+    pub(in crate::elastic) fn restriction(
+        &self,
+        group: GroupView<'_>,
+        member: &Member,
+        tp: TopicPartition,
+        now_ms: u64,
+    ) -> Option<Restriction> {
+        let chain = group.held_chain(tp, &member.member_id).map(|(name, _)| name);
+        let fetches = self.readers.like(member, tp).filter_map(|(_, watched)| {
+            let (request, _) = watched.fetch?;
+            let is_own = chain.is_none() || watched.chain == chain;
+            // A Fetch outside the slice names no member. It counts for one that has not fetched its own.
+            let is_outside = watched
+                .restriction
+                .is_some_and(|it| it.limiter == Limiter::Position);
+            (is_own || is_outside).then_some((is_own, request, watched.restriction))
+        });
+        let (_, request, restriction) =
+            fetches.max_by_key(|(is_own, request, _)| (*is_own, request.arrived_ms))?;
+        restriction.filter(|_| now_ms < request.until_ms.saturating_add(RESTRICTION_MS))
     }
 
     pub(in crate::elastic) fn signs(

@@ -1,7 +1,7 @@
 //! Where members started in partitions without a committed offset. That is only shown to operators, and decides nothing.
 
 use super::Steering;
-use super::readers::PartitionRequest;
+use crate::elastic::delivery::PartitionRequest;
 use crate::group::model::TopicPartition;
 use crate::group::state::Member;
 

@@ -11,6 +11,7 @@ use crate::cursor::SliceOffset;
 use crate::elastic::How;
 use crate::group::Token;
 use crate::group::elastic::Screening;
+use crate::group::hooks::Hooks;
 use crate::group::step::Step;
 use crate::group::tests::fixture::{Bench, classic};
 
@@ -106,7 +107,7 @@ fn a_member_whose_fetch_is_out_of_range_is_not_waited_for() {
         is_awaited.push(
             coordinator
                 .elastic()
-                .awaits_commits(coordinator.model().view("g"), &a, now_ms),
+                .defers_rejoin(coordinator.model().view("g"), &a, now_ms),
         );
     }
     assert_eq!(is_awaited, [true, false]);

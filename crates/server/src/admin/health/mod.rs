@@ -7,6 +7,7 @@ mod bottleneck;
 mod brakes;
 mod diagnosis;
 mod failing_records;
+mod fetch_limits;
 mod hot_keys;
 mod ordering;
 mod retention;
@@ -36,6 +37,7 @@ use crate::broker::backend::KafkaOffsets;
 use crate::broker::{Broker, Core, progress};
 use diagnosis::{Facts, Pace, Splitting};
 pub(super) use diagnosis::{key_words, plural};
+use fetch_limits::TopicLimit;
 pub(super) use hot_keys::KeySamples;
 
 /// Partitions that are searched for a hot key.
@@ -159,6 +161,12 @@ pub(super) async fn take(
     health.custody = custody;
     ordering::describe(&mut health, &broker, &visible).await;
     health.ordering.extend(findings);
+    let limits = broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        let limits = core.node().groups().fetch_limits(now, &health.group);
+        TopicLimit::visible(core.node(), limits, &visible)
+    });
+    fetch_limits::describe(&mut health, &limits);
     bottleneck::describe(&mut health, &broker, &visible, limiter);
     if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
         health.summary = format!("{} {wait}", health.summary);

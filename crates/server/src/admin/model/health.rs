@@ -21,6 +21,10 @@ pub struct Health {
     /// What keeps the broker from delivering the backlog faster: `rate-limit`, `quota`, `kafka-quota`, `read-rate`, `cache` or `cpu`; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bottleneck: Option<String>,
+    /// Why members of a consumer group got no records, or fewer, at their latest fetches; absent if the broker is not the cause.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_back: Vec<crate::admin::outlook::HeldBack>,
     /// Records that are not yet processed.
     pub unread: u64,
     /// When the lag will be gone; absent without a backlog, and until that is measured.

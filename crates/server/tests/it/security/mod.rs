@@ -7,7 +7,7 @@ mod matrix;
 mod matrix_cases;
 mod oauth;
 mod pki;
-mod quotas;
+pub(crate) mod quotas;
 mod relayed;
 mod sasl;
 mod secured;

@@ -12,7 +12,7 @@ use crate::common::group::*;
 use crate::common::*;
 use crate::divided::divided;
 
-pub(super) fn alteration(
+pub(crate) fn alteration(
     entity_type: &str,
     name: Option<&str>,
     key: &str,

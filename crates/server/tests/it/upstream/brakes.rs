@@ -155,6 +155,11 @@ async fn a_slow_member_of_the_consumer_protocol_gets_no_records_and_is_waited_fo
         "{response}"
     );
     assert!(values(&member.fetch("t", 0, 0, 200).await).is_empty());
+    let health = http_get(node.http_address().unwrap(), "/api/v1/groups/g/health").await;
+    assert!(
+        health.contains(r#""reason":"suspension","withheld":true"#),
+        "{health}"
+    );
     let outsider = LIBRDKAFKA.connect(&node).await.fetch("t", 0, 0, 15_000).await;
     assert!(!values(&outsider).is_empty());
     let told = member.call(1, &request).await.assignment.unwrap();
