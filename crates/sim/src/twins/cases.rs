@@ -110,7 +110,7 @@ pub(super) const ALL: [Case; 25] = [
     },
     Case {
         measure: Some(quiet::measure),
-        seeds: 4,
+        seeds: quiet::VARIANTS,
         ..case("quiet_partitions", quiet::application)
     },
     Case {

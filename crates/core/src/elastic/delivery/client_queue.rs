@@ -136,7 +136,9 @@ pub(super) struct ClientQueue {
     is_guess: bool,
     /// The milliseconds of work that are queued.
     ahead_ms: f64,
-    /// What that was before this period, if it has shrunk. It grows back if the member becomes slower by that.
+    /// The milliseconds that are added to that for the cost of the application's polls.
+    extra_ms: f64,
+    /// What `ahead_ms` was before this period, if it has shrunk. It grows back if the member becomes slower by that.
     shrunk_from_ms: Option<f64>,
     /// The records that may be queued beyond that in this period: see [`REST_FACTOR`].
     rest: f64,
@@ -175,6 +177,7 @@ impl ClientQueue {
             rate: expected.rate,
             is_guess: expected.is_guess,
             ahead_ms: expected.ahead_ms(),
+            extra_ms: 0.0,
             rest: 0.0,
             shrunk_from_ms: None,
             level: 0.0,
@@ -206,6 +209,11 @@ impl ClientQueue {
     pub(super) fn interrupted(&mut self) {
         self.sample = None;
         self.falling_from = None;
+    }
+
+    /// Lengthens the queue by so many milliseconds of work, for an application that pays for each poll.
+    pub(super) fn set_extra_ms(&mut self, extra_ms: u64) {
+        self.extra_ms = extra_ms as f64;
     }
 
     /// Forgets the slices of the partitions that `keeps` does not pick.
@@ -271,7 +279,7 @@ impl ClientQueue {
     }
 
     fn set_level(&mut self, now_ms: u64) {
-        let total = self.rate_at(now_ms) * self.ahead_ms / 1e3 + self.rest;
+        let total = self.rate_at(now_ms) * (self.ahead_ms + self.extra_ms) / 1e3 + self.rest;
         self.level = fair_level(total, self.slices.values().map(QueuedSlice::wanted));
     }
 
@@ -298,7 +306,13 @@ impl ClientQueue {
                 least += self.level * REFILL_AT * REFILL_AT;
             }
         }
-        if left < least { 1.0 - left / least } else { 0.0 }
+        // Another limit has kept the queue short, so its end says nothing of the rate.
+        let had = left + self.sample.map_or(0.0, |sample| sample.records as f64);
+        if left < least && had >= least {
+            1.0 - left / least
+        } else {
+            0.0
+        }
     }
 
     /// Learns from the commits since the last Fetch, if they end a period.

@@ -6,10 +6,14 @@
 //!
 //! These members are not limited:
 //!
-//! - One that holds nothing else. It may be a sink that collects large batches.
-//! - A Java consumer with the default `fetch.min.bytes`. It fetches only in a poll, and `slow_start` keeps that short.
+//! - One that holds nothing else. It may be a sink that collects large batches. A cooperative member is limited all the
+//!   same while the group has quiet partitions, since it would keep its queue if it got one of them.
+//! - A Java consumer with the default `fetch.min.bytes`, unless it holds a quiet partition. It has at most three
+//!   responses, which `slow_start` keeps short.
 //! - One that retention is about to overtake, since it keeps only what it has fetched.
 //! - One in a group of unknown speed, while no records arrive for it. The limit would be a guess that helps no record.
+//!
+//! A *quiet partition* is an unsplit one without a backlog, in a group that has recently got records in such a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,19 +22,27 @@ use anabranch_wire::slot::SLOTS;
 use super::client_queue::{ClientQueue, Expectation, SliceDemand};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch};
 use crate::cursor::SliceOffset;
-use crate::elastic::Snapshot;
 use crate::elastic::clients::Family;
 use crate::elastic::estimator::{Estimator, Estimators, Speed};
 use crate::elastic::ownership::Ownership;
+use crate::elastic::{Reading, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{MemberState, partitions_of};
 use crate::group::step::Step;
 use crate::ids::Offset;
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, QUEUED_AHEAD_MS};
+use crate::limits::{
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START, QUEUED_AHEAD_MS,
+};
 
 /// A Fetch that finds the queue full looks again after so many milliseconds.
 const RETRY_MS: u64 = QUEUED_AHEAD_MS / 6;
+
+/// A record in a partition without a backlog lets others be expected for so many milliseconds.
+const ARRIVALS_EXPECTED_MS: u64 = 300_000;
+
+/// The queue of a classic Java consumer is longer by so many times the cost of a poll, which is then a small part.
+const POLLS_AHEAD: u64 = 6;
 
 /// The queues of all members that are limited.
 #[derive(Debug, Default)]
@@ -43,6 +55,8 @@ struct GroupQueues {
     members: BTreeMap<String, ClientQueue>,
     /// The partitions in which records arrive steadily, as of the latest planning round.
     streams: BTreeSet<TopicPartition>,
+    /// When records last arrived in an unsplit partition without a backlog, in monotonic milliseconds.
+    quiet_arrival_ms: Option<u64>,
 }
 
 /// One slice of a Fetch.
@@ -57,7 +71,36 @@ impl ClientQueues {
         let queues = self.groups.entry(group.to_owned()).or_default();
         let streams = snapshot.traffic.iter().filter(|(_, it)| it.steady_per_min > 0);
         queues.streams = streams.map(|(tp, _)| *tp).collect();
+        let has_quiet_arrival = snapshot.traffic.iter().any(|((topic, partition), traffic)| {
+            let view = snapshot
+                .topics
+                .get(topic)
+                .and_then(|it| it.partitions.get(partition));
+            traffic.latest_per_min > 0
+                && view.is_some_and(|view| {
+                    matches!(view.reading, Reading::Plain(_)) && view.remaining() < HANDED_OUT_RECORDS_START
+                })
+        });
+        if has_quiet_arrival {
+            queues.quiet_arrival_ms = Some(snapshot.now.mono_ms);
+        }
         queues.members.retain(|id, _| snapshot.members.contains_key(id));
+    }
+
+    fn has_quiet_partitions(&self, now_ms: u64, group: &str) -> bool {
+        let arrival_ms = self.groups.get(group).and_then(|queues| queues.quiet_arrival_ms);
+        arrival_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < ARRIVALS_EXPECTED_MS)
+    }
+
+    /// Returns whether a member holds an unsplit partition in a group that has quiet ones.
+    pub(super) fn holds_quiet_partition(
+        &self,
+        now_ms: u64,
+        group: GroupView<'_>,
+        state: &MemberState,
+    ) -> bool {
+        self.has_quiet_partitions(now_ms, group.id)
+            && partitions_of(&state.current.assigned).any(|tp| !group.is_split(tp))
     }
 
     pub(super) fn get_mut(&mut self, group: &str, member_id: &str) -> Option<&mut ClientQueue> {
@@ -90,21 +133,12 @@ fn expectation(estimators: &Estimators, group: &str, member_id: &str, has_unspli
     }
 }
 
-fn shares_queue(state: &MemberState, fetch: FetchAttempt<'_>) -> bool {
-    let is_java = matches!(
-        state.member.habits().family,
-        Family::JavaClassic | Family::JavaConsumer
-    );
-    partitions_of(&state.current.assigned).nth(1).is_some() && (!is_java || fetch.wants_large_responses)
-}
-
 /// Returns the group, the member and the demand of a verdict that reads a slice.
 fn demand_of<'a>(
     model: &'a Model,
     topics: &dyn Topics,
     ownership: &Ownership,
     verdict: &FetchVerdict,
-    fetch: FetchAttempt<'_>,
 ) -> Option<(GroupView<'a>, &'a MemberState, SliceDemand)> {
     let Some(SliceFetch::Read(read)) = &verdict.slice else {
         return None;
@@ -113,9 +147,7 @@ fn demand_of<'a>(
     let group = model.view(model.groups().get_key_value(&read.group)?.0);
     let split = group.split_cursor(tp)?;
     let chain = split.chain(read.plan.chain)?;
-    let state = group
-        .member(chain.member())
-        .filter(|state| shares_queue(state, fetch))?;
+    let state = group.member(chain.member())?;
     // A client that goes back has dropped what it had of the slice.
     let uncommitted = ownership.positions(group).with_live(tp, |live| {
         if split.is_repeated(live, &read.plan) {
@@ -147,13 +179,16 @@ impl Delivery {
     ) {
         let mut by_member = BTreeMap::new();
         for verdict in verdicts {
-            if let Some((group, state, demand)) = demand_of(model, step.topics, ownership, verdict, fetch) {
+            if let Some((group, state, demand)) = demand_of(model, step.topics, ownership, verdict) {
                 let key = (group.id, state.member.member_id.as_str());
                 let (_, requests) = by_member.entry(key).or_insert((state, Vec::new()));
                 requests.push(SliceRequest { verdict, demand });
             }
         }
         for ((group, _), (state, requests)) in by_member {
+            if !self.has_queue_limit(step.now.mono_ms, model.view(group), state, fetch) {
+                continue;
+            }
             let Some(queue) = self.fetched_queue(step.now.mono_ms, model.view(group), state, &requests)
             else {
                 continue;
@@ -175,6 +210,27 @@ impl Delivery {
         }
     }
 
+    /// Returns whether a member's slices could delay its other partitions.
+    fn has_queue_limit(
+        &self,
+        now_ms: u64,
+        group: GroupView<'_>,
+        state: &MemberState,
+        fetch: FetchAttempt<'_>,
+    ) -> bool {
+        let member = &state.member;
+        let has_others = partitions_of(&state.current.assigned).nth(1).is_some();
+        match member.habits().family {
+            Family::JavaClassic | Family::JavaConsumer if fetch.wants_large_responses => has_others,
+            Family::JavaClassic | Family::JavaConsumer => {
+                self.queues.holds_quiet_partition(now_ms, group, state)
+            }
+            _ => {
+                has_others || (member.is_cooperative() && self.queues.has_quiet_partitions(now_ms, group.id))
+            }
+        }
+    }
+
     /// Notes a member's Fetch in its queue. Returns `None` while it is not limited.
     fn fetched_queue(
         &mut self,
@@ -186,11 +242,12 @@ impl Delivery {
         let member_id = &state.member.member_id;
         let expected =
             |has_unsplit_load| expectation(&self.estimators, group.id, member_id, has_unsplit_load);
+        let has_quiet_partitions = self.queues.has_quiet_partitions(now_ms, group.id);
         let queues = self.queues.groups.entry(group.id.to_owned()).or_default();
+        let held = || partitions_of(&state.current.assigned);
         if !queues.members.contains_key(member_id) {
-            let held = || partitions_of(&state.current.assigned);
             let first = expected(held().any(|tp| !group.is_split(tp)));
-            if first.is_guess && !held().any(|tp| queues.streams.contains(&tp)) {
+            if first.is_guess && !has_quiet_partitions && !held().any(|tp| queues.streams.contains(&tp)) {
                 return None;
             }
             queues
@@ -199,6 +256,15 @@ impl Delivery {
         }
         let queue = queues.members.get_mut(member_id)?;
         queue.retain(|tp| group.held_chain(tp, member_id).is_some());
+        // With KIP-848 it fetches in the background, so the time between its fetches does not show that cost.
+        if state.member.habits().family == Family::JavaClassic {
+            let estimator = self.estimators.get(group.id, member_id);
+            queue.set_extra_ms(
+                estimator
+                    .map_or(0, Estimator::poll_cost_ms)
+                    .saturating_mul(POLLS_AHEAD),
+            );
+        }
         queue.fetched(now_ms, requests.iter().map(|it| it.demand), || expected(false));
         Some(queue)
     }

@@ -3,6 +3,8 @@
 //! An application with a cost for each poll would look slow whatever it gets. So the first two responses have one record
 //! of each partition and three, which tells that cost from the cost of a record. Later ones have the records of
 //! a second, or enough to make the cost of a poll a small part. [`PollTimer`] does the measuring.
+//!
+//! A Java consumer reads no other partition while it works on a response. If it has a quiet one, a slice gives way to that.
 
 use crate::cursor::SliceOffset;
 use crate::elastic::estimator::{AVAILABLE_MIN, POLL_COST_FACTOR, Period, PollTimer, Stage, Timed};
@@ -18,6 +20,9 @@ const OPENING_RESPONSES: u64 = 3;
 /// all others seem free.
 const GROWTH_MAX: u64 = 10;
 
+/// The most milliseconds of work in a response of a slice beside a quiet partition, whose records wait for two responses.
+const BESIDE_QUIET_MS: u64 = 3_000;
+
 /// One look at one partition of a Fetch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fetch {
@@ -31,6 +36,8 @@ pub(super) struct Fetch {
     pub(super) delivered: Option<u64>,
     /// Whether the client sends requests only when its application polls.
     pub(super) is_in_poll: bool,
+    /// Whether its member also holds a partition without a backlog in which records may arrive.
+    pub(super) holds_quiet_partition: bool,
     /// Whether it is only timed, and gets no limit.
     pub(super) is_exempt: bool,
 }
@@ -167,6 +174,12 @@ impl Ramp {
         let least = match is_opening {
             true => least / (POLL_COST_FACTOR / 2),
             false => least,
+        };
+        let least = match fetch.at.slice() {
+            Some(_) if fetch.is_in_poll && fetch.holds_quiet_partition => {
+                least.min(self.timer.costs().records_in(BESIDE_QUIET_MS))
+            }
+            _ => least,
         };
         let most = self.timer.largest().saturating_mul(GROWTH_MAX);
         let usual = share(self.timer.records().max(least).min(most).max(1));

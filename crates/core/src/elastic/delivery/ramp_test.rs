@@ -1,4 +1,5 @@
 use super::*;
+use crate::cursor::SliceId;
 
 /// Runs a Java consumer on a backlog in each of its partitions, over a link of 1 ms. Returns the records of each poll.
 fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) -> u64) -> Vec<u64> {
@@ -15,6 +16,7 @@ fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) ->
                 available: 100_000,
                 delivered: None,
                 is_in_poll: true,
+                holds_quiet_partition: false,
                 is_exempt: false,
             };
             let limit = ramp.limit(part, fetch, now_ms).0.unwrap_or(100_000);
@@ -125,6 +127,7 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
                 available: 100_000,
                 delivered: None,
                 is_in_poll: true,
+                holds_quiet_partition: false,
                 is_exempt: false,
             };
             let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap_or(100_000);
@@ -141,4 +144,33 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
             "{wait_ms} ms: {empty_responses}, {offset}"
         );
     }
+}
+
+#[test]
+fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_a_cost() {
+    let longest_poll_ms = |holds_quiet_partition| {
+        let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
+        let (mut now_ms, mut offset, mut busy_ms, mut longest_ms) = (1, 0, 0, 0);
+        for _ in 0..40 {
+            let fetch = Fetch {
+                at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+                arrived_ms: now_ms,
+                wait_ms: 500,
+                available: 100_000,
+                delivered: None,
+                is_in_poll: true,
+                holds_quiet_partition,
+                is_exempt: false,
+            };
+            let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap();
+            offset += records as i64;
+            now_ms += std::mem::take(&mut busy_ms).max(1);
+            if records > 0 {
+                busy_ms = 2_000 + records * 100;
+            }
+            longest_ms = longest_ms.max(busy_ms);
+        }
+        longest_ms
+    };
+    assert_eq!([false, true].map(longest_poll_ms), [30_000, 6_000]);
 }

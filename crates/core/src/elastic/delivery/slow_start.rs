@@ -134,6 +134,7 @@ impl Delivery {
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
+            holds_quiet_partition: self.queues.holds_quiet_partition(now_ms, group, state),
             is_exempt: catches_up_alone || may_expire_soon(group.id, tp, at.offset()),
         };
         let (limit, timed) = ramp.limit(part, fetch, now_ms);

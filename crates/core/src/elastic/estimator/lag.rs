@@ -110,7 +110,7 @@ pub(super) struct Lag {
     /// The records of all responses since the latest commit.
     polled_records: u64,
     /// The milliseconds that a poll may cost beyond its records.
-    poll_cost_ms: u64,
+    pub(super) poll_cost_ms: u64,
     /// The time before which commits show no speed.
     valid_from_ms: u64,
     /// When a member of its group last recovered. A commit for work that began before then may show the outage.

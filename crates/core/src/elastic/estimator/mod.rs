@@ -244,6 +244,11 @@ impl Estimator {
             || records <= soon.max(self.commits.most_records().saturating_mul(3))
     }
 
+    /// Returns the milliseconds that a poll may cost the member beyond its records.
+    pub(super) fn poll_cost_ms(&self) -> u64 {
+        self.lag.poll_cost_ms
+    }
+
     /// Returns whether the planning round at this time has found the member [held back](Self::held_back).
     pub(super) fn is_held_back(&self, now_ms: u64) -> bool {
         self.held_back_ms == Some(now_ms)

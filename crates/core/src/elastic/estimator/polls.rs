@@ -90,6 +90,11 @@ impl Costs {
         }
     }
 
+    /// Returns the records that take so many milliseconds, and half the cost of a poll.
+    pub(in crate::elastic) fn records_in(self, ms: u64) -> u64 {
+        ms.saturating_mul(1_000).saturating_add(self.poll_us / 2) / self.record_us.max(1)
+    }
+
     /// Returns whether records that vary could have given these costs by chance.
     fn may_be_chance(self) -> bool {
         self.poll_us < self.record_us.saturating_mul(POLL_COST_FACTOR)

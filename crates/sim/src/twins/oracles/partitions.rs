@@ -13,16 +13,20 @@ pub(in crate::twins) struct PartitionWait {
     pub(in crate::twins) partition: usize,
     pub(in crate::twins) off_s: f64,
     pub(in crate::twins) elastic_s: f64,
+    /// When the record arrived that waits longest in the elastic twin.
+    pub(in crate::twins) arrival_s: f64,
 }
 
-/// Returns the longest wait of each partition; `None` for one without records.
-fn longest_waits_s(partitions: i32, records: &[Record], history: &History) -> Vec<Option<f64>> {
+/// Returns the longest wait of each partition, and when its record arrived; `None` for one without records.
+fn longest_waits_s(partitions: i32, records: &[Record], history: &History) -> Vec<Option<(f64, f64)>> {
     let mut longest = vec![None; partitions as usize];
     for (id, record) in records.iter().enumerate() {
         let of_partition = &mut longest[record.partition as usize];
-        *of_partition = (*of_partition).max(Some(history.processing(id).began - record.arrival));
+        let wait = history.processing(id).began - record.arrival;
+        *of_partition = (*of_partition).max(Some((wait, record.arrival)));
     }
-    longest.into_iter().map(|wait| wait.map(seconds)).collect()
+    let in_seconds = |(wait, arrival)| (seconds(wait), seconds(arrival));
+    longest.into_iter().map(|wait| wait.map(in_seconds)).collect()
 }
 
 impl PartitionWait {
@@ -36,11 +40,14 @@ impl PartitionWait {
         let both = longest_waits_s(partitions, records, off)
             .into_iter()
             .zip(longest_waits_s(partitions, records, elastic));
-        let waits = both.enumerate().filter_map(|(partition, (off_s, elastic_s))| {
+        let waits = both.enumerate().filter_map(|(partition, (off, elastic))| {
+            let (off_s, _) = off.filter(|(wait_s, _)| *wait_s <= healthy_s)?;
+            let (elastic_s, arrival_s) = elastic?;
             Some(Self {
                 partition,
-                off_s: off_s.filter(|wait_s| *wait_s <= healthy_s)?,
-                elastic_s: elastic_s?,
+                off_s,
+                elastic_s,
+                arrival_s,
             })
         });
         waits.max_by(|a, b| (a.elastic_s - a.off_s).total_cmp(&(b.elastic_s - b.off_s)))
@@ -50,8 +57,8 @@ impl PartitionWait {
         let limit_s = self.off_s + handover_s + EXTRA_WAIT_S;
         (self.elastic_s > limit_s).then(|| {
             format!(
-                "partition {} waits {:.1} s against {:.1} s; the limit is {limit_s:.1} s",
-                self.partition, self.elastic_s, self.off_s
+                "partition {} waits {:.1} s from {:.0} s on, against {:.1} s; the limit is {limit_s:.1} s",
+                self.partition, self.elastic_s, self.arrival_s, self.off_s
             )
         })
     }

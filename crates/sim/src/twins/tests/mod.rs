@@ -119,6 +119,7 @@ fn a_healthy_partition_may_wait_one_handover_and_three_seconds_longer() {
                 partition: 1,
                 off_s: 0.5,
                 elastic_s,
+                arrival_s: 0.0,
             });
         })
     };

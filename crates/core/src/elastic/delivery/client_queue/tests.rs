@@ -167,3 +167,19 @@ fn a_slice_without_a_backlog_is_served_while_the_queue_is_full() {
     assert_eq!(member.queue.room(BACKLOG), 0);
     assert!(member.queue.room(QUIET) >= 3);
 }
+
+#[test]
+fn commits_of_the_few_records_that_another_limit_lets_through_do_not_raise_the_rate() {
+    let mut member = Member::new(Application::Timer { commit_ms: 200 }, 100.0, 100.0);
+    let expected = member.expected;
+    let demand = SliceDemand {
+        tp: BACKLOG,
+        uncommitted: 0,
+        undelivered: 1e9,
+    };
+    for now_ms in (0..1_600).step_by(200) {
+        member.queue.fetched(now_ms, [demand].into_iter(), || expected);
+        assert!(member.queue.room(BACKLOG) <= 151, "at {now_ms} ms");
+        member.queue.committed(now_ms + 190, BACKLOG, 1, 0);
+    }
+}
