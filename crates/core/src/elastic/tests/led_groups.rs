@@ -181,6 +181,11 @@ fn a_member_that_keeps_positions_and_misses_a_suspension_starts_in_its_new_slice
     }
     group.bench.set_suspended(true);
     group.run();
+    // Any further epoch drops the last sharer.
+    let bench = &mut group.bench;
+    let mut step = Step::new(bench.now, &bench.topics);
+    bench.coordinator.inner_mut().rebalance(&mut step, "g");
+    bench.take(step.effects);
     group.bench.set_suspended(false);
     for consumer in &mut group.all {
         consumer.is_silent = false;
