@@ -136,7 +136,7 @@ pub(super) struct ClientQueue {
     is_guess: bool,
     /// The milliseconds of work that are queued.
     ahead_ms: f64,
-    /// The milliseconds that are added to that for the cost of the application's polls.
+    /// The milliseconds that are added to that for the way in which the client polls.
     extra_ms: f64,
     /// What `ahead_ms` was before this period, if it has shrunk. It grows back if the member becomes slower by that.
     shrunk_from_ms: Option<f64>,
@@ -211,9 +211,9 @@ impl ClientQueue {
         self.falling_from = None;
     }
 
-    /// Lengthens the queue by so many milliseconds of work, for an application that pays for each poll.
-    pub(super) fn set_extra_ms(&mut self, extra_ms: u64) {
-        self.extra_ms = extra_ms as f64;
+    /// Lengthens or shortens the queue by so many milliseconds of work, for the way in which its client polls.
+    pub(super) fn set_extra_ms(&mut self, extra_ms: f64) {
+        self.extra_ms = extra_ms;
     }
 
     /// Forgets the slices of the partitions that `keeps` does not pick.

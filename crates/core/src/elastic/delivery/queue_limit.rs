@@ -44,6 +44,9 @@ const ARRIVALS_EXPECTED_MS: u64 = 300_000;
 /// The queue of a classic Java consumer is longer by so many times the cost of a poll, which is then a small part.
 const POLLS_AHEAD: u64 = 6;
 
+/// A Java consumer's new records also wait for its next Fetch, so its queue is shorter by so many milliseconds.
+const UNFETCHED_MS: f64 = QUEUED_AHEAD_MS as f64 / 3.0;
+
 /// The queues of all members that are limited.
 #[derive(Debug, Default)]
 pub(super) struct ClientQueues {
@@ -131,6 +134,17 @@ fn expectation(estimators: &Estimators, group: &str, member_id: &str, has_unspli
         interval_ms: pace.commit_interval_ms(),
         batch_records: estimators.batch_records(group),
     }
+}
+
+/// Returns the milliseconds by which a member's queue is longer than usual; negative if it is shorter.
+fn extra_ms(state: &MemberState, estimator: Option<&Estimator>) -> f64 {
+    let poll_cost_ms = match state.member.habits().family {
+        Family::JavaClassic => estimator.map_or(0, Estimator::poll_cost_ms),
+        // It fetches in the background, so the time between its fetches does not show that cost.
+        Family::JavaConsumer => 0,
+        _ => return 0.0,
+    };
+    poll_cost_ms.saturating_mul(POLLS_AHEAD) as f64 - UNFETCHED_MS
 }
 
 /// Returns the group, the member and the demand of a verdict that reads a slice.
@@ -242,6 +256,7 @@ impl Delivery {
         let member_id = &state.member.member_id;
         let expected =
             |has_unsplit_load| expectation(&self.estimators, group.id, member_id, has_unsplit_load);
+        let extra_ms = extra_ms(state, self.estimators.get(group.id, member_id));
         let has_quiet_partitions = self.queues.has_quiet_partitions(now_ms, group.id);
         let queues = self.queues.groups.entry(group.id.to_owned()).or_default();
         let held = || partitions_of(&state.current.assigned);
@@ -256,15 +271,7 @@ impl Delivery {
         }
         let queue = queues.members.get_mut(member_id)?;
         queue.retain(|tp| group.held_chain(tp, member_id).is_some());
-        // With KIP-848 it fetches in the background, so the time between its fetches does not show that cost.
-        if state.member.habits().family == Family::JavaClassic {
-            let estimator = self.estimators.get(group.id, member_id);
-            queue.set_extra_ms(
-                estimator
-                    .map_or(0, Estimator::poll_cost_ms)
-                    .saturating_mul(POLLS_AHEAD),
-            );
-        }
+        queue.set_extra_ms(extra_ms);
         queue.fetched(now_ms, requests.iter().map(|it| it.demand), || expected(false));
         Some(queue)
     }

@@ -20,7 +20,7 @@ const OPENING_RESPONSES: u64 = 3;
 /// all others seem free.
 const GROWTH_MAX: u64 = 10;
 
-/// The most milliseconds of work in a response of a slice beside a quiet partition, whose records wait for two responses.
+/// The most milliseconds of work in a response of a slice beside a quiet partition, however much a poll costs.
 const BESIDE_QUIET_MS: u64 = 3_000;
 
 /// One look at one partition of a Fetch.
@@ -175,14 +175,16 @@ impl Ramp {
             true => least / (POLL_COST_FACTOR / 2),
             false => least,
         };
-        let least = match fetch.at.slice() {
-            Some(_) if fetch.is_in_poll && fetch.holds_quiet_partition => {
-                least.min(self.timer.costs().records_in(BESIDE_QUIET_MS))
-            }
-            _ => least,
+        let (records, least) = match fetch.at.slice() {
+            // With KIP-848 a new record waits for three responses.
+            Some(_) if fetch.is_in_poll && fetch.holds_quiet_partition => (
+                self.timer.records().saturating_mul(2).div_ceil(3),
+                least.min(self.timer.costs().records_in(BESIDE_QUIET_MS)),
+            ),
+            _ => (self.timer.records(), least),
         };
         let most = self.timer.largest().saturating_mul(GROWTH_MAX);
-        let usual = share(self.timer.records().max(least).min(most).max(1));
+        let usual = share(records.max(least).min(most).max(1));
         match (self.timer.stage(), self.in_work.trial) {
             // Its next Fetch times the larger response that it works on, which saves a costly poll at each size.
             (Stage::Known(_), _)
