@@ -180,6 +180,11 @@ impl Coordinator {
             && !matches!(verdict.limiter, Some(Limiter::Position | Limiter::SlowStart));
         let steering = &mut self.inner.parts_mut().1.steering;
         steering.restricted(caller.connection, verdict.request.key, verdict.restriction());
+        if verdict.fills_queue
+            && let Some((ramp, _)) = steering.ramp(caller.connection, verdict.request.key)
+        {
+            ramp.paced_by_queue();
+        }
         if is_waiting && verdict.request.offset < SliceOffset::OFFSET_END {
             steering.held_back(caller.connection, verdict.request.key);
         }

@@ -44,7 +44,7 @@ const ARRIVALS_EXPECTED_MS: u64 = 300_000;
 /// The queue of a classic Java consumer is longer by so many times the cost of a poll, which is then a small part.
 const POLLS_AHEAD: u64 = 6;
 
-/// A Java consumer's new records also wait for its next Fetch, so its queue is shorter by so many milliseconds.
+/// A classic Java consumer's new records also wait for its next Fetch, so its queue is shorter by so many milliseconds.
 const UNFETCHED_MS: f64 = QUEUED_AHEAD_MS as f64 / 3.0;
 
 /// The queues of all members that are limited.
@@ -137,13 +137,13 @@ fn expectation(estimators: &Estimators, group: &str, member_id: &str, has_unspli
 }
 
 /// Returns the milliseconds by which a member's queue is longer than usual; negative if it is shorter.
+///
+/// Java's KIP-848 consumer fetches in the background, so the time between its fetches does not show the cost of a poll.
 fn extra_ms(state: &MemberState, estimator: Option<&Estimator>) -> f64 {
-    let poll_cost_ms = match state.member.habits().family {
-        Family::JavaClassic => estimator.map_or(0, Estimator::poll_cost_ms),
-        // It fetches in the background, so the time between its fetches does not show that cost.
-        Family::JavaConsumer => 0,
-        _ => return 0.0,
-    };
+    if state.member.habits().family != Family::JavaClassic {
+        return 0.0;
+    }
+    let poll_cost_ms = estimator.map_or(0, Estimator::poll_cost_ms);
     poll_cost_ms.saturating_mul(POLLS_AHEAD) as f64 - UNFETCHED_MS
 }
 
@@ -214,6 +214,7 @@ impl Delivery {
                     continue;
                 }
                 verdict.limiter = Some(Limiter::Window);
+                verdict.fills_queue = true;
                 if room == 0 {
                     verdict.withhold(fetch.caller, Limiter::Window);
                     verdict.retry_ms = Some(fetch.real_ms.saturating_add(RETRY_MS));

@@ -23,6 +23,9 @@ const GROWTH_MAX: u64 = 10;
 /// The most milliseconds of work in a response of a slice beside a quiet partition, however much a poll costs.
 const BESIDE_QUIET_MS: u64 = 3_000;
 
+/// A client has up to so many responses in work or waiting, so the time of so many fetches depends on each.
+const RESPONSES_AHEAD: u8 = 3;
+
 /// One look at one partition of a Fetch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fetch {
@@ -77,6 +80,8 @@ pub(crate) struct Ramp {
     timer: PollTimer,
     /// The responses in a row that have left records behind, without those that measured the costs.
     short_responses: u64,
+    /// The coming requests whose time the broker has set.
+    paced_requests: u8,
 }
 
 impl Ramp {
@@ -117,6 +122,12 @@ impl Ramp {
         (limit, timed)
     }
 
+    /// Notes that the limit on the member's queue has delayed or shortened a response. The next fetches of a client that
+    /// sends them in its polls then show that limit, and not how fast the application is.
+    pub(crate) fn paced_by_queue(&mut self) {
+        self.paced_requests = RESPONSES_AHEAD;
+    }
+
     /// Clients fetch one response ahead, so a Fetch shows only that the response before the last is processed.
     fn begin_request(&mut self, fetch: Fetch) -> Option<Timed> {
         let arrived_ms = fetch.arrived_ms;
@@ -138,7 +149,9 @@ impl Ramp {
                 .saturating_sub(std::mem::replace(&mut self.arrived_ms, arrived_ms))
                 .max(1),
         };
-        if poll.records == 0 {
+        let is_paced = self.paced_requests > 0 && fetch.is_in_poll;
+        self.paced_requests = self.paced_requests.saturating_sub(1);
+        if poll.records == 0 || is_paced {
             return None;
         }
         let was_busy = arrived_ms.saturating_sub(self.answered_ms) >= poll.ms / 8;

@@ -174,3 +174,28 @@ fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_
     };
     assert_eq!([false, true].map(longest_poll_ms), [30_000, 6_000]);
 }
+
+#[test]
+fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
+    let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
+    let mut offset = 0;
+    let timed = Vec::from_iter((1..=10).map(|second| {
+        let fetch = Fetch {
+            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+            arrived_ms: second * 1_000,
+            wait_ms: 1_000,
+            available: 100_000,
+            delivered: None,
+            is_in_poll: true,
+            holds_quiet_partition: true,
+            is_exempt: false,
+        };
+        let (records, timed) = ramp.limit(&mut part, fetch, fetch.arrived_ms);
+        offset += records.unwrap() as i64;
+        if second == 5 {
+            ramp.paced_by_queue();
+        }
+        timed.is_some()
+    }));
+    assert_eq!(timed[4..9], [true, false, false, false, true]);
+}

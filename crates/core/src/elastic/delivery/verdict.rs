@@ -163,6 +163,8 @@ pub struct FetchVerdict {
     pub limiter: Option<Limiter>,
     /// When time alone may change the verdict, on the clock of [`FetchAttempt::real_ms`].
     pub retry_ms: Option<u64>,
+    /// Whether the room in the member's queue has lowered it.
+    pub(crate) fills_queue: bool,
     /// Is applied last, since a later partition of the request can tighten it.
     pub(crate) search: SearchLimit,
 }
@@ -178,6 +180,7 @@ impl FetchVerdict {
             is_counted: false,
             limiter: None,
             retry_ms: None,
+            fills_queue: false,
             search: SearchLimit::All,
         }
     }
