@@ -106,6 +106,10 @@ impl Elastic {
                 .steering
                 .signs(group, &self.ownership, &state.member, tp, now_ms);
             committed_ms = committed_ms.max(signs.advanced_ms);
+            // A member that has sought on assignment never fetches its slice, and the broker lets it wait for the revocation.
+            let fetched_ms = signs
+                .fetched_ms
+                .or_else(|| self.steering.waits_outside_slice_ms(&state.member, tp));
             // The fetches of other topics go to other nodes.
             let is_led = topics
                 .by_id(tp.0)
@@ -115,9 +119,9 @@ impl Elastic {
                     .lowest(tp)
                     .is_some_and(|from| topics.records_from(tp.0, tp.1, from) > 0)
             {
-                busy_fetched_ms = busy_fetched_ms.max(signs.fetched_ms.or(Some(0)));
+                busy_fetched_ms = busy_fetched_ms.max(fetched_ms.or(Some(0)));
             } else {
-                quiet_fetched_ms = quiet_fetched_ms.max(signs.fetched_ms);
+                quiet_fetched_ms = quiet_fetched_ms.max(fetched_ms);
             }
         }
         let sign_ms = busy_fetched_ms

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::Steering;
+use crate::cursor::SliceOffset;
 use crate::elastic::delivery::{Limiter, Restriction};
 use crate::elastic::ownership::Ownership;
 use crate::group::Connection;
@@ -90,6 +91,20 @@ impl Steering {
         let (_, request, restriction) =
             fetches.max_by_key(|(is_own, request, _)| (*is_own, request.arrived_ms))?;
         restriction.filter(|_| now_ms < request.until_ms.saturating_add(RESTRICTION_MS))
+    }
+
+    /// Returns until when the broker withholds the latest Fetch of a log offset that may be a member's, in a split partition.
+    pub(in crate::elastic) fn waits_outside_slice_ms(
+        &self,
+        member: &Member,
+        tp: TopicPartition,
+    ) -> Option<u64> {
+        let waiting = self.readers.like(member, tp).filter_map(|(_, watched)| {
+            let (request, _) = watched.fetch?;
+            let is_withheld = watched.restriction?.limiter == Limiter::Position;
+            (is_withheld && !SliceOffset::has_slice(request.offset)).then_some(request.until_ms)
+        });
+        waiting.max()
     }
 
     pub(in crate::elastic) fn signs(

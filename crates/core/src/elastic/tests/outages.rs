@@ -1,8 +1,9 @@
 //! Members of a declared group that pause and retry while their store is down.
 
 use super::moves::World;
+use super::sharers::{half, moves};
 use super::steering::{at_work, log_offset};
-use crate::elastic::Mode;
+use crate::elastic::{How, Mode};
 use crate::group::Order;
 
 /// Returns a group whose owner "a" has fetched up to offset 2,000 and paused. A backlog has grown since.
@@ -80,5 +81,29 @@ fn an_operator_merges_the_slices_of_members_that_wait() {
         world.live(5);
         let owner = world.sole_owner();
         assert!(world.is_plain() || world.slots(&owner).is_all());
+    }
+}
+
+/// Its Fetch waits for the revocation, so the revocation must not wait for a Fetch of its slice.
+#[test]
+fn a_member_that_has_sought_out_of_its_new_slice_is_told_of_a_move() {
+    for has_sought in [false, true] {
+        let mut world = World::revoking(&["a", "b"], 20_000);
+        world.declare();
+        world.split("a", "b");
+        let before = world.position("b");
+        world.bench.pass(20_000);
+        world.step(|coordinator, _, _| {
+            let (model, elastic) = coordinator.inner_mut().parts_mut();
+            elastic.postponed.planned(model.view("g"));
+        });
+        world.act(&moves(world.key(), How::Regrant, Some("b"), &[("a", half(true))]));
+        if has_sought {
+            assert!(!world.fetch_at("b", 20_000));
+        }
+        world.calm();
+        let group = world.bench.coordinator.model().view("g");
+        let chain = group.held_chain(world.key(), "b").map(|(name, _)| name);
+        assert_eq!(chain != before.slice(), has_sought);
     }
 }
