@@ -30,6 +30,8 @@ pub struct Outside {
     shown: BTreeMap<Key, Vec<Shown>>,
     /// Steps of named resets.
     resets: BTreeMap<Key, u64>,
+    /// The highest offset that was committed before the first split.
+    highest_unsplit: BTreeMap<Key, i64>,
 }
 
 impl Outside {
@@ -46,10 +48,21 @@ impl Outside {
         }
     }
 
+    /// Notes a durable commit in a partition that has never been split.
+    pub(super) fn committed_unsplit(&mut self, key: &Key, offset: i64) {
+        let highest = self.highest_unsplit.entry(key.clone()).or_insert(offset);
+        *highest = offset.max(*highest);
+    }
+
     /// Returns whether a cursor may have come as far as an offset, and gone back since.
     pub(super) fn may_have_reached(&self, key: &Key, offset: i64) -> bool {
         let mut history = self.shown.get(key).into_iter().flatten();
-        self.resets.contains_key(key) || history.any(|shown| shown.lowest >= offset)
+        self.resets.contains_key(key)
+            || self
+                .highest_unsplit
+                .get(key)
+                .is_some_and(|highest| *highest >= offset)
+            || history.any(|shown| shown.lowest >= offset)
     }
 
     /// Somebody asked at step `began` and was told this.

@@ -156,6 +156,8 @@ impl Watch<'_> {
                     if self.progress.was_divided(&key) {
                         self.progress.set(&key, offset);
                         self.outside.durable(&key, Some(cursor), self.step, false);
+                    } else {
+                        self.outside.committed_unsplit(&key, offset);
                     }
                 }
                 Ok(())
