@@ -110,7 +110,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
             .force_release(group)
             .map_err(unless_rejected)?
             .repeated_records;
-        await_release(api, url, args, format)?;
+        await_release(&admin, api, url, args, format)?;
         return print_released(group, repeated, &uncommitted(), args, format);
     }
     store_release(&admin, group)?;
@@ -120,7 +120,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
             .map_err(|failure| with_in_force(failure, "elastic.mode=off stays in force"))?;
         output::note("resumed the group, which was paused", format);
     }
-    let after = await_release(api, url, args, format)?;
+    let after = await_release(&admin, api, url, args, format)?;
     print_released(group, after.repeated_records, &uncommitted(), args, format)
 }
 
@@ -132,8 +132,24 @@ fn is_suspended(api: &AdminApi, group: &str) -> Outcome<bool> {
     }
 }
 
+/// Returns whether a group's `elastic.mode` is known not to be `off`.
+fn is_turned_on(admin: &Admin, group: &str) -> bool {
+    let Ok(Ok(settings)) = admin.configs_of(ConfigOwner::Group(group)) else {
+        return false;
+    };
+    !settings
+        .iter()
+        .any(|setting| setting.name == "elastic.mode" && setting.value == "off")
+}
+
 /// Reports progress and stalls until Kafka coordinates the group. Returns its custody then.
-fn await_release(api: AdminApi, url: &AdminUrl, args: &Args, format: Format) -> Outcome<Custody> {
+fn await_release(
+    admin: &Admin,
+    api: AdminApi,
+    url: &AdminUrl,
+    args: &Args,
+    format: Format,
+) -> Outcome<Custody> {
     let group = &args.group;
     let again = format!(
         "elastic.mode=off stays in force, and the release continues; `anabranch group release {}` waits for it again",
@@ -154,7 +170,12 @@ fn await_release(api: AdminApi, url: &AdminUrl, args: &Args, format: Format) -> 
             Err(unknown) if unknown.exit == Exit::NotFound => return Ok(Some(Ok(Custody::default()))),
             custody => custody?,
         };
-        if let Some(result) = end_of_release(api, group, &custody)? {
+        if let Some(result) = end_of_release(
+            group,
+            &custody,
+            || is_suspended(api, group),
+            || is_turned_on(admin, group),
+        )? {
             return Ok(Some(result.map(|()| custody)));
         }
         let is_news = |(last, at): &(Custody, Instant)| {
@@ -200,12 +221,17 @@ fn await_release(api: AdminApi, url: &AdminUrl, args: &Args, format: Format) -> 
 }
 
 /// Returns the result of a release if waiting can change nothing more.
-fn end_of_release(api: &AdminApi, group: &str, custody: &Custody) -> Outcome<Option<Outcome>> {
+fn end_of_release(
+    group: &str,
+    custody: &Custody,
+    is_suspended: impl FnOnce() -> Outcome<bool>,
+    is_turned_on: impl FnOnce() -> bool,
+) -> Outcome<Option<Outcome>> {
     if !matches!(custody.state.as_str(), "passed" | "free" | "held") {
         return Ok(None);
     }
     let stays_held = |why: &str| Failure::failed(format!("group \"{group}\" stays held: {why}"));
-    Ok(Some(if is_suspended(api, group)? {
+    Ok(Some(if is_suspended()? {
         Err(stays_held("it was suspended meanwhile").hint(format!(
             "elastic.mode=off stays in force, so it is given back after `anabranch group continue {}`",
             output::argument(group)
@@ -215,8 +241,11 @@ fn end_of_release(api: &AdminApi, group: &str, custody: &Custody) -> Outcome<Opt
     } else if let Some(why) = &custody.obstacle {
         Err(stays_held(why)
             .hint("elastic.mode=off stays in force, so it is given back when all its members have stopped"))
-    } else {
+    } else if is_turned_on() {
         Err(stays_held("its elastic.mode was turned on again").hint("run this again to release it"))
+    } else {
+        // The node that holds it has yet to act on the setting.
+        return Ok(None);
     }))
 }
 
@@ -378,4 +407,23 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
         output::argument(group)
     ));
     print_lines(&lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_is_still_held_ends_the_wait_only_if_its_mode_was_turned_on() {
+        let mut custody = Custody::default();
+        custody.state = "held".to_owned();
+        let end = |is_turned_on| end_of_release("g", &custody, || Ok(false), || is_turned_on).unwrap();
+        assert!(end(false).is_none());
+        let failure = end(true).unwrap().unwrap_err();
+        assert!(
+            failure.message.ends_with("turned on again"),
+            "{}",
+            failure.message
+        );
+    }
 }
