@@ -83,14 +83,14 @@ fn a_seed_in_the_default_layout_is_one_run_with_moves_of_split_groups_and_no_vio
 
 #[test]
 fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
-    // One seed in a hundred shows the last. The search begins at one that does, to save time.
-    for (mutant, words, first) in [
-        (Mutant::GapUnread, "is in the replay", 1),
-        (Mutant::LeaseNotAwaited, "responds to nobody", 1),
-        (Mutant::GuessMirrored, "the offset in Kafka", 252),
+    // Few seeds show the last. The search begins at one that does, to save time.
+    for (mutant, layout, words, first) in [
+        (Mutant::GapUnread, Layout::Fixed, "is in the replay", 1),
+        (Mutant::LeaseNotAwaited, Layout::Fixed, "responds to nobody", 1),
+        (Mutant::GuessMirrored, Layout::Spread, "the offset in Kafka", 23),
     ] {
         let violation = |seed| {
-            Run::upstream(seed, Layout::Fixed, Keep::Nothing, Some(mutant))
+            Run::upstream(seed, layout, Keep::Nothing, Some(mutant))
                 .finish()
                 .violation
         };
