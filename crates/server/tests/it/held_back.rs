@@ -102,7 +102,7 @@ async fn a_fetch_outside_the_slice_waits_for_its_position_until_the_member_reads
     let server = server_with(&[("elastic.order", "key")]).await;
     let [(mut member, at), _other] = divided(&server, LIBRDKAFKA).await;
     let entry = until_held(&server, "position", async || {
-        read_on(&mut member.client, &mut 5).await
+        read_on(&mut member.client, &mut 5).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
@@ -120,7 +120,7 @@ async fn a_cooperative_java_member_drains_before_it_revokes() {
     let response = http_post(server.http(), "/api/v1/groups/g/suspend", "{}").await;
     assert_eq!(parts(&response).0, 200, "{response}");
     let entry = until_held(&server, "draining", async || {
-        read_on(&mut member.client, &mut at).await
+        read_on(&mut member.client, &mut at).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
@@ -158,7 +158,7 @@ async fn a_failing_record_is_withheld_until_its_dead_letter_is_written() {
     let mut member = Member::enter(&server, LIBRDKAFKA).await;
     member.position().await;
     let entry = until_held(&server, "failing-record", async || {
-        read_on(&mut member.client, &mut 17).await
+        read_on(&mut member.client, &mut 17).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
@@ -169,7 +169,7 @@ async fn a_first_response_is_short() {
     let server = server_with(&[("elastic.order", "key")]).await;
     let mut member = alone_behind(&server, JAVA, "range").await;
     let entry = until_held(&server, "slow-start", async || {
-        drop(member.client.fetch("t", 0, 0, 0).await)
+        drop(member.client.fetch("t", 0, 0, 0).await);
     })
     .await;
     assert_eq!(
@@ -185,7 +185,7 @@ async fn a_member_that_does_not_commit_fills_its_window() {
     let [(mut member, at), _other] = divided_with(&server, LIBRDKAFKA, &settings).await;
     let mut at = at.to_wire();
     let entry = until_held(&server, "window", async || {
-        read_on(&mut member.client, &mut at).await
+        read_on(&mut member.client, &mut at).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
@@ -229,7 +229,7 @@ async fn a_slice_waits_at_a_gap_until_a_commit_has_crossed_one() {
         .await;
     let mut at = second_at.to_wire();
     let entry = until_held(&server, "gaps", async || {
-        read_on(&mut second.client, &mut at).await
+        read_on(&mut second.client, &mut at).await;
     })
     .await;
     assert_gets_nothing(&entry, &second);
@@ -246,7 +246,7 @@ async fn a_drill_holds_slices_back() {
     }
     let mut at = at.to_wire();
     let entry = until_held(&server, "drill", async || {
-        read_on(&mut member.client, &mut at).await
+        read_on(&mut member.client, &mut at).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
@@ -258,7 +258,7 @@ async fn a_rate_limit_is_named() {
     let mut member = alone_behind(&server, LIBRDKAFKA, "range").await;
     let mut at = 0;
     let entry = until_held(&server, "rate-limit", async || {
-        read_on(&mut member.client, &mut at).await
+        read_on(&mut member.client, &mut at).await;
     })
     .await;
     assert_eq!(entry["members"][0], *member.joined.member_id);
@@ -301,7 +301,7 @@ async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_memb
     }
     let mut at = 3;
     let entry = until_held(&server, "prefetch-limit", async || {
-        read_on(&mut member.client, &mut at).await
+        read_on(&mut member.client, &mut at).await;
     })
     .await;
     assert_gets_nothing(&entry, &member);
