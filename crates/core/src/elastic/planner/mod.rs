@@ -1,6 +1,6 @@
 //! The planner: decides which slots of a group move, from which member to which.
 //!
-//! It is a pure function, [`plan`], from a [`Snapshot`] of one group to a [`Plan`]. It runs every
+//! It is a pure function, [`plan()`], from a [`Snapshot`] of one group to a [`Plan`]. It runs every
 //! `elastic.interval.ms`, and when the group's assignment changes. It measures nothing: the snapshot has each
 //! member's speed and commit interval, and whether it is behind or stalled, from the `estimator`. It moves
 //! nothing either: the gate in `control` admits each decision, and `ownership` turns its [`Move`]s into revocations
