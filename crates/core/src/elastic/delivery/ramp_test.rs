@@ -149,8 +149,12 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
 #[test]
 fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_a_cost() {
     let longest_poll_ms = |holds_quiet_partition| {
-        let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
-        let (mut now_ms, mut offset, mut busy_ms, mut longest_ms) = (1, 0, 0, 0);
+        let mut ramp = Ramp::default();
+        let mut part = RampPart::default();
+        let mut now_ms = 1;
+        let mut offset = 0;
+        let mut busy_ms = 0;
+        let mut longest_ms = 0;
         for _ in 0..40 {
             let fetch = Fetch {
                 at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
@@ -177,7 +181,8 @@ fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_
 
 #[test]
 fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
-    let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
+    let mut ramp = Ramp::default();
+    let mut part = RampPart::default();
     let mut offset = 0;
     let timed = Vec::from_iter((1..=10).map(|second| {
         let fetch = Fetch {
