@@ -68,6 +68,7 @@ pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
     use crate::elastic::{rows, share_groups};
     [
         MAIN_ROWS,
+        main_rows::CLIENT_ROWS,
         main_rows::NODE_ROWS,
         main_rows::DRAIN_ROWS,
         ROWS,

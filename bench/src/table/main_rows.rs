@@ -46,45 +46,6 @@ pub(crate) const MAIN_ROWS: &[Row] = &[
         "e6_8.read",
         Absolute(2.0),
     ),
-    main(
-        "G1",
-        "Speed-up of 8 members in key order, with some hot keys",
-        "g1_zipf.speed_up",
-        AtLeastBeside(KafkaStock, 6.5),
-    )
-    .rival(SHARE_GROUP),
-    main(
-        "G1",
-        "The same speed-up through a node",
-        "g1_node.speed_up",
-        AbsoluteAtLeast(5.0),
-    ),
-    main(
-        "G2",
-        "Speed-up of 64 members in key order on one partition",
-        "g2_1.speed_up",
-        AtLeastBeside(KafkaStock, 55.0),
-    )
-    .rival(SHARE_GROUP),
-    main(
-        "G4",
-        "4 members without order or work",
-        "g4_4.records_s",
-        AtLeast(KafkaStock, 1.5),
-    )
-    .rival(SHARE_GROUP),
-    main(
-        "P6",
-        "A librdkafka producer of 1 KB records",
-        "p6_librdkafka_1024.records_s",
-        AtLeastOrWrites(KafkaStock, 1.15),
-    ),
-    main(
-        "P6",
-        "A Java producer of 1 KB records",
-        "p6_java_1024.records_s",
-        AtLeastOrWrites(KafkaStock, 1.15),
-    ),
     promised(
         "P1",
         "Producing 1 KB records to one partition",
@@ -151,6 +112,49 @@ pub(crate) const MAIN_ROWS: &[Row] = &[
         Absolute(2.0),
     )
     .sides("itself before", Sides::Itself("k1.p99_ms", "k1.before_p99_ms")),
+];
+
+/// The chief rows of share groups and of client libraries, which only `--only` measures.
+pub(super) const CLIENT_ROWS: &[Row] = &[
+    main(
+        "G1",
+        "Speed-up of 8 members in key order, with some hot keys",
+        "g1_zipf.speed_up",
+        AtLeastBeside(KafkaStock, 6.5),
+    )
+    .rival(SHARE_GROUP),
+    main(
+        "G1",
+        "The same speed-up through a node",
+        "g1_node.speed_up",
+        AbsoluteAtLeast(5.0),
+    ),
+    main(
+        "G2",
+        "Speed-up of 64 members in key order on one partition",
+        "g2_1.speed_up",
+        AtLeastBeside(KafkaStock, 55.0),
+    )
+    .rival(SHARE_GROUP),
+    main(
+        "G4",
+        "4 members without order or work",
+        "g4_4.records_s",
+        AtLeast(KafkaStock, 1.5),
+    )
+    .rival(SHARE_GROUP),
+    main(
+        "P6",
+        "A librdkafka producer of 1 KB records",
+        "p6_librdkafka_1024.records_s",
+        AtLeastOrWrites(KafkaStock, 1.15),
+    ),
+    main(
+        "P6",
+        "A Java producer of 1 KB records",
+        "p6_java_1024.records_s",
+        AtLeastOrWrites(KafkaStock, 1.15),
+    ),
 ];
 
 /// The rows of N1. The default run leaves them to `node_page.py`.
