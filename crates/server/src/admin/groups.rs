@@ -151,6 +151,7 @@ pub(super) async fn count(broker: &Arc<Broker>, tasks: Vec<CountTask>) -> Option
 
 /// Counts the split partitions of a group, and those of `more`.
 pub(super) async fn count_with(broker: &Arc<Broker>, group: &str, more: &[Banded]) -> Counted {
+    broker.await_recalls(group).await;
     let mut tasks = broker.count_tasks_of(group);
     tasks.extend(broker.count_tasks(group, more.iter().filter_map(|one| one.count)));
     count(broker, tasks).await.unwrap_or_default()

@@ -21,6 +21,7 @@ use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
 use crate::broker::progress;
+use crate::broker::recalling::with_estimates;
 use crate::broker::{Broker, Core, ShareView};
 use crate::support::clock::wall_ms;
 
@@ -227,7 +228,10 @@ fn groups(
         let mut snapshot = None;
         if (row.divided > 0 || admin.monitor().suspects(id)) && seen.looks < LOOKS_MAX {
             seen.looks += 1;
-            snapshot = core.engine.look_at(now, id, &Counted::default());
+            snapshot = core
+                .engine
+                .look_at(now, id, &Counted::default())
+                .map(with_estimates);
         }
         let split = snapshot.as_ref().filter(|_| row.divided > 0);
         let counts = split.map(|_| admin.unread().of(id)).unwrap_or_default();

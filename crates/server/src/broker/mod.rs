@@ -12,6 +12,7 @@ mod planner;
 pub(crate) mod portions;
 pub(crate) mod progress;
 mod queues;
+pub(crate) mod recalling;
 pub(crate) mod retention;
 pub(crate) mod scan_pool;
 #[expect(

@@ -12,6 +12,7 @@ use anabranch_engine::recalling::RecallTask;
 
 use super::EngineHost;
 use super::portions::PORTION;
+use super::recalling::with_estimates;
 
 /// The result of a drill's action.
 pub(crate) struct Drilled {
@@ -72,7 +73,7 @@ impl EngineHost {
     /// The group for operators, and the moment.
     pub(crate) fn look_at(&self, group: &str, counted: &Counted) -> Option<(Snapshot, Now)> {
         let (mut core, now) = self.lock_for_groups();
-        Some((core.engine.look_at(now, group, counted)?, now))
+        Some((with_estimates(core.engine.look_at(now, group, counted)?), now))
     }
 
     /// Returns a sentence about what a group's standing split waits for, if anything.

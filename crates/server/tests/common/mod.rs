@@ -132,6 +132,14 @@ impl TestServer {
         soon(running.shutdown()).await.unwrap();
         Self::again(folder).await
     }
+
+    /// Restarts with an HTTP listener, which gets a new port.
+    pub async fn restart_with_http(self) -> Self {
+        let Self { running, folder } = self;
+        soon(running.shutdown()).await.unwrap();
+        let running = run(folder.path(), Arc::new(RealDisk), http_too).await;
+        Self { running, folder }
+    }
 }
 
 async fn run(folder: &Path, disk: Arc<dyn Disk>, change: impl FnOnce(&mut Config)) -> Running {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::common::group::*;
 use crate::common::*;
+use crate::divided::{RECORDS, divided, values_at};
 use crate::upstream;
 
 /// Returns a member at offset 100 of 1,100 records, of which the last 900 have one key.
@@ -139,4 +140,17 @@ async fn without_a_committed_offset_the_first_fetched_record_is_named() {
         check_a_start(&node, node.http_address().unwrap(), 0).await;
     };
     tokio::join!(Box::pin(embedded), Box::pin(in_front));
+}
+
+#[tokio::test]
+async fn records_that_were_sent_before_a_restart_are_unread_right_after_it() {
+    let server = TestServer::start().await;
+    let mut members = divided(&server, LIBRDKAFKA).await;
+    for (member, at) in &mut members {
+        let sent = values_at(&mut member.client, at.to_wire(), 20_000).await;
+        assert!(!sent.is_empty());
+    }
+    let server = server.restart_with_http().await;
+    let health = get(server.http(), "groups/g/health").await;
+    assert_eq!(health["unread"], RECORDS, "{health}");
 }
