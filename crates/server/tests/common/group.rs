@@ -138,8 +138,10 @@ impl Member {
 
     /// Lets a second member enter, which takes this one's part in the rebalance.
     pub async fn admit(&mut self, server: &impl Endpoint) -> Self {
-        let (library, has_entered) = (self.library, std::cell::Cell::new(false));
-        let (assignor, topics) = (self.assignor, self.topics);
+        let library = self.library;
+        let assignor = self.assignor;
+        let topics = self.topics;
+        let has_entered = std::cell::Cell::new(false);
         let entering = async {
             let member = Self::enter_with(server, library, assignor, topics).await;
             has_entered.set(true);
