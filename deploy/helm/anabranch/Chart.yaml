@@ -3,8 +3,8 @@ name: anabranch
 description: A message broker that speaks the Kafka protocol, on one node or in front of a Kafka cluster.
 type: application
 # Both are the version of the workspace; a test holds them together.
-version: 0.6.0
-appVersion: "0.6.0"
+version: 0.7.0
+appVersion: "0.7.0"
 # persistentVolumeClaimRetentionPolicy is on by default from here on.
 kubeVersion: ">=1.27.0-0"
 keywords: [kafka, messaging, broker, queue]
