@@ -127,8 +127,9 @@ groups:
           description: "A split has delivered them in no order with the others. `anabranch group explain {{ $labels.consumergroup }}` names the latest; correct the producer, or add an alternative to the ordering key."
           runbook_url: docs/operate/alerts.md
 
+      # Before 0.6.0 a broker has lag and members only as kafka_* series. `or` takes those where ours are missing.
       - alert: AnabranchGroupFallsBehind
-        expr: anabranch_group_lag_seconds > 600 and deriv(anabranch_group_lag_records[15m]) > 0
+        expr: anabranch_group_lag_seconds > 600 and (deriv(anabranch_group_lag_records[15m]) or deriv(kafka_consumergroup_lag_sum[15m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -137,8 +138,9 @@ groups:
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
           runbook_url: docs/operate/alerts.md
 
+      # This rule falls back too. anabranch_build_info keeps out the series of a kafka_exporter.
       - alert: AnabranchGroupWithoutMembers
-        expr: anabranch_group_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (anabranch_group_lag_records) > 0
+        expr: (anabranch_group_members or (kafka_consumergroup_members and on (job, instance) anabranch_build_info)) == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (anabranch_group_lag_records or kafka_consumergroup_lag_sum) > 0
         for: 15m
         labels:
           severity: warning
