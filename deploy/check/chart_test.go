@@ -194,7 +194,7 @@ func TestMistakesAreRefused(t *testing.T) {
 		"{external: {enabled: true}}":         "connect to what it tells them",
 		"{http: {ingress: {enabled: true}}}":  "which name does the console have",
 		"{settings: {listen: 'a:1'}}":         "the chart sets it from its own values",
-		"{settings: {log: {level: debug}}}":   "log",
+		"{settings: {log: {levle: debug}}}":   "log.levle",
 		"{settings: {elastic.mod: slices}}":   "no such setting",
 		"{settings: {elastic.mode: on}}":      "expected slices, queues or off",
 		"{security: {tlsSecret: own}}":        "secure nothing without",

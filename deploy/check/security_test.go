@@ -1,7 +1,6 @@
 package check
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net/http"
@@ -14,9 +13,6 @@ import (
 	"helm.sh/helm/v3/pkg/chart"
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
-	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/client-go/dynamic"
 )
 
 func secret(release rendered, name string) map[string][]byte {
@@ -90,22 +86,6 @@ func TestOneValueSecuresTheBroker(t *testing.T) {
 	if strings.Contains(release.notes, password) || strings.Contains(release.notes, "WARNING") {
 		t.Errorf("the notes are\n%s", release.notes)
 	}
-}
-
-// cluster has the Secrets of an installed release.
-type cluster struct {
-	dynamic.NamespaceableResourceInterface
-	release rendered
-}
-
-func (c cluster) GetClientFor(_, _ string) (dynamic.NamespaceableResourceInterface, bool, error) {
-	return c, true, nil
-}
-
-func (c cluster) Namespace(string) dynamic.ResourceInterface { return c }
-
-func (c cluster) Get(_ context.Context, name string, _ meta.GetOptions, _ ...string) (*unstructured.Unstructured, error) {
-	return &unstructured.Unstructured{Object: parse[map[string]any](c.release.objects["Secret "+name])}, nil
 }
 
 func TestAnUpgradeKeepsThePasswordAndTheCA(t *testing.T) {

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: anabranch
-description: A message broker that speaks the Kafka protocol, on one node or in front of a Kafka cluster.
+description: A Kafka-compatible broker that splits a partition's backlog among consumers, by key. It runs in front of a Kafka cluster, or on its own log.
 type: application
 # Both are the version of the workspace; a test holds them together.
 version: 0.7.0

@@ -16,8 +16,13 @@ fullnameOverride: ""
 # Only for the name that clients are told.
 clusterDomain: cluster.local
 
-# More than 1 needs upstream.bootstrap.
+# More than 1 needs upstream.bootstrap. 0 stops the pods, and keeps the persistent volume.
 replicas: 1
+
+# Parallel lets a rollback replace a pod that is not ready; OrderedReady does not. Kubernetes rejects a later change.
+# Empty: Parallel for nodes and for a new broker, while an existing broker keeps its policy.
+# Tools that only render the chart, such as Argo CD, cannot see that a broker is new: set Parallel there.
+podManagementPolicy: ""
 
 # Upstream mode (docs/upstream.md). The pods have no persistent volume then, and `persistence` does not apply.
 upstream:
@@ -90,6 +95,7 @@ http:
 # Any setting of `anabranch config list`, by its dotted name, or of Kafka's server.properties as far as it means something:
 #   num.partitions: 6
 #   log.retention.ms: 86400000
+# Nested names mean the same, so `--set settings.elastic.mode=off` works.
 settings: {}
 
 persistence:
@@ -108,6 +114,11 @@ persistence:
 resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 1536Mi}
+
+# The pod of `helm test`.
+test:
+  # Empty: 100m of CPU and 128Mi of memory, as requests and as limits.
+  resources: {}
 
 # Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not read their responses.
 # In upstream mode a pod drains itself within this time: in about 4 s, and up to 10 s more with share groups.

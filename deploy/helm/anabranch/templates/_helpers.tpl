@@ -68,6 +68,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- .Values.security.usersSecret | default (printf "%s-admin" (include "anabranch.fullname" .)) -}}
 {{- end -}}
 
+{{/*
+The StatefulSet's policy. Under OrderedReady, Kubernetes never replaces a pod that is not ready, so a rollback cannot
+repair a bad upgrade. The field is immutable, so one broker gets Parallel only if its StatefulSet is known to be new.
+*/}}
+{{- define "anabranch.podManagementPolicy" -}}
+{{- if get .Values "podManagementPolicy" -}}
+  {{- .Values.podManagementPolicy -}}
+{{- else if .Values.upstream.bootstrap -}}
+  Parallel
+{{- else -}}
+  {{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "anabranch.fullname" .) -}}
+  {{- if $existing -}}
+    {{- dig "spec" "podManagementPolicy" "OrderedReady" $existing -}}
+  {{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
+    {{- /* A cluster returns a list object even if it has no items. `helm template` returns nothing. */ -}}
+    Parallel
+  {{- else -}}
+    OrderedReady
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Fails for a name that the broker would reject. In the generated list, a name that ends in a dot is a prefix. */}}
 {{- define "anabranch.checkSetting" -}}
 {{- $key := last . -}}
@@ -83,7 +105,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{/* The pods' elastic.mode. It is empty if a variable takes it from a source that the chart cannot read. */}}
 {{- define "anabranch.elasticMode" -}}
-{{- $mode := dig "elastic.mode" "slices" .Values.settings | default "off" -}}
+{{- $mode := include "anabranch.settings" . | fromJson | dig "elastic.mode" "slices" | trimAll "\"" | default "off" -}}
 {{- range $name := list "KAFKA_CFG_ELASTIC_MODE" "KAFKA_ELASTIC_MODE" "ANABRANCH_ELASTIC_MODE" -}}
 {{- range $.Values.extraEnv -}}
 {{- if eq .name $name }}{{ $mode = get . "value" }}{{ end -}}
@@ -97,6 +119,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- include "anabranch.upstream.check" . -}}
 {{- $own := list "data" "listen" "advertise" "http" "admin.hosts" "admin.token.file" "upstream" "upstream.name" "upstream.shards" "upstream.config" "upstream.auth" "upstream.cache.bytes" "upstream.cache.disk.bytes" -}}
 {{- $isRelayed := eq .Values.upstream.auth "relay" -}}
+{{- $settings := include "anabranch.settings" . | fromJson -}}
 {{- $defaults := dict -}}
 data = "/var/lib/anabranch"
 {{- if .Values.upstream.bootstrap }}
@@ -124,7 +147,7 @@ authorizer.class.name = "StandardAuthorizer"
 {{- $_ := set $defaults "admin.metrics.open" .Values.metrics.serviceMonitor.enabled }}
 {{- end }}
 {{- range $key, $value := $defaults }}
-{{- if not (hasKey $.Values.settings $key) }}
+{{- if not (hasKey $settings $key) }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}
 {{- end }}
@@ -148,18 +171,11 @@ admin.hosts = {{ include "anabranch.hosts" . }}
 {{- if .Values.http.tokenSecret.name }}
 admin.token.file = "/etc/anabranch-token/{{ .Values.http.tokenSecret.key }}"
 {{- end }}
-{{- range $key, $value := .Values.settings }}
+{{- range $key, $json := $settings }}
 {{- if has $key $own }}
 {{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http, security, upstream)" $key) }}
 {{- end }}
 {{- include "anabranch.checkSetting" (list $ $key) }}
-{{- if and (eq $key "elastic.mode") (kindIs "bool" $value) }}
-{{- /* YAML reads a bare off as false, and on as true. */}}
-{{- if $value }}
-{{- fail "settings.elastic.mode: expected slices, queues or off" }}
-{{- end }}
-{{- $value = "off" }}
-{{- end }}
-{{ hasPrefix "upstream." $key | ternary (quote $key) $key }} = {{ toJson $value }}
+{{ hasPrefix "upstream." $key | ternary (quote $key) $key }} = {{ $json }}
 {{- end }}
 {{- end -}}

@@ -1,3 +1,6 @@
+{{- if and (hasKey .Values "enabled") (not (get .Values "enabled")) -}}
+{{- fail (printf "enabled=false needs `condition: %s.enabled` in a parent chart's dependency. To stop the pods, set replicas=0" .Chart.Name) -}}
+{{- end -}}
 {{- $hasClaim := and .Values.persistence.enabled (not .Values.persistence.existingClaim) (not .Values.upstream.bootstrap) -}}
 {{- $shards := until (int (default 1 .Values.upstream.shards)) -}}
 apiVersion: apps/v1
@@ -8,8 +11,7 @@ metadata:
 spec:
   serviceName: {{ include "anabranch.fullname" . }}-headless
   replicas: {{ int .Values.replicas }}
-  {{- if .Values.upstream.bootstrap }}
-  # Nodes do not depend on each other.
+  {{- if eq (include "anabranch.podManagementPolicy" .) "Parallel" }}
   podManagementPolicy: Parallel
   {{- end }}
   selector:

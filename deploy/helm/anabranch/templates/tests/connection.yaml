@@ -34,4 +34,12 @@ spec:
         - --bootstrap
         - {{ printf "%s:%v" (include "anabranch.fullname" .) .Values.kafka.port | quote }}
         {{- end }}
+      {{- /* The default is here, since `helm upgrade --reuse-values` does not read a newer values.yaml. */}}
+      {{- with get .Values "test" | default dict | dig "resources" dict }}
+      resources: {{- toYaml . | nindent 8 }}
+      {{- else }}
+      resources:
+        requests: {cpu: 100m, memory: 128Mi}
+        limits: {cpu: 100m, memory: 128Mi}
+      {{- end }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}

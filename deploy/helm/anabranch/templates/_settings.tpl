@@ -1,0 +1,33 @@
+{{/* Returns `settings` as a JSON object by dotted name. Each value is a string of JSON, so that a large integer stays exact. */}}
+{{- define "anabranch.settings" -}}
+{{- $flat := dict -}}
+{{- include "anabranch.flattenSettings" (dict "from" .Values.settings "prefix" "" "into" $flat) -}}
+{{- toJson $flat -}}
+{{- end -}}
+
+{{/* Adds the map `from` to the map `into`. Helm makes nested maps of `--set settings.elastic.mode=off`. */}}
+{{- define "anabranch.flattenSettings" -}}
+{{- range $key, $value := .from -}}
+  {{- $name := print $.prefix $key -}}
+  {{- if kindIs "map" $value -}}
+    {{- if not $value -}}
+      {{- fail (printf "settings.%s has no value: give it one, or remove it" $name) -}}
+    {{- end -}}
+    {{- include "anabranch.flattenSettings" (dict "from" $value "prefix" (print $name ".") "into" $.into) -}}
+  {{- else -}}
+    {{- if and (eq $name "elastic.mode") (kindIs "bool" $value) -}}
+      {{- /* YAML reads a bare off as false, and on as true. */ -}}
+      {{- if $value -}}
+        {{- fail "settings.elastic.mode: expected slices, queues or off" -}}
+      {{- end -}}
+      {{- $value = "off" -}}
+    {{- end -}}
+    {{- $json := toJson $value -}}
+    {{- $other := get $.into $name -}}
+    {{- if and $other (ne $other $json) -}}
+      {{- fail (printf "settings.%s is both %s and %s, by a nested and a dotted name. Remove one, or override the dotted name with --set 'settings.%s=VALUE'" $name $other $json (replace "." "\\." $name)) -}}
+    {{- end -}}
+    {{- $_ := set $.into $name $json -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
