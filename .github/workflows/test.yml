@@ -5,16 +5,20 @@ on:
     branches: ["**"]
   pull_request:
   workflow_call:
+  # Every Monday, only the dependencies: an advisory can appear without a commit.
+  schedule:
+    - cron: "17 5 * * 1"
 
 permissions:
   contents: read
 
 concurrency:
-  group: test-${{ github.ref }}
+  group: test-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   linux:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
@@ -30,15 +34,16 @@ jobs:
         with: { python-version: "3.12" }
       - run: sudo -E env "PATH=$PATH" .ci/run
 
-  licences:
+  dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v4
       - uses: EmbarkStudios/cargo-deny-action@v2
-        with: { command: check licenses, manifest-path: crates/anabranch/Cargo.toml }
+        with: { command: check advisories licenses sources, manifest-path: crates/anabranch/Cargo.toml }
 
   macos:
+    if: github.event_name != 'schedule'
     runs-on: macos-15
     timeout-minutes: 60
     steps:
