@@ -20,7 +20,7 @@ RUN target="$(uname -m)-unknown-linux-musl" \
 # Not an empty image: what drives containers of Kafka in tests needs a shell in them.
 FROM debian:trixie-slim
 LABEL org.opencontainers.image.title="Anabranch" \
-      org.opencontainers.image.description="A message broker that speaks the Kafka protocol" \
+      org.opencontainers.image.description="A Kafka-compatible broker that splits a partition's backlog among consumers, by key" \
       org.opencontainers.image.licenses="Apache-2.0"
 # The directories after the first are where other Kafka images keep data: a new volume mounted there inherits the owner.
 # Testcontainers edits the scripts in the last one.

@@ -13,12 +13,13 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch serve                                   a broker on this machine, in the foreground
-  anabranch topic create orders -p 3
-  tail -f app.log | anabranch produce orders
-  anabranch consume orders --from start -n 10
-  anabranch group describe billing
-  anabranch help start                              what to type first
+  anabranch demo                                                 watch a backlog being split
+  anabranch advise -b kafka1:9092                                which groups would gain?
+  anabranch serve --upstream kafka1:9092 --set elastic.mode=off  a node in front of your Kafka
+  anabranch group enable billing --strict                        let the node split this group
+  anabranch group explain billing                                what was split, and why
+  anabranch help upstream                                        these steps, and the way back
+  anabranch help start                                           a broker without Kafka
 
 Exit codes: 0 done, 1 failed, 2 wrong usage or settings, 3 not found, 4 no broker reached";
 
@@ -28,11 +29,11 @@ const STYLES: Styles = Styles::styled()
     .literal(AnsiColor::Cyan.on_default())
     .placeholder(Style::new());
 
-/// A message broker that speaks the Kafka protocol, and the tools to use it.
 #[derive(Debug, Parser)]
 #[command(
     name = "anabranch",
     version,
+    about,
     styles = STYLES,
     after_help = EXAMPLES,
     infer_subcommands = true,
@@ -61,7 +62,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the broker.
+    /// Run the broker: in front of a Kafka cluster, or on its own log.
     Serve(serve::Args),
     /// Write certificates, an administrator and settings for a broker with TLS, logins and ACLs.
     Init(init::Args),

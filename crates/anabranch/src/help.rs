@@ -1,5 +1,7 @@
 //! `anabranch help`: the help of a command, or a page about a task; and the same for shells and `man`.
 
+pub(crate) mod command_groups;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -106,7 +108,7 @@ fn page(word: &str) -> Option<&'static str> {
 }
 
 fn overview() -> String {
-    let mut text = Cli::command().render_help().to_string();
+    let mut text = command_groups::render(Cli::command()).to_string();
     text.push_str("\nTopics (`anabranch help TOPIC`):\n");
     for (name, about, _) in TOPICS {
         text.push_str(&format!("  {name:<8}  {about}\n"));

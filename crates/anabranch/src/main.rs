@@ -72,7 +72,7 @@ use crate::cli::{Cli, Command};
 use crate::failure::Outcome;
 
 fn main() -> ExitCode {
-    let parsed = Cli::command().try_get_matches();
+    let parsed = help::command_groups::parser(std::env::args_os()).try_get_matches();
     let (cli, matches) = match parsed.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
         Ok(parsed) => parsed,
         Err(error) => return usage::refuse(&error),

@@ -3,6 +3,7 @@
 use clap::{Command, CommandFactory};
 
 use crate::cli::Cli;
+use crate::help::command_groups;
 
 const INTRODUCTION: &str = include_str!("reference.txt");
 
@@ -35,7 +36,12 @@ fn section(page: &mut String, path: &str, command: &Command) {
             command
         }
     });
-    let help = shown.bin_name(path).term_width(100).render_help().to_string();
+    let mut shown = shown.bin_name(path).term_width(100);
+    let help = if path == "anabranch" {
+        command_groups::render(shown).to_string()
+    } else {
+        shown.render_help().to_string()
+    };
     let level = "#".repeat(1 + path.split(' ').count());
     page.push_str(&format!(
         "\n{level} {path}\n\n```text\n{}\n```\n",

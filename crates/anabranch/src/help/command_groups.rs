@@ -1,0 +1,118 @@
+//! The program's help with its commands in groups by task. clap has only one heading for all commands, so it
+//! renders them in our order, and the headings are put between its lines.
+
+use std::ffi::OsString;
+
+use clap::builder::StyledStr;
+use clap::{Command, CommandFactory};
+
+use crate::cli::Cli;
+
+/// Each heading, and the commands under it.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Split a backlog", &["demo", "advise", "serve", "group"]),
+    (
+        "Watch and diagnose",
+        &["top", "decisions", "health", "doctor", "bundle"],
+    ),
+    ("Work with records", &["topic", "produce", "consume", "txn"]),
+    (
+        "Configure and secure",
+        &["config", "cluster", "init", "user", "acl", "quota"],
+    ),
+    ("Maintain a data directory", &["backup", "verify", "accept-loss"]),
+    ("Get help", &["help", "man", "completions", "version"]),
+];
+
+/// Returns the parser for a command line, which begins with the program's name. `--help` and a line without
+/// arguments show the groups; `-h` shows the shorter, plain list.
+pub(crate) fn parser(mut line: impl ExactSizeIterator<Item = OsString>) -> Command {
+    if line.len() == 1 || line.any(|word| word == "--help") {
+        Cli::command().override_help(render(Cli::command()))
+    } else {
+        Cli::command()
+    }
+}
+
+/// Renders the help of the root command with the headings of [`GROUPS`].
+pub(crate) fn render(mut root: Command) -> StyledStr {
+    let names = GROUPS.iter().flat_map(|(_, names)| *names);
+    for (position, name) in names.enumerate() {
+        root = root.mut_subcommand(name, |command| command.display_order(position));
+    }
+    let help = root.render_help();
+    let style = root.get_styles().get_header();
+    let mut grouped = String::new();
+    for (plain, styled) in help.to_string().lines().zip(help.ansi().to_string().lines()) {
+        if let Some(heading) = heading_before(plain) {
+            grouped.truncate(grouped.trim_end().len());
+            grouped.push_str(&format!("\n\n{style}{heading}:{style:#}\n"));
+        }
+        if plain != "Commands:" {
+            grouped.push_str(styled);
+            grouped.push('\n');
+        }
+    }
+    grouped.into()
+}
+
+/// Returns a group's heading if the line lists the group's first command.
+fn heading_before(line: &str) -> Option<&'static str> {
+    let name = line.strip_prefix("  ")?.split(' ').next()?;
+    let (heading, _) = GROUPS.iter().find(|(_, names)| names.first() == Some(&name))?;
+    Some(heading)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_one_group() {
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            let groups = GROUPS.iter().filter(|(_, names)| names.contains(&name));
+            assert_eq!(groups.count(), usize::from(!command.is_hide_set()), "{name}");
+        }
+    }
+
+    #[test]
+    fn each_heading_has_its_commands_at_any_width() {
+        for width in [30, 60, 100] {
+            let help = render(Cli::command().term_width(width)).to_string();
+            for (heading, names) in GROUPS {
+                let (_, rest) = help.split_once(&format!("\n\n{heading}:\n")).unwrap();
+                let listed: Vec<&str> = rest
+                    .lines()
+                    .map_while(|line| line.strip_prefix("  ")?.split(' ').next())
+                    .filter(|name| !name.is_empty())
+                    .collect();
+                assert_eq!(listed, *names, "{help}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_help_begins_with_the_purpose_and_the_first_task() {
+        for line in [&["anabranch"][..], &["anabranch", "--help"]] {
+            let parsed = parser(line.iter().map(OsString::from)).try_get_matches_from(line);
+            let help = parsed.unwrap_err().to_string();
+            assert!(
+                help.starts_with("A Kafka-compatible broker that splits"),
+                "{help}"
+            );
+            assert!(help.contains("<COMMAND>\n\nSplit a backlog:\n  demo"), "{help}");
+        }
+    }
+
+    #[test]
+    fn the_examples_can_be_typed_and_lead_to_a_split() {
+        let examples = Cli::command().get_after_help().unwrap().to_string();
+        let mut commands = Vec::new();
+        for typed in examples.lines().filter_map(|line| line.split("  ").nth(1)) {
+            let matches = Cli::command().try_get_matches_from(typed.split(' ')).unwrap();
+            commands.push(matches.subcommand_name().unwrap().to_owned());
+        }
+        assert_eq!(commands[..4], ["demo", "advise", "serve", "group"]);
+    }
+}
