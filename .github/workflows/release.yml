@@ -1,4 +1,4 @@
-# A tag v1.2.3 makes a release: static binaries, Debian packages and a container image, for x86-64 and ARM.
+# A tag v1.2.3 makes a release: static binaries, Debian packages and a container image, for x86-64 and ARM, and the manual as a site.
 name: release
 on:
   push:
@@ -78,8 +78,22 @@ jobs:
           tags: ${{ env.IMAGE }}:${{ github.ref_name }}
           labels: org.opencontainers.image.source=${{ github.server_url }}/${{ github.repository }}
 
+  manual:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo install --locked mdbook --version 0.5.2
+      - run: cargo xtask docs --site target/manual
+      - run: tar -czf "anabranch-${GITHUB_REF_NAME#v}-manual.tar.gz" -C target manual
+      - uses: actions/upload-artifact@v4
+        with:
+          name: manual
+          path: anabranch-*-manual.tar.gz
+
   publish:
-    needs: [build, image]
+    needs: [build, image, manual]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -99,3 +113,23 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --title "$GITHUB_REF_NAME" --generate-notes out/*
+
+  # In the repository's settings, Pages needs the source "GitHub Actions", and the environment must allow the tags v*.
+  pages:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { name: manual }
+      - run: tar -xzf anabranch-*-manual.tar.gz
+      - uses: actions/upload-pages-artifact@v3
+        with: { path: manual }
+      - id: deploy
+        uses: actions/deploy-pages@v4

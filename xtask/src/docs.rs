@@ -2,7 +2,7 @@
 
 use crate::programs::{Build, COMMIT_VARIABLE};
 use crate::step::{command, finish, root, say};
-use crate::{include, links, released_links, unit};
+use crate::{include, links, released_links, site, unit};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
@@ -85,8 +85,21 @@ fn included(file: &str, text: &str) -> Result<String> {
 }
 
 /// Runs the generators of documents (tests that compare, or write when told to), then the checks.
+/// With `--site`, builds the manual as a site instead.
 pub(crate) fn run(args: &[String]) -> Result<String> {
-    if !args.iter().any(|arg| arg == "--check") {
+    let should_write = match args {
+        [] => true,
+        [flag] if flag == "--check" => false,
+        [flag, directory] if flag == "--site" && !directory.starts_with('-') => {
+            check_pages()?;
+            return site::build(Path::new(directory));
+        }
+        _ => bail!(
+            "expected --check, --site DIR or nothing, but got `{}`",
+            args.join(" ")
+        ),
+    };
+    if should_write {
         say("writing generated documents");
         for (file, text) in pages()? {
             let whole = included(&file, &text)?;

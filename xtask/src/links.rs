@@ -39,7 +39,7 @@ pub(crate) fn broken(pages: &[(String, String)], exists: impl Fn(&Path) -> bool)
 }
 
 /// A path that stands in a page, from the root of the repository.
-fn beside(page: &str, path: &str) -> PathBuf {
+pub(crate) fn beside(page: &str, path: &str) -> PathBuf {
     let mut whole = PathBuf::from(page);
     whole.pop();
     for part in Path::new(path).components() {
@@ -71,7 +71,7 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// Every target of a link that is not a web address, with the number of its line.
-fn targets(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(crate) fn targets(text: &str) -> impl Iterator<Item = (usize, &str)> {
     prose(text)
         .flat_map(|(number, line)| line.split("](").skip(1).map(move |part| (number, part)))
         .filter_map(|(number, part)| Some((number, part.split(')').next()?)))

@@ -17,6 +17,7 @@ mod readme;
 mod released_links;
 mod results;
 mod setup;
+mod site;
 mod step;
 mod suite;
 mod tasks;
@@ -50,7 +51,7 @@ usage: cargo xtask COMMAND [ARGS]
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)
-  docs     generated documents and links                    (--check fails instead of writing)
+  docs     generated documents and links                    (--check fails instead of writing; --site DIR builds the manual with mdBook)
 
 compat, guides, crash, faults, sim and console use the test build, with assertions; --release asks for the optimised one.
 ";
