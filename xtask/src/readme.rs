@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
+use std::time::Duration;
 
 use anabranch_testkit::{Launcher, Process, clean_command};
 use anyhow::{Context, Result, bail, ensure};
@@ -24,6 +25,9 @@ const RECORDING: &str = "docs/img/demo.svg";
 
 /// Pages with larger pictures are slow to open.
 const PICTURE_BYTES_MAX: u64 = 300 << 10;
+
+/// The demo takes about half a minute.
+const DEMO_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Programs whose lines are run.
 const RUN: [&str; 4] = ["anabranch", "printf", "echo", "kcat"];
@@ -107,14 +111,17 @@ fn goes_on(broker: &Broker, binary: &str) -> Result<()> {
 /// Runs the demo as the page's recording was made; the recording of this run says that nothing was lost.
 fn recorded(binary: &str) -> Result<()> {
     let out = root().join("target").join("demo.svg");
-    let status = Command::new(root().join("docs/img/record"))
-        .arg("--out")
-        .arg(&out)
-        .args([binary, "demo"])
-        .stdout(Stdio::null())
-        .status()
-        .context("cannot start docs/img/record; is Python installed?")?;
-    ensure!(status.success(), "recording `anabranch demo` ended with {status}");
+    let mut record = Command::new(root().join("docs/img/record"));
+    record.arg("--out").arg(&out).args([binary, "demo"]);
+    let mut demo = Process::spawn_logged("`anabranch demo`", &mut record, None)
+        .context("cannot start docs/img/record; is Python installed?")?
+        .timeout(DEMO_TIMEOUT);
+    let status = demo.wait_for_exit()?;
+    ensure!(
+        status.success(),
+        "recording `anabranch demo` ended with {status}:\n{}",
+        demo.output()?
+    );
     for file in [out, root().join(RECORDING)] {
         let picture = fs::read_to_string(&file)?;
         for part in ["$ anabranch demo", "0 lost, 0 delivered again", "key order"] {
@@ -174,26 +181,21 @@ impl Broker {
             .parent()
             .context("the binary lies in a folder")?;
         let path = std::env::var("PATH").unwrap_or_default();
-        let output = clean_command("bash")
-            .args([
-                "-euo",
-                "pipefail",
-                "-c",
-                &line.replace(ADDRESS, self.launcher.kafka()),
-            ])
-            .current_dir(root().join("target"))
-            .env("PATH", format!("{}:{path}", folder.display()))
-            .env("ANABRANCH_BOOTSTRAP", self.launcher.kafka())
-            .env("ANABRANCH_ADMIN", self.launcher.http_url())
-            .output()
-            .context("cannot start bash")?;
-        let printed = [output.stdout, output.stderr].concat();
-        let printed = String::from_utf8_lossy(&printed).into_owned();
-        ensure!(
-            output.status.success(),
-            "`{line}` ended with {}:\n{printed}",
-            output.status
-        );
+        let mut bash = clean_command("bash");
+        bash.args([
+            "-euo",
+            "pipefail",
+            "-c",
+            &line.replace(ADDRESS, self.launcher.kafka()),
+        ])
+        .current_dir(root().join("target"))
+        .env("PATH", format!("{}:{path}", folder.display()))
+        .env("ANABRANCH_BOOTSTRAP", self.launcher.kafka())
+        .env("ANABRANCH_ADMIN", self.launcher.http_url());
+        let mut shell = Process::spawn_logged(&format!("`{line}`"), &mut bash, None)?;
+        let status = shell.wait_for_exit()?;
+        let printed = shell.output()?;
+        ensure!(status.success(), "`{line}` ended with {status}:\n{printed}");
         Ok(printed)
     }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::port::Port;
-use crate::process::{Process, TIMEOUT};
+use crate::process::Process;
+use crate::wait::TIMEOUT;
 
 /// Part of the JSON line that a broker prints when it has recovered its data and serves clients.
 pub const READY: &str = r#""event":"started""#;
@@ -119,6 +120,7 @@ impl Launcher {
     ///
     /// # Errors
     /// Fails with the broker's output if it exits first or the timeout passes.
+    #[track_caller]
     pub fn start(&self) -> Result<Process> {
         let mut process = self.spawn()?;
         process.wait_for_line(READY)?;

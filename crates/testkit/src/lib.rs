@@ -2,7 +2,7 @@
 //!
 //! A [`Launcher`] holds what stays the same across restarts: the binary, the data directory, the ports and the
 //! settings. Each start returns a [`Process`], which is killed when it is dropped. Every wait has a timeout, and
-//! its error includes the broker's own output.
+//! its error includes the broker's own output. A [`Wait`] bounds and measures any other wait of a test.
 //!
 //! ```no_run
 //! use anabranch_testkit::Launcher;
@@ -22,8 +22,10 @@ mod launcher;
 mod log;
 mod port;
 mod process;
+mod wait;
 
 pub use launcher::{Launcher, READY, clean_command};
 pub use port::Port;
 pub use process::Process;
 pub use rustix::process::Signal;
+pub use wait::{SHORT_TIMEOUT, SLOW_WAITS_VARIABLE, TIMEOUT, Wait, observe};

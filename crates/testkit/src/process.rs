@@ -5,15 +5,13 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::log::Log;
-
-/// The default timeout of each wait. It is long because tests share the machine with compilers.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::wait::{TIMEOUT, Wait};
 
 /// The time between two checks of a wait. It is also the resolution of measured start and stop times.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -82,6 +80,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the process exits first or the timeout passes.
+    #[track_caller]
     pub fn wait_for_line(&mut self, text: &str) -> Result<String> {
         self.wait_for(&format!("print a line with `{text}`"), |process| {
             let output = process.output()?;
@@ -97,6 +96,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the process exits first or the timeout passes.
+    #[track_caller]
     pub fn wait_until_listening(&mut self, address: &str) -> Result<()> {
         self.wait_for(&format!("listen on {address}"), |_| {
             Ok(TcpStream::connect(address).ok().map(drop))
@@ -107,6 +107,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the timeout passes.
+    #[track_caller]
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
         self.wait_for("exit", |process| Ok(process.child.try_wait()?))
     }
@@ -126,6 +127,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the process had already exited or the timeout passes.
+    #[track_caller]
     pub fn stop(&mut self) -> Result<ExitStatus> {
         self.ensure_running()?;
         self.signal(Signal::TERM)?;
@@ -151,18 +153,21 @@ impl Process {
     }
 
     /// Calls `check` until it returns a value. `action` completes "did not ..." in errors.
+    #[track_caller]
     fn wait_for<T>(&mut self, action: &str, check: impl Fn(&mut Process) -> Result<Option<T>>) -> Result<T> {
-        let begin = Instant::now();
+        let wait = Wait::begin(format!("{} to {action}", self.name)).within(self.timeout);
         loop {
             // Both are read before the check, so that whatever the process did until then still counts.
-            let (exited, elapsed) = (self.child.try_wait()?, begin.elapsed());
+            let exited = self.child.try_wait()?;
+            let is_overdue = wait.remaining().is_zero();
             if let Some(value) = check(self)? {
                 return Ok(value);
             }
             if let Some(status) = exited {
                 return Err(self.error(&format!("exited ({status}) and did not {action}")));
             }
-            if elapsed > self.timeout {
+            if is_overdue {
+                wait.abandon();
                 return Err(self.error(&format!("did not {action} within {:?}", self.timeout)));
             }
             thread::sleep(POLL_INTERVAL);

@@ -5,6 +5,7 @@
 
 mod process;
 mod schedule;
+mod slow_waits;
 mod steps;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::results::{Pass, REUSE_VARIABLE, Results, Reuse};
 use crate::setup::{self, Host};
 use crate::step::{command, root, say, target};
 use process::Process;
+use slow_waits::SlowWaits;
 use steps::{Depth, STEPS, Step};
 
 /// The time between two looks at the running steps.
@@ -65,6 +67,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
         waiting: choice.steps,
         running: Vec::new(),
         table: Vec::new(),
+        slow_waits: SlowWaits::create(&target().join("test-logs"))?,
     };
     run.row("set-up", "passed", started, None);
     let result = run.all();
@@ -102,6 +105,7 @@ struct Run {
     running: Vec<(&'static Step, Process)>,
     /// The rows of the final table.
     table: Vec<String>,
+    slow_waits: SlowWaits,
 }
 
 impl Run {
@@ -152,6 +156,7 @@ impl Run {
             ])
             .args((self.depth == Depth::Full).then_some("--full"));
         child.env(REUSE_VARIABLE, self.reuse.name());
+        self.slow_waits.collect_from(&mut child);
         let process = Process::start(&mut child, &logs.join(format!("{}.log", step.name)))?;
         let log = process.log.strip_prefix(root()).unwrap_or(&process.log);
         say(&format!("==> {} (log: {})", step.name, log.display()));
@@ -208,7 +213,7 @@ impl Run {
             .push(format!("{name:<16}{result:<9}{start:>8}{wall:>8}{cpu:>8}"));
     }
 
-    /// Stops the steps that still run, and prints the table.
+    /// Stops the steps that still run, and prints the table and the slow waits.
     fn finish(mut self) {
         for (step, process) in std::mem::take(&mut self.running) {
             self.row(step.name, "stopped", process.started, None);
@@ -221,5 +226,6 @@ impl Run {
         self.waiting
             .iter()
             .for_each(|step| say(&format!("{:<16}not run", step.name)));
+        say(&format!("\n{}", self.slow_waits.summary()));
     }
 }
