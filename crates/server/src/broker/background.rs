@@ -61,10 +61,11 @@ pub(crate) fn until_drained(
 
 async fn deadlines(broker: Arc<Broker>) {
     loop {
-        let next = broker.on_time();
-        let at = next.map_or_else(|| Instant::now() + LONG, |next| broker.clock.instant(next));
+        let next_ms = broker
+            .on_time()
+            .unwrap_or_else(|| broker.clock.now().mono_ms + LONG.as_millis() as u64);
         tokio::select! {
-            () = tokio::time::sleep_until(at) => {}
+            () = broker.clock.sleep_until(next_ms) => {}
             () = broker.deadline_moved.notified() => {}
         }
     }
@@ -124,9 +125,10 @@ async fn plan_in_rounds(broker: Arc<Broker>) {
             }
         }
         let next = broker.next_plan();
-        let at = next.map_or_else(|| Instant::now() + LONG, |next| broker.clock.instant(next));
+        let now_ms = broker.clock.now().mono_ms;
+        let pause = next.map_or(LONG, |next| Duration::from_millis(next.saturating_sub(now_ms)));
         tokio::select! {
-            () = tokio::time::sleep_until(at.max(Instant::now() + PLAN_PAUSE)) => {}
+            () = broker.clock.sleep(pause.max(PLAN_PAUSE)) => {}
             () = broker.plan_wanted.notified() => {}
         }
     }

@@ -48,9 +48,10 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 /// Takes samples for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     loop {
-        let (admin, broker) = (admin.clone(), Arc::clone(&broker));
-        on_thread(move || admin.monitor().sample(&broker)).await;
-        tokio::time::sleep(Duration::from_millis(INTERVAL_MS)).await;
+        let admin = admin.clone();
+        let sampled = Arc::clone(&broker);
+        on_thread(move || admin.monitor().sample(&sampled)).await;
+        broker.clock.sleep(Duration::from_millis(INTERVAL_MS)).await;
     }
 }
 

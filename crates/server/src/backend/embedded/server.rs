@@ -286,6 +286,12 @@ impl Running {
             .with(|core| core.node().partitions().elastic_mode("", TopicId::default()))
     }
 
+    /// Advances the clock of sessions, the planner and the search for stalls, so that a test need not wait for them.
+    #[doc(hidden)]
+    pub fn advance_clock(&self, time: Duration) {
+        self.broker.clock.skipped.add(time);
+    }
+
     /// Where the data lies.
     pub fn data_dir(&self) -> &Path {
         &self.broker.data_dir

@@ -103,11 +103,15 @@ impl Brokers<'_> {
         }
     }
 
+    fn clock(&self) -> Clock {
+        Clock::with_skipped(Arc::clone(&self.node.skipped_time))
+    }
+
     fn options(&self) -> (Options, Sizes) {
         let options = Options {
             node_id: self.node.id,
             configs: self.sockets.config.broker.clone(),
-            started: Clock::new().now(),
+            started: self.clock().now(),
             ..Options::default()
         };
         let sizes = Sizes {
@@ -125,7 +129,9 @@ impl Brokers<'_> {
         state: &Arc<ShardState>,
         is_owner: bool,
     ) -> Result<Instance, String> {
-        let (config, clock, leased) = (&self.sockets.config, Clock::new(), Arc::clone(state));
+        let config = &self.sockets.config;
+        let clock = self.clock();
+        let leased = Arc::clone(state);
         let mut now = clock.now();
         now.mono_ms += state.session_grace_ms;
         let mut engine = replayed.finish_without_store(now, Arc::clone(&state.queue) as BrokerJournal);

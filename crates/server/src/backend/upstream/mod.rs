@@ -63,6 +63,7 @@ pub(crate) struct Context {
     /// The SASL login of the service account, if it has one.
     login: Option<Arc<anabranch_client::ServiceLogin>>,
     shared_logins: shared_logins::SharedLogins,
+    skipped_time: Arc<crate::support::clock::SkippedTime>,
     liveness: Arc<liveness::Liveness>,
     /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.
     unsent_bytes: Arc<Semaphore>,

@@ -154,6 +154,7 @@ impl Node {
             has_identity,
             login,
             shared_logins: Default::default(),
+            skipped_time: Arc::default(),
             liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
             unsent_bytes: Arc::new(Semaphore::new(config.limits.request_budget_bytes)),
             id: node.id,
@@ -249,6 +250,12 @@ impl Node {
         all.filter(|(_, owned)| *owned.borrow())
             .map(|(index, _)| index)
             .collect()
+    }
+
+    /// Advances the clock of sessions, the planner and the search for stalls, so that a test need not wait for them.
+    #[doc(hidden)]
+    pub fn advance_clock(&self, time: Duration) {
+        self.context.skipped_time.add(time);
     }
 
     /// Reads the TLS files of the listeners again now.
