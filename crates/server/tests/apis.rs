@@ -13,7 +13,10 @@ use anabranch_wire::prim::Request;
 use common::*;
 
 /// Calls an API in all its versions with a request that is default but for what makes it acceptable.
-async fn all_versions<R: Request>(client: &mut Client, request: &R) -> Vec<R::Response> {
+async fn all_versions<R: Request<Response: std::fmt::Debug>>(
+    client: &mut Client,
+    request: &R,
+) -> Vec<R::Response> {
     let mut responses = Vec::new();
     for version in R::KEY.api().served.clone().expect("a served API") {
         responses.push(client.call(version, request).await);

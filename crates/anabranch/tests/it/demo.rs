@@ -1,10 +1,10 @@
 //! The demo from outside: what it checks, that it can be stopped, and that nothing is left behind.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anabranch_testkit::{SHORT_TIMEOUT, Wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -200,15 +200,15 @@ fn it_can_be_interrupted() {
     let temporary = TempDir::new().unwrap();
     let mut child = Process::start(
         program()
-            .args(["demo", "--records", "1000000", "--members", "2"])
+            .args(["demo", "--records", "100000", "--members", "2"])
             .env("TMPDIR", temporary.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped()),
     );
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut lines = child.lines();
     assert!(lines.any(|line| line.unwrap().contains("member-1 reads orders-0")));
     std::thread::sleep(Duration::from_millis(300));
-    let begin = Instant::now();
+    let wait = Wait::begin("the interrupted demo to end").within(SHORT_TIMEOUT);
     child.signal("-INT");
     let rest: Vec<String> = lines.map(Result::unwrap).collect();
     let (status, err) = child.end();
@@ -227,7 +227,7 @@ fn it_can_be_interrupted() {
         !rest.iter().any(is_fault),
         "what may still come is not lost: {rest:?}"
     );
-    assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
+    wait.check();
     assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
 

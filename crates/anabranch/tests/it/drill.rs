@@ -1,15 +1,15 @@
 //! `group drill` and `group enable --connector` on the broker's own log. `compat` has the unsafe
 //! applications.
 
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, sleep};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_peer::{Member, Told};
+use anabranch_testkit::{Wait, observe};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord};
 use serde_json::{Value, json};
@@ -103,11 +103,11 @@ impl Staging {
     /// Waits until the group reads log offsets under its own settings. It must have had each record once, in
     /// key order.
     fn assert_as_before(&self) {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        while self.processed.lock().unwrap().last().unwrap().slice().is_some() {
-            assert!(Instant::now() < deadline, "the group stays split");
-            sleep(Duration::from_millis(100));
-        }
+        Wait::begin("the group to read log offsets again").until(|| {
+            let last = *self.processed.lock().unwrap().last().unwrap();
+            observe(move || format!("a member processed {last:?}"));
+            last.slice().is_none()
+        });
         let settings = run(&self.broker, "group config billing --format json")
             .expect(0)
             .json();
@@ -159,7 +159,7 @@ fn a_drill_that_is_interrupted_or_killed_leaves_the_group_as_it_was() {
             .args(DRILL.split(' '))
             .args(["-b", &staging.broker.address]);
         let mut drill = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-        let mut lines = BufReader::new(drill.stdout.take().unwrap()).lines();
+        let mut lines = drill.lines();
         assert!(
             lines
                 .next()
@@ -187,7 +187,7 @@ fn a_change_of_the_groups_settings_ends_its_drill() {
         .args(DRILL.split(' '))
         .args(["-b", &staging.broker.address]);
     let mut drill = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let mut lines = BufReader::new(drill.stdout.take().unwrap()).lines();
+    let mut lines = drill.lines();
     lines.next();
     run(&staging.broker, "group config billing elastic.mode=off").expect(0);
     let (status, said) = drill.end();

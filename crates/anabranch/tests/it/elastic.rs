@@ -442,7 +442,7 @@ fn slices_stand_behind_the_columns_of_kafka() {
             .args(["consume", &topic, "-g", &name, "-b", &broker.address])
             .stdout(Stdio::piped()),
     );
-    let mut lines = BufReader::new(member.stdout.take().unwrap()).lines();
+    let mut lines = member.lines();
     assert_eq!(lines.next().unwrap().unwrap(), "one");
     let described = broker
         .run(&["group", "describe", &name, "--format", "json"])

@@ -1,6 +1,5 @@
 //! Groups: what `consume --group` commits, and what `group` shows and changes.
 
-use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use crate::support::{Broker, Process, program};
@@ -191,7 +190,7 @@ fn a_member_is_shown_protects_its_offsets_and_leaves_on_interrupt() {
             .args(["consume", &topic, "-g", &group, "-b", &broker.address])
             .stdout(Stdio::piped()),
     );
-    let mut lines = BufReader::new(member.stdout.take().unwrap()).lines();
+    let mut lines = member.lines();
     let read: Vec<String> = lines.by_ref().take(20).map(Result::unwrap).collect();
     assert_eq!(read.len(), 20);
 
@@ -222,7 +221,7 @@ fn a_member_is_shown_protects_its_offsets_and_leaves_on_interrupt() {
 
     offsets_are_protected(&broker, &topic, &group);
     member.signal("-INT");
-    assert_eq!(member.wait().unwrap().code(), Some(0));
+    assert_eq!(member.end().0.code(), Some(0));
     assert_eq!(lags(&broker, &group), [(10, 0), (10, 0)]);
     let state = broker
         .run(&["group", "describe", &group, "--format", "json"])

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anabranch_testkit::{Wait, observe};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{Process, Run, finish, program, serve};
-
-/// Longest wait for what has to come.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A broker, and the folder of what consumers print.
 struct Stage {
@@ -47,20 +45,20 @@ impl Stage {
 
     /// Waits until so many queues are written and read.
     fn wait_for(&self, write: u64, read: u64) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::begin(format!("{write} written and {read} read queues"));
         loop {
             let queues = self.queues();
             if (queues["write"].as_u64(), queues["read"].as_u64()) == (Some(write), Some(read)) {
                 return queues;
             }
-            assert!(Instant::now() < deadline, "{queues:#}");
+            wait.check();
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
     /// Waits until each of so many members of a group has one partition.
     fn wait_until_each_has_one(&self, group: &str, members: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::begin(format!("{members} members with one partition each"));
         loop {
             let shown = self
                 .run(&["group", "describe", group, "--format", "json"], "")
@@ -73,7 +71,7 @@ impl Stage {
             if shares == vec![1; members] {
                 return;
             }
-            assert!(Instant::now() < deadline, "{shown:#}");
+            wait.check();
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -98,7 +96,7 @@ impl Stage {
     }
 
     fn wait_until_all_printed(&self, names: &[&str], count: usize) -> BTreeMap<String, BTreeSet<u32>> {
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::begin(format!("{count} printed values"));
         loop {
             let mut values: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
             for (partition, value) in names.iter().flat_map(|name| self.printed(name)) {
@@ -107,11 +105,8 @@ impl Stage {
             if values.len() == count {
                 return values;
             }
-            assert!(
-                Instant::now() < deadline,
-                "{} of {count} values were printed",
-                values.len()
-            );
+            observe(move || format!("{} values", values.len()));
+            wait.check();
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -247,11 +242,7 @@ fn an_operator_wishes_and_forces_and_a_restart_forgets_neither() {
     stage
         .run(&["topic", "queues", "orders", "--wish", "2"], "")
         .expect(0);
-    let deadline = Instant::now() + PATIENCE;
-    while stage.queues()["phase"] != "postponed" {
-        assert!(Instant::now() < deadline, "{:#}", stage.queues());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    Wait::begin("the change to be postponed").until(|| stage.queues()["phase"] == "postponed");
     drop(stage);
 
     let stage = Stage::start(data.path());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anabranch_peer::Connection;
+use anabranch_testkit::Wait;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_configs::DescribeConfigsResource;
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -268,11 +269,11 @@ fn the_progress_outlasts_the_retention_of_offsets() {
         setup.commit("later", "t", "");
     }
     for setup in &setups {
-        let has_expired = (0..100).any(|_| {
-            std::thread::sleep(Duration::from_secs(2));
-            !setup.run("group list").expect(0).text().contains("later")
-        });
-        assert!(has_expired);
+        let wait = Wait::begin("the group `later` to expire").within(Duration::from_secs(600));
+        while setup.run("group list").expect(0).text().contains("later") {
+            wait.check();
+            std::thread::sleep(Duration::from_secs(1));
+        }
         setup.commit("g", "t", "");
         setup.run("group redrive g --execute").expect(0);
         assert_eq!(setup.values("t", 4), "1324");

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
+use anabranch_testkit::{TIMEOUT, Wait};
 use tempfile::TempDir;
 
 use crate::support::{Process, Run, finish, program, run, serve};
@@ -21,10 +21,13 @@ fn a_service_manager_is_told_when_clients_are_served_and_when_that_ends() {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
-    manager.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    manager.set_read_timeout(Some(TIMEOUT)).unwrap();
     let heard = || {
         let mut bytes = [0; 4096];
-        let size = manager.recv(&mut bytes).unwrap();
+        let _wait = Wait::begin("a notification");
+        let size = manager
+            .recv(&mut bytes)
+            .expect("the broker notifies its service manager");
         String::from_utf8(bytes[..size].to_vec()).unwrap()
     };
     let mut command = program();
@@ -80,8 +83,18 @@ fn health_is_an_exit_code() {
 fn a_container_without_an_http_listener_asks_nobody_for_its_health() {
     let folder = TempDir::new().unwrap();
     let calls = folder.path().join("calls");
-    // In the place of the program: it notes what it is asked to do, and serves for a moment.
-    let text = format!("#!/bin/sh\necho \"$1\" >> {}\nsleep 0.5\n", calls.display());
+    // In the place of the program: it notes what it is asked to do, and serves for a moment. With an HTTP listener it
+    // serves until it was asked for its health, or for two minutes.
+    let text = format!(
+        r#"#!/bin/sh
+echo "$1" >> {calls}
+for _ in $(seq 240); do
+  sleep 0.5
+  if [ "$ANABRANCH_HTTP" = none ] || grep -q health {calls}; then break; fi
+done
+"#,
+        calls = calls.display()
+    );
     executable(&folder.path().join("anabranch"), &text);
     let path = std::env::var("PATH").unwrap_or_default();
     let started = |http: &str| {

@@ -1,6 +1,6 @@
 //! The client commands against a broker with TLS, logins and ACLs.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -212,7 +212,7 @@ fn a_consumer_outlives_its_session() {
     };
     let (mut producer, mut consumer) = (start("produce t"), start("consume t -n 2"));
     let mut input = producer.stdin.take().unwrap();
-    let mut output = BufReader::new(consumer.stdout.take().unwrap()).lines();
+    let mut output = consumer.lines();
     writeln!(input, "early").unwrap();
     assert_eq!(output.next().unwrap().unwrap(), "early");
     std::thread::sleep(std::time::Duration::from_millis(2_500));

@@ -3,10 +3,9 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use crate::support::{Process, finish, launcher, program, run, run_with, serve};
-use anabranch_testkit::Signal;
+use anabranch_testkit::{SHORT_TIMEOUT, Signal, Wait};
 use tempfile::TempDir;
 
 #[test]
@@ -16,10 +15,11 @@ fn it_says_where_everything_is_and_ends_in_good_order() {
     let mut command = program();
     command
         .args(["serve", "--format", "json", "--durability", "relaxed"])
+        .args(["--set", "shutdown.timeout.ms=1min"])
         .args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data"])
         .arg(data.path());
     let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::null()));
-    let line = BufReader::new(child.stdout.take().unwrap()).lines().next();
+    let line = child.lines().next();
     let started: serde_json::Value = serde_json::from_str(&line.unwrap().unwrap()).unwrap();
     assert_eq!(started["event"], "started");
     assert_eq!(started["durability"], "relaxed");
@@ -41,10 +41,10 @@ fn it_says_where_everything_is_and_ends_in_good_order() {
     http.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 
-    let begin = Instant::now();
+    let wait = Wait::begin("the broker to exit before its shutdown timeout").within(SHORT_TIMEOUT);
     child.signal("-TERM");
-    assert_eq!(child.wait().unwrap().code(), Some(0));
-    assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
+    assert_eq!(child.end().0.code(), Some(0));
+    wait.check();
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn the_lines_at_the_start_are_for_people() {
             .stdout(Stdio::piped())
             .stderr(Stdio::null()),
     );
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut lines = child.lines();
     let mut text = String::new();
     while !text.contains("Ctrl-C") {
         let line = lines.next().expect("a line about how to stop").unwrap();
@@ -83,7 +83,7 @@ fn the_lines_at_the_start_are_for_people() {
     }
     assert!(!text.contains("http"), "{text}");
     child.signal("-INT");
-    assert_eq!(child.wait().unwrap().code(), Some(0));
+    assert_eq!(child.end().0.code(), Some(0));
 }
 
 #[test]
@@ -192,9 +192,9 @@ fn a_second_signal_ends_it_at_once() {
     child.signal(Signal::TERM).unwrap();
     child.wait_for_line("shutting down").unwrap();
     child.signal(Signal::TERM).unwrap();
-    let begin = Instant::now();
-    assert_eq!(child.wait().unwrap().code(), Some(128 + 15));
-    assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
+    let wait = Wait::begin("the broker to exit before its shutdown timeout").within(SHORT_TIMEOUT);
+    assert_eq!(child.wait_for_exit().unwrap().code(), Some(128 + 15));
+    wait.check();
 }
 
 /// What was acknowledged is there again, byte for byte, after the process was killed.
@@ -274,7 +274,7 @@ fn the_variables_of_client_commands_do_not_concern_a_broker() {
         .env("ANABRANCH_ADMIN", "http://127.0.0.1:1")
         .env("ANABRANCH_BOOTSTRAP", "127.0.0.1:1");
     let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut lines = child.lines();
     let first = lines.next().map(Result::unwrap);
     child.signal("-TERM");
     let (status, err) = child.end();

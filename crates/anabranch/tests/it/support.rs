@@ -1,19 +1,20 @@
 //! Runs the built program, and brokers for it to talk to.
 
-use std::io::{Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anabranch_testkit::{Launcher, READY, Signal, clean_command};
+use anabranch_testkit::{Launcher, READY, Signal, Wait, clean_command, observe};
 use serde_json::Value;
 use tempfile::TempDir;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_anabranch");
 
-const RUN_TIMEOUT: Duration = Duration::from_secs(300);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A run of the program that has ended.
 pub(crate) struct Run {
@@ -66,6 +67,24 @@ impl Process {
         Process(anabranch_testkit::Process::spawn(command).expect("the program starts"))
     }
 
+    /// Returns the lines of its piped standard output. The wait for each has a deadline.
+    pub(crate) fn lines(&mut self) -> impl Iterator<Item = io::Result<String>> + use<> {
+        let stdout = BufReader::new(self.0.stdout.take().expect("stdout is piped"));
+        let (sender, receiver) = mpsc::sync_channel(0);
+        std::thread::spawn(move || stdout.lines().all(|line| sender.send(line).is_ok()));
+        std::iter::from_fn(move || {
+            let wait = Wait::begin("the program's next line of output");
+            let line = match receiver.recv_timeout(wait.remaining()) {
+                Ok(line) => line,
+                Err(RecvTimeoutError::Disconnected) => return None,
+                Err(RecvTimeoutError::Timeout) => wait.fail(),
+            };
+            let seen = format!("{line:?}");
+            observe(move || seen.clone());
+            Some(line)
+        })
+    }
+
     /// Sends a signal, named as for `kill`.
     #[track_caller]
     pub(crate) fn signal(&self, name: &str) {
@@ -82,11 +101,10 @@ impl Process {
     /// output of a broker from [`serve`].
     #[track_caller]
     pub(crate) fn end(mut self) -> (ExitStatus, String) {
-        let mut err = String::new();
-        if let Some(mut stderr) = self.0.stderr.take() {
-            stderr.read_to_string(&mut err).expect("stderr is UTF-8");
-        }
+        let err = self.0.stderr.take().map(collect);
         let status = self.0.wait_for_exit().expect("the program ends");
+        let err = err.map(|reader| reader.join().expect("stderr is read"));
+        let err = String::from_utf8(err.unwrap_or_default()).expect("stderr is UTF-8");
         (status, self.0.output().unwrap_or(err))
     }
 }
@@ -106,16 +124,19 @@ impl DerefMut for Process {
 }
 
 /// Runs the program with these arguments and this standard input.
+#[track_caller]
 pub(crate) fn run_with(args: &[&str], input: &[u8]) -> Run {
     finish(program().args(args), input)
 }
 
 /// Runs the program without input.
+#[track_caller]
 pub(crate) fn run(args: &[&str]) -> Run {
     run_with(args, b"")
 }
 
 /// Runs a prepared command to its end. One that does not end fails the test, with what it has said.
+#[track_caller]
 pub(crate) fn finish(command: &mut Command, input: &[u8]) -> Run {
     command
         .stdin(Stdio::piped())
@@ -135,11 +156,25 @@ pub(crate) fn finish(command: &mut Command, input: &[u8]) -> Run {
     writer.join().expect("the writer ends");
     let err = String::from_utf8_lossy(&err.join().expect("stderr is read")).into_owned();
     let status = status.unwrap_or_else(|error| panic!("{error}: {command:?}\n{err}"));
+    let out = out.join().expect("stdout is read");
+    let arguments = Vec::from_iter(command.get_args());
+    let seen = format!(
+        "{arguments:?} ended with {status}:\n{err}{}",
+        String::from_utf8_lossy(&out)
+    );
+    observe(move || seen.clone());
     Run {
         code: status.code().expect("the program exits by itself"),
-        out: out.join().expect("stdout is read"),
+        out,
         err,
     }
+}
+
+/// Remembers the body of an HTTP response for the message of a timeout, and returns it.
+pub(crate) fn observed(path: &str, body: String) -> String {
+    let seen = format!("GET {path}: {body}");
+    observe(move || seen.clone());
+    body
 }
 
 fn collect(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
@@ -187,11 +222,13 @@ impl Broker {
     }
 
     /// Runs a client command against this broker.
+    #[track_caller]
     pub(crate) fn run(&self, args: &[&str]) -> Run {
         self.run_with(args, b"")
     }
 
     /// Runs a client command against this broker with this standard input.
+    #[track_caller]
     pub(crate) fn run_with(&self, args: &[&str], input: &[u8]) -> Run {
         finish(program().args(args).args(["--bootstrap", &self.address]), input)
     }

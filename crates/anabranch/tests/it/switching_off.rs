@@ -4,15 +4,16 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_peer::{Member, Told};
 use anabranch_server::admin::checklist::ITEMS;
+use anabranch_testkit::Wait;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Process, Run, finish, program, serve};
+use crate::support::{Process, Run, finish, observed, program, serve};
 
 /// A broker. Dropping it kills it.
 struct Server {
@@ -57,15 +58,17 @@ impl Server {
     fn get(&self, path: &str) -> String {
         let agent = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
         let mut response = agent.get(format!("{}{path}", self.http)).call().unwrap();
-        response.body_mut().read_to_string().unwrap()
+        observed(path, response.body_mut().read_to_string().unwrap())
     }
 }
 
 /// Lets members read and commit slowly until a condition holds.
+#[track_caller]
 pub(crate) fn work_until(members: &mut [Member], what: &str, is_reached: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    // A node can take over ten seconds to take a group and split it.
+    let wait = Wait::begin(what).within(Duration::from_secs(300));
     while !is_reached() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        wait.check();
         for member in &mut *members {
             let must_revoke = member.beat().unwrap() == Told::GiveUp;
             let read = member.read(200, Duration::from_millis(10), |offset, _| Some(offset));
@@ -332,9 +335,8 @@ fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of
         .expect(0);
     server.run("group enable billing").expect(0);
     let join = |ids: [&str; 2]| ids.map(|id| join_billing(&server, id));
-    let deadline = Instant::now() + Duration::from_secs(120);
-    let poll = |member: &mut Member| {
-        assert!(Instant::now() < deadline, "timed out");
+    let poll = |member: &mut Member, wait: &Wait| {
+        wait.check();
         if member.beat().unwrap() == Told::GiveUp {
             member.give_up();
         }
@@ -344,11 +346,13 @@ fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of
             .unwrap()
     };
     let mut members = join(["one", "two"]);
+    let wait = Wait::begin("the split");
     while !server.get("/api/v1/groups/billing").contains("\"divided\"") {
         for member in &mut members {
-            poll(member);
+            poll(member, &wait);
         }
     }
+    drop(wait);
     for member in members {
         member.leave().unwrap();
     }
@@ -366,9 +370,10 @@ fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of
     };
     work_until(&mut [], "the compaction", || stored() == KEYS as usize);
     let (mut members, mut read) = (join(["three", "four"]), Vec::new());
+    let wait = Wait::begin("the latest record of each key");
     while read.len() < KEYS as usize {
         for member in &mut members {
-            for offset in poll(member) {
+            for offset in poll(member, &wait) {
                 member.done(offset);
                 read.push(SliceOffset::from_wire(offset).unwrap().offset());
             }

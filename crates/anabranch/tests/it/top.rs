@@ -4,16 +4,13 @@ use std::io::{Read, Write};
 use std::num::NonZero;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
+use anabranch_testkit::{Wait, observe};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{Process, program, run, run_with, serve};
-
-/// Far above what anything here takes.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A broker with a topic and a group: `billing` has read 30 of 40 records of `orders`, and has a member.
 struct World {
@@ -52,14 +49,8 @@ impl World {
             _data: data,
             http,
         };
-        let deadline = Instant::now() + PATIENCE;
-        while !world.json()["detail"]["members"][0]["client_id"].is_string() {
-            assert!(
-                Instant::now() < deadline,
-                "the member has joined: {}",
-                world.json()
-            );
-        }
+        Wait::begin("the member to join")
+            .until(|| world.json()["detail"]["members"][0]["client_id"].is_string());
         world
     }
 
@@ -112,11 +103,12 @@ impl Terminal {
 
     #[track_caller]
     fn until(&self, what: &str, holds: impl Fn(&str) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !holds(&self.text()) {
-            assert!(Instant::now() < deadline, "{what}:\n{}", self.text());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        Wait::begin(format!("the screen ({what})")).until(|| {
+            let text = self.text();
+            let is_shown = holds(&text);
+            observe(move || text.clone());
+            is_shown
+        });
     }
 
     fn press(&mut self, keys: &str) {
@@ -134,13 +126,10 @@ impl Terminal {
 
     /// The exit code, once it has ended; the screen is as before then.
     fn end(mut self) -> u32 {
+        Wait::begin("`top` to exit").until(|| self.child.try_wait().unwrap().is_some());
         let code = self.child.wait().unwrap().exit_code();
         let is_left = || !self.screen.lock().unwrap().screen().alternate_screen();
-        let deadline = Instant::now() + PATIENCE;
-        while !is_left() && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        assert!(is_left(), "the terminal is put in order");
+        self.until("the alternate screen is left", |_| is_left());
         code
     }
 }

@@ -2,7 +2,8 @@
 
 use std::io::Write;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+
+use anabranch_testkit::Wait;
 
 use crate::support::{Broker, Process, program};
 
@@ -46,10 +47,7 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     let mut producer = Process::start(command.stdin(Stdio::piped()).stderr(Stdio::piped()));
     let mut input = producer.stdin.take().unwrap();
     input.write_all(b"a\n").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while read(&broker, &topic, "read_uncommitted").is_empty() {
-        assert!(Instant::now() < deadline, "the record does not arrive");
-    }
+    Wait::begin("the record to arrive").until(|| !read(&broker, &topic, "read_uncommitted").is_empty());
     assert_eq!(read(&broker, &topic, "read_committed"), "");
     let listed = broker.run(&["txn", "list"]).expect(0).text();
     assert!(

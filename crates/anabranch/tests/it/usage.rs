@@ -1,7 +1,8 @@
 //! What a person sees who types something wrong, or asks how it is meant.
 
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+
+use anabranch_testkit::{SHORT_TIMEOUT, Wait};
 
 use crate::support::{finish, program, run};
 
@@ -249,12 +250,9 @@ fn who_answers_in_the_place_of_a_broker_is_named() {
             &["consume", "t"],
         ] {
             let args = [args, &["-b", &address, "--timeout", "60s"]].concat();
-            let begin = Instant::now();
+            let wait = Wait::begin(format!("{args:?} to fail before its timeout")).within(SHORT_TIMEOUT);
             let failed = run(&args).expect(4);
-            assert!(
-                begin.elapsed() < Duration::from_secs(20),
-                "{args:?} waited for what it knew"
-            );
+            wait.check();
             let expected = format!("error: cannot use {address}: {who}");
             assert!(failed.err.contains(&expected), "{args:?}: {}", failed.err);
             assert!(failed.err.contains("\nhint: "), "{}", failed.err);

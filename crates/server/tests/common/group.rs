@@ -27,7 +27,7 @@ fn subscription_to(topics: &[&str]) -> Bytes {
 pub fn join(group: &str, member: &str, protocol: &str, metadata: Bytes) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: group.to_owned(),
-        session_timeout_ms: 10_000,
+        session_timeout_ms: 60_000,
         rebalance_timeout_ms: 60_000,
         member_id: member.to_owned(),
         protocol_type: "consumer".to_owned(),

@@ -7,8 +7,10 @@
 
 pub mod group;
 pub mod request;
+mod wait;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use std::time::Duration;
 
 use anabranch_server::{Config, Running, Server};
 use anabranch_store::{Disk, RealDisk};
+use anabranch_testkit::{SHORT_TIMEOUT, Wait};
 use anabranch_wire::batch::{BatchBuilder, Compression, DecompressLimits};
 use anabranch_wire::frame::{decode_response, encode_request};
 use anabranch_wire::msg::*;
@@ -25,25 +28,13 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Upper bound for anything that must happen; far above what it takes.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub use wait::*;
 
-/// Waits for what must happen.
-pub async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what)
-        .await
-        .expect("it happens in time")
-}
+/// The wait of a Fetch that something else must end. It outlasts every deadline of a test.
+pub const ENDLESS_MS: i32 = 600_000;
 
-/// Waits until it is so.
-pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
-    soon(async {
-        while !is_so().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
-}
+/// A test that lets a Fetch wait so long expects an earlier response, so the Fetch is measured as a wait.
+const LONG_POLL_MS: i32 = 5_000;
 
 /// A server that runs in a folder of its own.
 pub struct TestServer {
@@ -77,6 +68,35 @@ impl Endpoint for anabranch_server::upstream::Node {
 impl<T: Endpoint> Endpoint for &T {
     fn endpoint(&self) -> SocketAddr {
         T::endpoint(self)
+    }
+}
+
+/// A broker or a node whose timers a test can make fire early.
+pub trait TestClock {
+    fn advance_clock(&self, time: Duration);
+
+    /// Skips the five seconds until the broker's next sample of its groups.
+    fn skip_to_next_sample(&self) {
+        self.advance_clock(Duration::from_secs(5));
+    }
+
+    /// Lets half a second pass for the broker, and gives its tasks a moment to act on that. In a loop, members
+    /// must heartbeat between ticks.
+    async fn tick(&self) {
+        self.advance_clock(Duration::from_millis(500));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+impl TestClock for TestServer {
+    fn advance_clock(&self, time: Duration) {
+        self.running.advance_clock(time);
+    }
+}
+
+impl TestClock for anabranch_server::upstream::Node {
+    fn advance_clock(&self, time: Duration) {
+        Self::advance_clock(self, time);
     }
 }
 
@@ -180,18 +200,26 @@ pub async fn http_post(address: SocketAddr, path: &str, body: &str) -> String {
 
 /// The answer to a request with a Host and further header lines (each with its line end) of the test's own.
 pub async fn http_with(address: SocketAddr, line: &str, head: &str, body: &str) -> String {
-    let mut stream = soon(TcpStream::connect(address)).await.unwrap();
+    let mut stream = open_socket(address).await;
     let size = body.len();
     let head = format!("Connection: close\r\nContent-Type: application/json\r\n{head}");
     let request = format!("{line} HTTP/1.1\r\n{head}Content-Length: {size}\r\n\r\n{body}");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    soon(stream.read_to_string(&mut answer)).await.unwrap();
+    let wait = Wait::begin(format!("the response to {line}"));
+    bounded(wait, stream.read_to_string(&mut answer)).await.unwrap();
+    let seen = format!("{line}: {answer}");
+    observe(move || seen.clone());
     answer
 }
 
 async fn http(address: SocketAddr, line: &str, body: &str) -> String {
     http_with(address, line, &format!("Host: {address}\r\n"), body).await
+}
+
+async fn open_socket(address: SocketAddr) -> TcpStream {
+    let wait = Wait::begin(format!("a connection to {address}"));
+    bounded(wait, TcpStream::connect(address)).await.unwrap()
 }
 
 /// A client without manners.
@@ -204,7 +232,7 @@ pub struct Client {
 
 impl Client {
     pub async fn connect(address: SocketAddr) -> Self {
-        let stream = soon(TcpStream::connect(address)).await.unwrap();
+        let stream = open_socket(address).await;
         stream.set_nodelay(true).unwrap();
         Self {
             stream,
@@ -214,7 +242,7 @@ impl Client {
     }
 
     /// Sends a request and reads its answer.
-    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub async fn call<R: Request<Response: Debug>>(&mut self, version: i16, request: &R) -> R::Response {
         let id = self.send(version, request).await;
         self.receive::<R>(id, version).await
     }
@@ -229,20 +257,30 @@ impl Client {
     }
 
     pub async fn write(&mut self, bytes: &[u8]) {
-        soon(self.stream.write_all(bytes)).await.unwrap();
+        let wait = Wait::begin("the server to read a request");
+        bounded(wait, self.stream.write_all(bytes)).await.unwrap();
     }
 
     /// Reads the answer to the request of that id, which must be the next.
-    pub async fn receive<R: Request>(&mut self, id: i32, version: i16) -> R::Response {
-        let frame = self.frame().await.expect("an answer, not the end");
-        let (got, response) = decode_response::<R::Response>(frame, version).unwrap();
+    pub async fn receive<R: Request<Response: Debug>>(&mut self, id: i32, version: i16) -> R::Response {
+        let wait = Wait::begin(format!("the response to {}", R::NAME));
+        let frame = self.frame_within(wait).await.expect("an answer, not the end");
+        let (got, response) = decode_response::<R::Response>(frame.clone(), version).unwrap();
+        let describe =
+            |frame, version| format!("{:?}", decode_response::<R::Response>(frame, version).unwrap().1);
+        observe_frame(frame, version, describe);
         assert_eq!(got, id, "answers come in the order of requests");
         response
     }
 
     /// The next frame, or `None` at the end of the connection.
     pub async fn frame(&mut self) -> Option<Bytes> {
-        soon(async {
+        self.frame_within(Wait::begin("a response or the end of the connection"))
+            .await
+    }
+
+    async fn frame_within(&mut self, wait: Wait) -> Option<Bytes> {
+        bounded(wait, async {
             let length = self.stream.read_u32().await.ok()?;
             let mut frame = vec![0; length as usize];
             self.stream.read_exact(&mut frame).await.ok()?;
@@ -253,7 +291,8 @@ impl Client {
 
     /// Asserts that the server closes the connection without a further answer.
     pub async fn expect_end(mut self) {
-        assert_eq!(self.frame().await, None, "the connection is closed");
+        let wait = Wait::begin("the server to close the connection").within(SHORT_TIMEOUT);
+        assert_eq!(self.frame_within(wait).await, None, "the connection is closed");
     }
 
     /// Creates a topic with `partitions`.
@@ -282,10 +321,19 @@ impl Client {
         offset: i64,
         wait_ms: i32,
     ) -> fetch::PartitionData {
+        let _long_poll = (wait_ms >= LONG_POLL_MS).then(|| {
+            Wait::begin(format!("records of {topic}-{partition}"))
+                .within(Duration::from_millis(wait_ms as u64))
+        });
         let response = self.call(12, &fetch(topic, partition, offset, wait_ms)).await;
         assert_eq!(response.error_code, 0);
         response.responses[0].partitions[0].clone()
     }
+}
+
+/// Remembers a response, which only a timeout decodes again.
+fn observe_frame(frame: Bytes, version: i16, describe: fn(Bytes, i16) -> String) {
+    observe(move || describe(frame.clone(), version));
 }
 
 /// A batch with one record per value.
@@ -402,14 +450,15 @@ pub async fn hear(stream: &mut TcpStream, enough: impl Fn(&str) -> bool) -> Stri
     let text = |heard: &[u8]| String::from_utf8_lossy(heard).into_owned();
     let hearing = async {
         while !enough(&text(&heard)) {
-            let mut more = [0; 65_536];
+            let mut more = vec![0; 65_536];
             let read = stream.read(&mut more).await.unwrap();
             assert!(read > 0, "the stream ended: {}", text(&heard));
             heard.extend_from_slice(&more[..read]);
+            let seen = text(&heard);
+            observe(move || seen.clone());
         }
     };
-    let in_time = tokio::time::timeout(PATIENCE, hearing).await;
-    assert!(in_time.is_ok(), "waited in vain: {}", text(&heard));
+    bounded(Wait::begin("an event in the stream"), hearing).await;
     text(&heard)
 }
 

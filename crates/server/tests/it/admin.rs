@@ -88,9 +88,7 @@ async fn a_fetch_that_waits_hears_of_the_deletion() {
     let mut admin = server.client().await;
     admin.create_topic("t", 1, &[]).await;
     let waiting = reader.send(12, &fetch("t", 0, 0, 200_000)).await;
-    while server.running.metrics().fetches_parked.get() == 0 {
-        tokio::task::yield_now().await;
-    }
+    until(async || server.running.metrics().fetches_parked.get() > 0).await;
     let delete = request::delete_topic("t");
     assert_eq!(admin.call(4, &delete).await.responses[0].error_code, 0);
     let response = reader.receive::<FetchRequest>(waiting, 12).await;

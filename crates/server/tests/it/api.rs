@@ -90,6 +90,7 @@ async fn the_overview_has_topics_groups_and_sums() {
 async fn rates_are_told_from_the_second_look_on() {
     let server = TestServer::with_http().await;
     let mut client = ten(&server).await;
+    let began = std::time::Instant::now();
     let first: Overview = read(&server, "/api/v1/overview").await;
     assert_eq!(first.totals.in_rate, None);
     client.produce("t", 1, numbered(0..100)).await;
@@ -100,8 +101,10 @@ async fn rates_are_told_from_the_second_look_on() {
         second.topics[0].in_rate.unwrap(),
         second.groups[0].out_rate.unwrap(),
     );
-    assert!(came > 20.0 && came <= 100.0, "{came}");
-    assert!(done > 1.0 && done <= 6.0, "{done}");
+    // The broker counts whole milliseconds.
+    let seconds_max = began.elapsed().as_secs_f64() + 0.001;
+    assert!((100.0 / seconds_max..=100.0).contains(&came), "{came}");
+    assert!((6.0 / seconds_max..=6.0).contains(&done), "{done}");
 }
 
 #[tokio::test]

@@ -288,6 +288,7 @@ fn lines_of(scrape: &str, name: &str) -> Vec<(String, f64)> {
 async fn a_division_is_counted_and_what_must_be_counted_is_there_at_a_later_scrape() {
     let server = TestServer::with_http().await;
     let http = server.http();
+    let began = std::time::Instant::now();
     let before = http_get(http, "/metrics").await;
     let split = "anabranch_decisions_total{kind=\"split\"}";
     assert_eq!(lines_of(&before, split), [(split.to_owned(), 0.0)]);
@@ -314,7 +315,9 @@ async fn a_division_is_counted_and_what_must_be_counted_is_there_at_a_later_scra
         value("anabranch_handover_seconds_count{kind=\"split\",end=\"done\"}"),
         1.0
     );
-    assert!(value("anabranch_handover_seconds_sum{kind=\"split\",end=\"done\"}") < 20.0);
+    assert!(
+        value("anabranch_handover_seconds_sum{kind=\"split\",end=\"done\"}") <= began.elapsed().as_secs_f64()
+    );
     // Four thousand keys in as many slots: none stands out.
     let share = value(hottest);
     assert!(share > 0.0 && share < 0.01, "{share}");
@@ -325,7 +328,7 @@ async fn a_division_is_counted_and_what_must_be_counted_is_there_at_a_later_scra
         2.0,
         "nobody has worked yet"
     );
-    assert!(value("anabranch_group_stuck_seconds") < 20.0);
+    assert!(value("anabranch_group_stuck_seconds") <= began.elapsed().as_secs_f64());
 }
 
 impl Member {
@@ -375,7 +378,7 @@ async fn claim_15_the_program_divides_what_remains_of_a_partition_between_two_me
 #[tokio::test]
 async fn a_member_that_does_not_read_its_slice_is_shown_as_paused_and_keeps_it() {
     let server = TestServer::with_http().await;
-    let settings = [("elastic.watchdog.fetch.ms", "1500")];
+    let settings = [("elastic.watchdog.fetch.ms", "15000")];
     let [(mut reads, at), (mut silent, before)] = divided_with(&server, LIBRDKAFKA, &settings).await;
     let mut reader = LIBRDKAFKA.connect(&server).await;
     assert_eq!(reader.fetch("t", 0, at.to_wire(), 0).await.error_code, 0);
@@ -389,7 +392,7 @@ async fn a_member_that_does_not_read_its_slice_is_shown_as_paused_and_keeps_it()
             if let Some(paused) = members.find(|one| one.state == model::MemberState::Paused) {
                 return paused.member;
             }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            server.tick().await;
         }
     })
     .await;

@@ -167,16 +167,18 @@ async fn after_a_failed_sync_nothing_is_acknowledged_and_the_server_says_that_it
     assert_eq!(client.produce("t", 0, batch(&["new"])).await.error_code, 0);
 }
 
+/// Returns the number of bytes that the journal has been given, as text.
+async fn journaled(http: std::net::SocketAddr) -> String {
+    let answer = http_get(http, "/api/v1/counters").await;
+    let (_, rest) = answer.split_once("\"state_bytes_total\":").unwrap();
+    rest.split(',').next().unwrap().to_owned()
+}
+
 /// Begins something, and waits until the journal has been given more, whether the disk takes it or not.
 async fn until_journaled<T>(http: std::net::SocketAddr, begin: impl FnOnce() -> T) -> T {
-    let journaled = async || {
-        let answer = http_get(http, "/api/v1/counters").await;
-        let (_, rest) = answer.split_once("\"state_bytes_total\":").unwrap();
-        rest.split(',').next().unwrap().to_owned()
-    };
-    let before = journaled().await;
+    let before = journaled(http).await;
     let begun = begin();
-    until(async || journaled().await != before).await;
+    until(async || journaled(http).await != before).await;
     begun
 }
 
@@ -280,18 +282,14 @@ async fn an_order_to_split_or_merge_is_acknowledged_when_it_is_durable_and_not_b
 /// of its own accord loses it.
 #[tokio::test]
 async fn a_member_keeps_its_place_while_the_disk_stands_still() {
-    const SESSION_MS: i32 = 1_500;
+    const SESSION: Duration = Duration::from_secs(600);
     let disk = FaultyDisk::new();
     let hold = disk.hold();
-    let server = TestServer::on(disk, |config| {
-        let key = "group.min.session.timeout.ms".to_owned();
-        config.broker.insert(key, SESSION_MS.to_string());
-    })
-    .await;
+    let server = TestServer::on(disk, http_too).await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
     let mut join = group::join("g", "", "range", group::subscription("t"));
-    join.session_timeout_ms = SESSION_MS;
+    join.session_timeout_ms = SESSION.as_millis() as i32;
     let joined = client.call(3, &join).await;
     assert_eq!(joined.error_code, 0, "{joined:?}");
     let (group_id, member_id) = ("g".to_owned(), joined.member_id.clone());
@@ -303,23 +301,31 @@ async fn a_member_keeps_its_place_while_the_disk_stands_still() {
     };
     assert_eq!(client.call(3, &sync).await.error_code, 0);
     let heartbeat = request::heartbeat(&joined);
-    let commit = OffsetCommitRequest {
+    let commit = |offset| OffsetCommitRequest {
         generation_id_or_member_epoch: joined.generation_id,
-        member_id,
-        ..request::commit(&group_id, 0, 0)
+        member_id: member_id.clone(),
+        ..request::commit(&group_id, 0, offset)
     };
-    for _ in 0..2 {
+    for offset in 0..2 {
+        let before = journaled(server.http()).await;
         let held = hold.on();
-        let committing = client.send(5, &commit).await;
+        let committing = client.send(5, &commit(offset)).await;
         let waiting = client.send(3, &heartbeat).await;
-        tokio::time::sleep(Duration::from_millis(4_000)).await;
+        until(async || journaled(server.http()).await != before).await;
+        server.advance_clock(3 * SESSION);
+        server.tick().await;
         drop(held);
         let committed = client.receive::<OffsetCommitRequest>(committing, 5).await;
         assert_eq!(committed.topics[0].partitions[0].error_code, 0);
         assert_eq!(client.receive::<HeartbeatRequest>(waiting, 3).await.error_code, 0);
         assert_eq!(client.call(3, &heartbeat).await.error_code, 0, "it was expelled");
     }
-    tokio::time::sleep(Duration::from_millis(SESSION_MS as u64 + 1_000)).await;
+    server.advance_clock(SESSION);
+    let describe = DescribeGroupsRequest {
+        groups: vec![group_id],
+        ..Default::default()
+    };
+    until(async || client.call(5, &describe).await.groups[0].members.is_empty()).await;
     assert_eq!(
         client.call(3, &heartbeat).await.error_code,
         25,
@@ -345,7 +351,11 @@ async fn a_disk_that_fills_up_refuses_produces_until_there_is_room_again() {
 
 #[tokio::test]
 async fn a_draining_server_refuses_new_work_with_codes_that_clients_retry() {
-    let server = TestServer::with(|config| config.limits.shutdown_grace = Duration::from_secs(60)).await;
+    let server = TestServer::with(|config| {
+        config.limits.shutdown_grace = Duration::from_secs(600);
+        config.limits.shutdown_timeout = Duration::from_secs(600);
+    })
+    .await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
     let address = server.address();

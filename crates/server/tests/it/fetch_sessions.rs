@@ -1,7 +1,5 @@
 //! Fetch sessions through the wire, also of members that read slices.
 
-use std::time::Duration;
-
 use anabranch_core::cursor::SliceOffset;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
@@ -9,9 +7,6 @@ use anabranch_wire::msg::*;
 use crate::common::group::*;
 use crate::common::*;
 use crate::divided::{RECORDS, divided, wire};
-
-/// Longer than any test waits.
-const WAIT_MS: i32 = 600_000;
 
 /// The client's side of a session on the topic `t`.
 struct Session {
@@ -80,7 +75,10 @@ async fn quiet_partitions_are_left_out_and_still_fetched() {
         assert_eq!(session.fetch(&[(0, 0), (1, 0), (2, 0)], 0).await.len(), 3);
         assert_eq!(session.fetch(&[], 0).await, []);
 
-        let (woken, _) = tokio::join!(session.fetch(&[], WAIT_MS), admin.produce("t", 1, batch(&["a"])));
+        let (woken, _) = tokio::join!(
+            session.fetch(&[], ENDLESS_MS),
+            admin.produce("t", 1, batch(&["a"]))
+        );
         assert_eq!((woken.len(), woken[0].partition_index), (1, 1));
         assert_eq!(values(&woken[0]), ["a"]);
         assert_eq!(session.fetch(&[], 0).await, woken, "its offset has not moved");
@@ -185,11 +183,13 @@ async fn a_parked_fetch_ends_when_a_slice_that_it_does_not_name_is_revoked() {
     let [(mut member, at), _other] = divided(&server, LIBRDKAFKA).await;
     let mut session = Session::new(LIBRDKAFKA.connect(&server).await, 12, [0; 16]);
     read_slice(&mut session, &mut member, at).await;
+    let parked_fetches = &server.running.metrics().fetches_parked;
+    let before = parked_fetches.get();
     let revoke = async {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        until(async || parked_fetches.get() > before).await;
         member.join().await;
     };
-    let (found, ()) = soon(async { tokio::join!(session.fetch(&[], WAIT_MS), revoke) }).await;
+    let (found, ()) = promptly(async { tokio::join!(session.fetch(&[], ENDLESS_MS), revoke) }).await;
     assert!(
         found
             .iter()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anabranch_testkit::Wait;
 use anabranch_wire::batch::BatchIter;
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ async fn health(server: &TestServer) -> Value {
 
 /// Repeats `act` until the group's health names a reason, and returns that entry.
 async fn until_held(server: &TestServer, reason: &str, mut act: impl AsyncFnMut()) -> Value {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let wait = Wait::begin(format!("the reason {reason} in the group's health"));
     loop {
         act().await;
         let health = health(server).await;
@@ -33,7 +34,7 @@ async fn until_held(server: &TestServer, reason: &str, mut act: impl AsyncFnMut(
         if let Some(entry) = entries.find(|entry| entry["reason"] == reason) {
             return entry.clone();
         }
-        assert!(tokio::time::Instant::now() < deadline, "no {reason} in {health}");
+        wait.check();
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -202,6 +203,7 @@ async fn the_records_of_a_member_that_has_stalled_and_left_come_in_portions() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     until(async || {
+        server.tick().await;
         heir.follow().await;
         stalled.follow().await;
         let group = http_get(server.http(), "/api/v1/groups/g").await;
@@ -305,7 +307,8 @@ async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_memb
     })
     .await;
     assert_gets_nothing(&entry, &member);
-    for _ in 0..240 {
+    let wait = Wait::begin("the group to count as stalled");
+    loop {
         member.follow().await;
         read_on(&mut member.client, &mut at).await;
         let health = health(&server).await;
@@ -320,7 +323,7 @@ async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_memb
             );
             return;
         }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        wait.check();
+        server.tick().await;
     }
-    panic!("the group never counted as stalled");
 }

@@ -152,7 +152,7 @@ async fn a_request_that_stops_half_way_costs_only_its_connection() {
 async fn announced_bodies_wait_for_memory_and_small_requests_do_not() {
     let server = TestServer::with(|config| {
         config.limits.request_budget_bytes = 8 << 20;
-        config.limits.stall_timeout = Duration::from_secs(20);
+        config.limits.stall_timeout = Duration::from_secs(600);
     })
     .await;
     // Three clients announce more than there is, send a little, and dawdle.

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
+use anabranch_testkit::Wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::common::*;
 
+/// Less than the default idle timeout, which would close the connection too.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+
 async fn expect_closed(mut stream: TcpStream) {
     // A reset is an end too.
-    let _ = soon(stream.read_to_end(&mut Vec::new())).await;
+    let wait = Wait::begin("the server to close the connection").within(CLOSE_TIMEOUT);
+    let _ = bounded(wait, stream.read_to_end(&mut Vec::new())).await;
 }
 
 /// Opens an event stream and waits for its first event.

@@ -36,15 +36,14 @@ async fn get(http: SocketAddr, route: &str) -> Value {
     serde_json::from_str(parts(&http_get(http, &format!("/api/v1/{route}")).await).1).unwrap()
 }
 
-async fn check_a_stall(server: &impl Endpoint, http: SocketAddr) -> Member {
+async fn check_a_stall(server: &(impl Endpoint + TestClock), http: SocketAddr) -> Member {
     let mut member = behind_a_hot_key(server).await;
-    for _ in 0..240 {
-        if get(http, "overview").await["groups"][0]["stalled_ms"].is_u64() {
-            break;
-        }
+    until(async || {
+        server.tick().await;
         member.follow().await;
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
+        get(http, "overview").await["groups"][0]["stalled_ms"].is_u64()
+    })
+    .await;
     let health = get(http, "groups/g/health").await;
     let summary = health["summary"].as_str().unwrap();
     assert!(
@@ -105,7 +104,7 @@ async fn a_stall_is_reported_until_the_next_commit() {
 }
 
 /// Starts a member at the beginning or the end of 200 records, and writes more. The member commits nothing.
-async fn check_a_start(server: &impl Endpoint, http: SocketAddr, offset: i64) {
+async fn check_a_start(server: &(impl Endpoint + TestClock), http: SocketAddr, offset: i64) {
     let mut client = Client::connect(server.endpoint()).await;
     client.create_topic("t", 1, &[]).await;
     client.produce("t", 0, numbered(0..200)).await;
@@ -114,13 +113,12 @@ async fn check_a_start(server: &impl Endpoint, http: SocketAddr, offset: i64) {
     member.client.fetch("t", 0, offset, 0).await;
     client.produce("t", 0, numbered(200..300)).await;
     member.client.fetch("t", 0, 200, 0).await;
-    for _ in 0..240 {
-        if get(http, "groups/g/health").await["stalls"][0].is_object() {
-            break;
-        }
+    until(async || {
+        server.tick().await;
         member.follow().await;
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
+        get(http, "groups/g/health").await["stalls"][0].is_object()
+    })
+    .await;
     let health = get(http, "groups/g/health").await;
     assert!(
         health["condition"] == "no-offsets" && health["stalls"][0]["offset"] == offset,

@@ -2,13 +2,14 @@
 
 use crate::common::*;
 use anabranch_peer::{Member, Told};
+use anabranch_testkit::Wait;
 use std::time::{Duration, Instant};
 
 /// Offsets of what it reads next; heartbeats until there is something.
 fn read(member: &mut Member) -> Vec<i64> {
-    let begin = Instant::now();
+    let records = Wait::begin("records for the member");
     loop {
-        assert!(begin.elapsed() < PATIENCE, "nothing came");
+        records.check();
         if member.due() <= Instant::now() {
             assert_ne!(member.beat().unwrap(), Told::Expelled);
         }

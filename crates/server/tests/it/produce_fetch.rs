@@ -62,10 +62,8 @@ async fn a_fetch_at_the_end_waits_for_the_next_record_and_no_longer() {
     let mut reader = server.client().await;
     let mut writer = server.client().await;
     reader.create_topic("t", 2, &[]).await;
-    let waiting = reader.send(12, &fetch("t", 1, 0, 60_000)).await;
-    while server.running.metrics().fetches_parked.get() == 0 {
-        tokio::task::yield_now().await;
-    }
+    let waiting = reader.send(12, &fetch("t", 1, 0, ENDLESS_MS)).await;
+    until(async || server.running.metrics().fetches_parked.get() > 0).await;
     // Another partition does not concern it.
     writer.produce("t", 0, batch(&["other"])).await;
     writer.produce("t", 1, batch(&["mine"])).await;
@@ -85,7 +83,7 @@ async fn min_bytes_are_waited_for() {
     let size = batch(&["0"]).len() as i32;
     let request = FetchRequest {
         min_bytes: 3 * size,
-        ..fetch("t", 0, 0, 60_000)
+        ..fetch("t", 0, 0, ENDLESS_MS)
     };
     let waiting = reader.send(12, &request).await;
     for value in ["0", "1", "2"] {
@@ -104,11 +102,11 @@ async fn a_read_that_ends_before_the_high_watermark_does_not_wait_for_min_bytes(
     client.produce("t", 0, batch(&[&"x".repeat(20_000)])).await;
     let mut request = FetchRequest {
         min_bytes: 5000,
-        ..fetch("t", 0, 0, 60_000)
+        ..fetch("t", 0, 0, ENDLESS_MS)
     };
     request.topics[0].partitions[0].partition_max_bytes = 10_000;
-    let response = tokio::time::timeout(Duration::from_secs(10), client.call(12, &request)).await;
-    assert_eq!(values(&response.unwrap().responses[0].partitions[0]), ["small"]);
+    let response = client.call(12, &request).await;
+    assert_eq!(values(&response.responses[0].partitions[0]), ["small"]);
 }
 
 #[tokio::test]
@@ -392,18 +390,18 @@ async fn old_data_is_read_from_disk_when_memory_has_moved_on() {
 
 #[tokio::test]
 async fn a_shutdown_answers_a_parked_fetch_and_takes_no_time() {
-    let server = TestServer::start().await;
+    let server = TestServer::with(|config| config.limits.shutdown_timeout = Duration::from_secs(600)).await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
     let waiting = client.send(12, &fetch("t", 0, 0, 200_000)).await;
-    while server.running.metrics().fetches_parked.get() == 0 {
-        tokio::task::yield_now().await;
-    }
-    let start = std::time::Instant::now();
+    until(async || server.running.metrics().fetches_parked.get() > 0).await;
+
     let TestServer { running, .. } = server;
-    let (ended, answer) = tokio::join!(running.shutdown(), client.receive::<FetchRequest>(waiting, 12));
+    let (ended, answer) = tokio::join!(
+        promptly(running.shutdown()),
+        client.receive::<FetchRequest>(waiting, 12)
+    );
     ended.unwrap();
     assert_eq!(answer.responses[0].partitions[0].error_code, 0);
-    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     client.expect_end().await;
 }

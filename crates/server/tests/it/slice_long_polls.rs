@@ -6,17 +6,14 @@ use crate::common::group::*;
 use crate::common::*;
 use crate::divided::{RECORDS, divided, divided_with, wire};
 
-/// Longer than any test waits.
-const WAIT_MS: i32 = 600_000;
-
 #[tokio::test]
 async fn a_response_that_the_window_cuts_short_does_not_wait_for_min_bytes() {
     let server = TestServer::start().await;
     let members = divided_with(&server, LIBRDKAFKA, &[("elastic.handover", "seamless")]).await;
-    let mut request = fetch("t", 0, members[0].1.to_wire(), WAIT_MS);
+    let mut request = fetch("t", 0, members[0].1.to_wire(), ENDLESS_MS);
     request.min_bytes = 500_000;
     let mut reader = LIBRDKAFKA.connect(&server).await;
-    let response = soon(reader.call(12, &request)).await;
+    let response = promptly(reader.call(12, &request)).await;
     assert!(!values(&response.responses[0].partitions[0]).is_empty());
 }
 
@@ -26,10 +23,10 @@ async fn min_bytes_counts_the_bytes_of_the_partition() {
     let members = divided(&server, LIBRDKAFKA).await;
     let from = RECORDS - 500;
     let whole = server.client().await.fetch("t", 0, from, 0).await;
-    let mut request = fetch("t", 0, wire(members[0].1.slice(), from), WAIT_MS);
+    let mut request = fetch("t", 0, wire(members[0].1.slice(), from), ENDLESS_MS);
     request.min_bytes = i32::try_from(whole.records.unwrap().len()).unwrap();
     let mut reader = LIBRDKAFKA.connect(&server).await;
-    let response = soon(reader.call(12, &request)).await;
+    let response = promptly(reader.call(12, &request)).await;
     assert!(!values(&response.responses[0].partitions[0]).is_empty());
 }
 
@@ -42,13 +39,15 @@ async fn a_parked_fetch_ends_when_its_slice_is_revoked() {
     while let Some(last) = values(&reader.fetch("t", 0, next, 0).await).last() {
         next = wire(at.slice(), last.parse::<i64>().unwrap() + 1);
     }
-    let parked = reader.fetch("t", 0, next, WAIT_MS);
+    let parked = reader.fetch("t", 0, next, ENDLESS_MS);
+    let parked_fetches = &server.running.metrics().fetches_parked;
+    let before = parked_fetches.get();
     let revoke = async {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        until(async || parked_fetches.get() > before).await;
         // An eager member revokes everything by joining again.
         member.join().await;
     };
-    let (found, ()) = soon(async { tokio::join!(parked, revoke) }).await;
+    let (found, ()) = promptly(async { tokio::join!(parked, revoke) }).await;
     assert_eq!((found.error_code, values(&found).len()), (0, 0));
 }
 
@@ -62,9 +61,9 @@ async fn only_the_first_fetch_of_the_log_after_a_slice_does_not_wait() {
     for (mut member, _) in members {
         member.client.call(1, &request::leave(&member.joined)).await;
     }
-    let whole = soon(reader.fetch("t", 0, RECORDS, WAIT_MS)).await;
+    let whole = promptly(reader.fetch("t", 0, RECORDS, ENDLESS_MS)).await;
     assert_eq!(whole.high_watermark, RECORDS);
-    let next = reader.fetch("t", 0, RECORDS, WAIT_MS);
+    let next = reader.fetch("t", 0, RECORDS, ENDLESS_MS);
     assert!(
         tokio::time::timeout(Duration::from_millis(300), next)
             .await

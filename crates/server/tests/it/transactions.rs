@@ -158,7 +158,7 @@ async fn a_read_committed_fetch_waits_for_the_end_and_is_told_of_aborts() {
             ends.isolation_level = level;
             assert_eq!(reader.call(7, &ends).await.topics[0].partitions[0].offset, end);
         }
-        let waiting = reader.send(12, &fetch_committed(0, 30_000)).await;
+        let waiting = reader.send(12, &fetch_committed(0, ENDLESS_MS)).await;
         producer.end(false).await;
         let woken = reader.receive::<FetchRequest>(waiting, 12).await.responses[0].partitions[0].clone();
         let aborted = fetch::AbortedTransaction {
@@ -222,7 +222,7 @@ async fn an_end_that_was_overtaken_by_its_retry_does_not_end_the_next_transactio
 async fn the_broker_aborts_at_the_timeout() {
     let (server, mut reader) = with_topic().await;
     Producer::start(&server, true, 200).await.send("a", 1).await;
-    let woken = reader.call(12, &fetch_committed(0, 30_000)).await;
+    let woken = reader.call(12, &fetch_committed(0, ENDLESS_MS)).await;
     assert_eq!(woken.responses[0].partitions[0].last_stable_offset, 2);
     assert!(
         get(&server, "/metrics")

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use crate::common::{Item, batch, open, open_manual, small, stored};
 use anabranch_store::Options;
 use anabranch_store::sim_disk::{Fault, SimDisk};
+use anabranch_testkit::Wait;
 
 const FOLDER: &str = "/d";
 const BATCHES: i64 = 60;
@@ -34,7 +35,9 @@ fn write(disk: &Arc<SimDisk>, fault: Option<(u64, Fault)>) -> (Vec<u64>, u64) {
         store.append_batch(batch(number as u32 % 3, number / 3, 1, 0, &body(number)));
     }
     // After a power cut the store may wait for a next segment, which is no failure.
+    let wait = Wait::begin("the store to commit all batches or to fail");
     while store.committed() < store.last() && store.poisoned().is_none() && !disk.is_off() {
+        wait.check();
         std::thread::sleep(std::time::Duration::from_millis(1));
     }
     let operations = disk.operations() - before;

@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{batch, joined, open, open_manual, small, stored};
 use anabranch_ids::LogId;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, ReadError, Step, Store};
+use anabranch_testkit::Wait;
 
 const FOLDER: &str = "/d";
 const LOG: LogId = LogId(1);
@@ -56,13 +57,13 @@ fn what_comes_next_is_in_memory_before_it_is_asked_for() {
     assert_eq!(one(&store, 0), all[0]);
     assert_eq!(one(&store, 1), all[1]);
     // The window is larger than the log: all of it comes.
-    let limit = Instant::now() + Duration::from_secs(20);
     for offset in 2..BATCHES {
+        let wait = Wait::begin(format!("offset {offset} to be read ahead"));
         let found = loop {
             if let Some(found) = store.try_read(LOG, offset, BATCHES, BODY_BYTES, true) {
                 break found;
             }
-            assert!(Instant::now() < limit, "offset {offset} is not read ahead");
+            wait.check();
             std::thread::sleep(Duration::from_millis(1));
         };
         assert_eq!(joined(&found), all[offset as usize]);

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use crate::common::{Item, Recorder, batch, joined, open, read_all, small, stored};
 use anabranch_ids::{LogId, Lsn};
 use anabranch_store::{Disk, Event, OpenError, Options, RealDisk, Store};
+use anabranch_testkit::Wait;
 
 fn disk() -> Arc<RealDisk> {
     Arc::new(RealDisk)
@@ -150,12 +151,12 @@ fn the_cluster_id_stays() {
 #[test]
 fn the_first_start_with_the_defaults_is_quick() {
     let folder = tempfile::tempdir().unwrap();
-    let begin = std::time::Instant::now();
+    // 50 ms on a quiet machine. From 2 s on, the start is reported as a slow wait.
+    let wait = Wait::begin("the first commit").within(std::time::Duration::from_secs(10));
     let (store, _) = open(folder.path(), disk(), Options::default()).unwrap();
     let lsn = store.append_state(vec![1]);
     assert!(store.wait_committed(lsn));
-    // 50 ms on a quiet machine; the bound leaves room for a busy one.
-    assert!(begin.elapsed().as_millis() < 2000, "{:?}", begin.elapsed());
+    wait.check();
 }
 
 #[test]

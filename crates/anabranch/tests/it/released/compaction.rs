@@ -1,7 +1,6 @@
 //! Compacted topics in a directory of an older format: the upgrade removes no record until the operator says so.
 
-use std::time::{Duration, Instant};
-
+use anabranch_testkit::Wait;
 use serde_json::Value;
 
 use super::fixture::{Fixture, Server, elements};
@@ -27,15 +26,6 @@ pub(super) fn offsets(server: &Server, topic: &str) -> Vec<i64> {
     run.expect(0).text().lines().map(offset).collect()
 }
 
-#[track_caller]
-pub(super) fn wait_until(is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(60), "not within a minute");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
 fn topics_of_the_release_are_held_until_a_start_enables_the_cleaner() {
     let fixture = Fixture::unpack();
@@ -48,7 +38,7 @@ fn topics_of_the_release_are_held_until_a_start_enables_the_cleaner() {
         b"a:1\na:2\n",
     )
     .expect(0);
-    wait_until(|| offsets(&server, "later") == [1]);
+    Wait::begin("the compaction").until(|| offsets(&server, "later") == [1]);
     assert_eq!(offsets(&server, "refunds").len(), 40);
     let is_held = |server: &Server| {
         server
@@ -61,10 +51,10 @@ fn topics_of_the_release_are_held_until_a_start_enables_the_cleaner() {
 
     let server = fixture.serve_with(&[&EAGER[..], &["log.cleaner.enable=true"]].concat());
     assert!(!is_held(&server));
-    wait_until(|| offsets(&server, "refunds") == Vec::from_iter(33..40));
+    Wait::begin("the compaction").until(|| offsets(&server, "refunds") == Vec::from_iter(33..40));
 
     // A group has this partition split, and still gets all that it has not committed.
-    wait_until(|| offsets(&server, "orders").len() < orders.len());
+    Wait::begin("the compaction").until(|| offsets(&server, "orders").len() < orders.len());
     let billing = server.api("groups/billing");
     let split = elements(&billing["partitions"])
         .iter()

@@ -13,7 +13,7 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Process, Run, finish, program, serve};
+use crate::support::{Process, Run, finish, observed, program, serve};
 
 /// Returns the elements of a JSON array.
 #[track_caller]
@@ -126,7 +126,7 @@ impl Server {
     pub(super) fn get(&self, path: &str) -> Option<String> {
         let agent = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
         match agent.get(format!("{}{path}", self.http)).call() {
-            Ok(mut response) => Some(response.body_mut().read_to_string().unwrap()),
+            Ok(mut response) => Some(observed(path, response.body_mut().read_to_string().unwrap())),
             Err(ureq::Error::StatusCode(_)) => None,
             Err(error) => panic!("GET {path}: {error}"),
         }

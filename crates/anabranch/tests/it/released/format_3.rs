@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use anabranch_testkit::Wait;
 use anabranch_wire::msg::{DescribeClientQuotasRequest, DescribeTransactionsRequest, EndTxnRequest};
 use serde_json::Value;
 
-use super::compaction::{offsets, wait_until};
+use super::compaction::offsets;
 use super::fixture::{Fixture, Server, elements, text};
 use super::stored_data::assert_contains;
 use crate::support::{finish, program};
@@ -68,7 +69,7 @@ fn compacted_topics_have_their_records_and_are_compacted_further() {
         ],
     );
     for topic in AGES.map(|age| format!("prices-{age}")) {
-        wait_until(|| offsets(&server, &topic).len() == 7);
+        Wait::begin("the compaction").until(|| offsets(&server, &topic).len() == 7);
         // 100 is the tombstone.
         assert_eq!(offsets(&server, &topic), [93, 95, 97, 100, 101, 102, 103]);
     }

@@ -1,9 +1,9 @@
 //! The stored state of upstream mode; `make_state_topic.py` and `make_shards_topic.py` in `tests/released` say what is in it.
 
-use std::time::{Duration, Instant};
+use anabranch_testkit::Wait;
 
 use super::fixture::Fixture;
-use super::stored_data::{PATIENCE, assert_splits_go_on_at};
+use super::stored_data::assert_splits_go_on_at;
 
 #[test]
 fn a_node_resumes_the_splits_marks_and_settings_of_the_release() {
@@ -29,16 +29,12 @@ fn a_node_resumes_the_splits_of_two_nodes_that_shared_the_work() {
     let fixture = Fixture::of(include_bytes!("../../released/shards-topic-1.tar.gz"));
     let kafka = fixture.serve_with(&["elastic.mode=off"]);
     let start_node = || {
-        let (node, deadline) = (fixture.serve_in_front_of(&kafka), Instant::now() + PATIENCE);
-        while node.api("cluster")["shards"].as_array().unwrap().len() > 1
-            || node
-                .get("/api/v1/groups/analytics")
-                .and(node.get("/api/v1/groups/reports"))
-                .is_none()
-        {
-            assert!(Instant::now() < deadline, "{}", node.api("cluster"));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let node = fixture.serve_in_front_of(&kafka);
+        Wait::begin("the node to have both groups in one shard").until(|| {
+            node.api("cluster")["shards"].as_array().unwrap().len() <= 1
+                && node.get("/api/v1/groups/analytics").is_some()
+                && node.get("/api/v1/groups/reports").is_some()
+        });
         let setting = ("elastic.split.min.remaining".to_owned(), Some("100".to_owned()));
         assert!(node.settings(32, "reports").contains(&setting));
         node

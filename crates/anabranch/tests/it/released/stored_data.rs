@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anabranch_peer::{Member, Told};
+use anabranch_testkit::Wait;
 use anabranch_wire::batch::BatchIter;
 use anabranch_wire::msg::{
     ConsumerGroupDescribeRequest, FetchRequest, OffsetFetchRequest, ProduceRequest, fetch, offset_fetch,
@@ -18,9 +19,6 @@ use super::fixture::{Fixture, Server, elements, text};
 
 /// The split groups and their topics. `billing` has slots in transit, and `clicks` has no keys.
 const SPLIT_GROUPS: [(&str, &str); 2] = [("billing", "orders"), ("analytics", "clicks")];
-
-/// How long to wait for something that takes a moment, before failing.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The byte of a segment header that is 1 if the segment is packed (`docs/format/segment.md`).
 const SEGMENT_KIND: usize = 80;
@@ -373,7 +371,7 @@ fn uncommitted<'a>(expected: &'a Value, group: &str, topic: &str) -> Vec<&'a Val
 /// Waits until a split group has this committed offset. Right after a start it may be lower, but never
 /// higher.
 fn wait_for_committed_offset(server: &Server, group: &str, offset: u64) {
-    let deadline = Instant::now() + PATIENCE;
+    let wait = Wait::begin(format!("{group} to have committed {offset}"));
     loop {
         let offsets = server.api(&format!("groups/{group}/offsets"));
         let committed = offsets["places"][0]["committed"].as_u64().unwrap();
@@ -381,9 +379,10 @@ fn wait_for_committed_offset(server: &Server, group: &str, offset: u64) {
             return;
         }
         assert!(
-            committed < offset && Instant::now() < deadline,
+            committed < offset,
             "{group} has committed {committed}, not {offset}"
         );
+        wait.check();
         sleep(Duration::from_millis(10));
     }
 }
@@ -399,14 +398,10 @@ fn lag(server: &Server, group: &str) -> u64 {
 fn consume_all(server: &Server, group: &str, topic: &str) -> Vec<Record> {
     let mut member = Member::connect(&server.kafka, group, topic, "successor").unwrap();
     let string = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let wait = Wait::begin(format!("{group} to have no lag"));
     let mut delivered = Vec::new();
     while lag(server, group) > 0 {
-        assert!(
-            Instant::now() < deadline,
-            "{group} is stalled: {}",
-            server.api(&format!("groups/{group}"))
-        );
+        wait.check();
         let must_revoke = member.beat().unwrap() == Told::GiveUp;
         let fetched = member.read(1 << 20, Duration::from_millis(20), |offset, record| {
             Some((offset, (record.key.map(string), string(record.value.unwrap()))))

@@ -9,6 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
+use anabranch_testkit::{SHORT_TIMEOUT, Wait};
 use anabranch_wire::chunks::Chunks;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -17,7 +18,15 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Awaits a future, and fails the test if that takes long. `what` completes "waited for ...".
+#[track_caller]
+fn soon<T>(what: &'static str, future: impl Future<Output = T>) -> impl Future<Output = T> {
+    let wait = Wait::begin(what).within(SHORT_TIMEOUT);
+    async move {
+        let result = tokio::time::timeout(wait.remaining(), future).await;
+        result.unwrap_or_else(|_| wait.fail())
+    }
+}
 
 #[derive(Default)]
 struct Toy {
@@ -132,7 +141,7 @@ impl World {
             self.client.read_exact(&mut body).await.unwrap();
             body
         };
-        tokio::time::timeout(PATIENCE, read).await.expect("an answer")
+        soon("an answer", read).await
     }
 
     /// Waits until the service has seen `count` requests.
@@ -142,16 +151,11 @@ impl World {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, wait)
-            .await
-            .expect("the requests to arrive");
+        soon("the requests to arrive", wait).await;
     }
 
     async fn close(self) -> Close {
-        tokio::time::timeout(PATIENCE, self.server)
-            .await
-            .expect("the connection to end")
-            .unwrap()
+        soon("the connection to end", self.server).await.unwrap()
     }
 }
 
@@ -239,9 +243,7 @@ async fn a_client_that_does_not_read_is_not_read_either_and_is_closed_in_time() 
     let mut world = world(limits).await;
     let requests: Vec<u8> = (0..2_000).flat_map(|_| frame(&[b'b', 255])).collect();
     // The socket's buffers take some; then the server stops reading, and so does this write.
-    let _ = tokio::time::timeout(PATIENCE, world.client.write_all(&requests))
-        .await
-        .expect("no hang");
+    let _ = soon("the write to end", world.client.write_all(&requests)).await;
     let seen = world.toy.seen.lock().unwrap().len();
     assert!(
         seen < 2_000,
@@ -313,9 +315,8 @@ async fn a_large_request_arrives_whole_and_waits_for_memory_that_others_hold() {
         assert!(len.is_err());
         drop(held);
         let mut answer = vec![0; 4 + (3 << 20) - 1];
-        tokio::time::timeout(PATIENCE, read.read_exact(&mut answer))
+        soon("the large response", read.read_exact(&mut answer))
             .await
-            .unwrap()
             .unwrap();
         assert_eq!(answer[4..], body[1..]);
     };
@@ -373,10 +374,7 @@ async fn a_client_that_never_stops_asking_does_not_hold_up_the_end() {
         }
     });
     shared.shutdown.enter(Phase::Draining);
-    let close = tokio::time::timeout(PATIENCE, server)
-        .await
-        .expect("the connection to end")
-        .unwrap();
+    let close = soon("the connection to end", server).await.unwrap();
     assert!(matches!(close, Close::Drained), "{close}");
     asking.await.unwrap();
 }
@@ -393,14 +391,14 @@ async fn a_failed_store_acknowledges_nothing() {
 #[tokio::test]
 async fn silence_ends_a_connection_only_after_the_idle_time() {
     let limits = Limits {
-        idle_timeout: Duration::from_millis(50),
+        idle_timeout: Duration::from_secs(1),
         ..Limits::default()
     };
     let mut world = world(limits).await;
     world.send(b"p1").await;
     world.seen(1).await;
     // A parked request is not idleness, however long it takes.
-    let early = tokio::time::timeout(Duration::from_millis(200), world.client.read_u8()).await;
+    let early = tokio::time::timeout(Duration::from_millis(2_500), world.client.read_u8()).await;
     assert!(early.is_err());
     world.toy.release.notify_one();
     assert_eq!(world.receive().await, b"1");

@@ -37,7 +37,7 @@ async fn a_member_that_has_paused_at_its_record_has_not_failed() {
         let mut member = Member::enter(&server, LIBRDKAFKA).await;
         member.follow().await;
         assert_eq!(fetched(&mut member.client, RECORDS - 1).await, [RECORDS - 1]);
-        tokio::time::sleep(Duration::from_millis(1_200)).await;
+        server.advance_clock(Duration::from_millis(1_200));
         member.client.call(1, &request::leave(&member.joined)).await;
     }
     let health = http_get(server.http(), "/api/v1/groups/g/health").await;

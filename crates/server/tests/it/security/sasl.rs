@@ -176,7 +176,11 @@ async fn a_connection_that_has_not_logged_in_is_bounded_in_bytes_requests_and_ti
     }
     client.expect_end().await;
     // Takes ten seconds, and no CPU.
-    server.client().await.expect_end().await;
+    assert_eq!(
+        server.client().await.frame().await,
+        None,
+        "the connection is closed"
+    );
 }
 
 #[tokio::test]

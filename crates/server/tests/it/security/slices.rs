@@ -105,7 +105,10 @@ async fn a_member_that_may_not_read_the_topic_ends_the_split() {
 }
 
 /// Sends a request in every served version.
-async fn send_all<R: anabranch_wire::prim::Request>(client: &mut Client, request: impl Fn(i16) -> R) {
+async fn send_all<R: anabranch_wire::prim::Request<Response: std::fmt::Debug>>(
+    client: &mut Client,
+    request: impl Fn(i16) -> R,
+) {
     for version in R::KEY.api().served.clone().into_iter().flatten() {
         client.call(version, &request(version)).await;
     }

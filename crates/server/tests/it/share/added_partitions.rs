@@ -41,7 +41,7 @@ async fn start_of_added_partition(address: SocketAddr, admin: &mut Client) -> i6
         return offset;
     }
     assert_eq!(admin.produce("t", 1, keyed("c")).await.error_code, 0);
-    first_acquired(60_000).await.unwrap()
+    first_acquired(ENDLESS_MS).await.unwrap()
 }
 
 #[tokio::test]

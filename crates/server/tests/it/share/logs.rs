@@ -30,7 +30,7 @@ async fn a_fetch_beyond_the_byte_rate_gets_one_record_and_a_delay() {
     member.client.client_id = "limited".into();
     let response = member
         .call(&[], |request| {
-            (request.max_records, request.max_wait_ms) = (9, 60_000);
+            (request.max_records, request.max_wait_ms) = (9, ENDLESS_MS);
         })
         .await;
     assert!(response.throttle_time_ms > 0, "{response:?}");

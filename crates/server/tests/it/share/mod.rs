@@ -87,7 +87,7 @@ async fn a_group_starts_at_the_end_or_at_a_time_and_a_new_record_ends_its_wait()
             let mut admin = prepare(address, "aa", &[("share.auto.offset.reset", start)]).await;
             let mut member = Consumer::join(address, "1").await;
             assert_eq!(member.poll(9, 0).await, []);
-            let (records, _) = tokio::join!(member.poll(9, 60_000), admin.produce("t", 0, keyed("b")));
+            let (records, _) = tokio::join!(member.poll(9, ENDLESS_MS), admin.produce("t", 0, keyed("b")));
             assert_eq!(records, [(2, 1)]);
         })
         .await;
@@ -419,6 +419,7 @@ async fn the_http_api_and_the_metrics_show_what_holds_a_group_up() {
         assert!(page.contains(expected), "{page}");
     }
     let desired = r#"anabranch_group_desired_members{consumergroup="g"} 1"#;
+    server.skip_to_next_sample();
     until(async || http_get(server.http(), "/metrics").await.contains(desired)).await;
     member.acknowledge(&[(0, 0, &[REJECT])]).await;
     until(async || {

@@ -74,7 +74,7 @@ async fn a_group_moves_in_and_out_and_never_works_on_both_sides() {
     member.commit(40).await;
     leave(member).await;
 
-    until(async || members_in(&kafka).await.is_empty()).await;
+    until_group_is_empty(&kafka).await;
     let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
     assert_eq!(direct.position().await, Some(40));
     direct.commit(50).await;
@@ -156,7 +156,7 @@ async fn a_split_outlives_its_members_unless_an_offset_is_committed_in_kafka() {
     assert_eq!(SliceOffset::from_wire(position.await).unwrap().offset(), 0);
     leave(member).await;
 
-    until(async || members_in(&kafka).await.is_empty()).await;
+    until_group_is_empty(&kafka).await;
     let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
     direct.commit(3_000).await;
     leave(direct).await;

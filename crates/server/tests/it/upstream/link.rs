@@ -197,7 +197,7 @@ fn with_length(frame: &[u8]) -> Bytes {
     [&(frame.len() as u32).to_be_bytes()[..], frame].concat().into()
 }
 
-async fn exchange<R: Request>(
+async fn exchange<R: Request<Response: std::fmt::Debug>>(
     kafka: &mut Client,
     incoming: &Incoming,
     before: impl FnOnce(&mut R),

@@ -3,7 +3,7 @@
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
-use super::groups::{committed, leave, members_in};
+use super::groups::{committed, leave};
 use super::link::Link;
 use super::passage::held_member;
 use super::*;
@@ -48,7 +48,7 @@ async fn given_back(link: &Link, offset: i64) -> (i64, String) {
     let (node, member) = held(link).await;
     commit(&node, Some(&member), offset, "note").await;
     leave(member).await;
-    until(async || members_in(&link.kafka).await.is_empty()).await;
+    until_group_is_empty(&link.kafka).await;
     committed(&link.kafka).await
 }
 

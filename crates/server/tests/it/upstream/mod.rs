@@ -23,9 +23,11 @@ mod truncation;
 mod writes;
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anabranch_server::Config;
 use anabranch_server::upstream::{Node, UpstreamConfig};
+use anabranch_testkit::Wait;
 
 use crate::common::*;
 
@@ -64,6 +66,12 @@ pub(crate) async fn node(kafka: &TestServer) -> Node {
 
 pub(crate) async fn client(node: &Node) -> Client {
     Client::connect(node.endpoint()).await
+}
+
+/// Waits until group "g" has no member in Kafka. A placeholder must leave, so the deadline is before its session ends.
+async fn until_group_is_empty(kafka: &TestServer) {
+    let wait = Wait::begin("the group to have no member in Kafka").within(Duration::from_secs(50));
+    bounded(wait, until(async || groups::members_in(kafka).await.is_empty())).await;
 }
 
 async fn metric(node: &Node, name: &str) -> f64 {

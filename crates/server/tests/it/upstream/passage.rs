@@ -226,7 +226,7 @@ async fn a_released_group_is_given_back_with_the_commit_of_its_revocation() {
     member.commit(70).await;
     let rejoin = join("g", &member.joined.member_id, "range", subscription("t"));
     member.client.call(5, &rejoin).await;
-    until(async || members_in(&link.kafka).await.is_empty()).await;
+    until_group_is_empty(&link.kafka).await;
     assert_eq!(committed(&link.kafka).await.0, 70);
     assert_eq!(heartbeat(&mut member).await, ErrorCode::UnknownMemberId);
     Member::enter(&node, LIBRDKAFKA).await;
@@ -265,7 +265,7 @@ async fn a_forced_release_waits_for_no_member_and_resumes_at_the_slowest_slice()
     let response = post("release", r#"{"force":true}"#).await;
     let repeats = format!(r#""repeated_records":{}"#, merging.repeated_records);
     assert!(response.contains(&repeats), "{response}");
-    until(async || members_in(&kafka).await.is_empty()).await;
+    until_group_is_empty(&kafka).await;
     assert_eq!(heartbeat(&mut fast).await, ErrorCode::UnknownMemberId);
     let without_epoch = request::commit("g", 0, at.to_wire() - at.offset() + next);
     fast.client.call(7, &without_epoch).await;
@@ -296,7 +296,7 @@ async fn a_group_whose_slices_are_level_stays_with_kafka_once_its_members_have_l
     for (mut member, _) in divided(&node, LIBRDKAFKA).await {
         member.client.call(1, &request::leave(&member.joined)).await;
     }
-    until(async || members_in(&kafka).await.is_empty()).await;
+    until_group_is_empty(&kafka).await;
     assert_eq!(Member::enter(&node, LIBRDKAFKA).await.position().await, Some(0));
     assert_eq!(custody(&node).await.state, "passed");
 }

@@ -67,16 +67,7 @@ async fn a_quota_that_holds_a_group_up_is_named() {
     direct.produce("t", 0, numbered(4_000..8_000)).await;
     member.client.send(12, &fetch("t", 0, 4_000, 15_000)).await;
     until(async || find_metric(&node, BOTTLENECK).await.is_some()).await;
-    // The diagnosis waits for throttled reads for as long as the member's session lasts.
-    let heartbeat = async {
-        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-        client(&node)
-            .await
-            .call(3, &request::heartbeat(&member.joined))
-            .await
-    };
-    let diagnosis = http_get(node.http_address().unwrap(), "/api/v1/groups/g/health");
-    let (health, _) = tokio::join!(diagnosis, heartbeat);
+    let health = http_get(node.http_address().unwrap(), "/api/v1/groups/g/health").await;
     assert!(
         health.contains(r#""bottleneck":"kafka-quota""#) && health.contains("Raise the quota"),
         "{health}"

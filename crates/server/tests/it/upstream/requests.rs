@@ -104,7 +104,7 @@ async fn a_request_to_kafka_times_out_on_silence_and_not_while_its_response_arri
     direct.create_topic("t", 1, &[]).await;
     direct.produce("t", 0, batch(&[&"v".repeat(4_000)])).await;
     let cluster = Cluster::new(&in_front_of(link.address).bootstrap, Default::default(), 1);
-    for (pause_ms, timeout_ms, arrives) in [(100, 3_000, true), (60_000, 100, false)] {
+    for (pause_ms, timeout_ms, arrives) in [(100, 3_000, true), (600_000, 100, false)] {
         link.set(|faults| faults.fetch_pause = Some(Duration::from_millis(pause_ms)));
         let (request, timeout) = (fetch("t", 0, 0, 0), Duration::from_millis(timeout_ms));
         assert_eq!(

@@ -3,7 +3,7 @@
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
-use super::groups::{committed, leave, members_in};
+use super::groups::{committed, leave};
 use super::link::{Election, Link};
 use super::passage::held_member;
 use super::*;
@@ -59,7 +59,7 @@ async fn a_group_that_was_away_gets_the_records_that_replace_lost_ones() {
     assert_eq!(first_value(&mut member.client, 1_000).await, 1_000);
     member.commit(4_000).await;
     leave(member).await;
-    until(async || members_in(&link.kafka).await.is_empty()).await;
+    until_group_is_empty(&link.kafka).await;
     elect(&link, &node, election).await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
     assert_eq!(first_value(&mut member.client, 1_000).await, NEW);

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::net::TcpListener;
 use std::process::Stdio;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+
+use anabranch_testkit::Wait;
 
 use super::Entries;
 use crate::released::fixture::{Fixture, Server};
@@ -68,11 +68,7 @@ fn interrupt_produce(server: &Server, signal: &str) -> Option<i32> {
     let mut producer = Process::start(&mut command);
     let mut input = producer.stdin.take().unwrap();
     input.write_all(b"one\n").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while log_end() == before {
-        assert!(Instant::now() < deadline, "the record did not arrive");
-        sleep(Duration::from_millis(10));
-    }
+    Wait::begin("the record to arrive").until(|| log_end() != before);
     producer.signal(signal);
     producer.end().0.code()
 }
