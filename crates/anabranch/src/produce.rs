@@ -11,8 +11,8 @@ mod csv;
 mod input;
 #[cfg(test)]
 mod input_test;
-mod json;
-mod json_stream;
+pub(crate) mod json;
+pub(crate) mod json_stream;
 mod source;
 mod tally;
 mod transaction;

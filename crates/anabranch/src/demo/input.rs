@@ -10,7 +10,8 @@ use regex::bytes::Regex;
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::plural;
-use crate::produce::unescape;
+use crate::produce::json_stream::JsonStream;
+use crate::produce::{json, unescape};
 use crate::text::{Column, Decoded, HeaderRow, Lines, Options, Table, unreadable, wrong_line};
 
 /// The longest line that is taken, bytes: what a broker takes by default.
@@ -42,6 +43,9 @@ pub(super) struct InputFile {
     /// The key of a line is what the first group of this regular expression matches.
     #[arg(long, value_name = "REGEX", requires = "input", conflicts_with = "key_column")]
     key_regex: Option<String>,
+    /// The file has JSON objects, and this field is the key: a name, or a JSON Pointer like /customer/id.
+    #[arg(long, value_name = "NAME", requires = "input", conflicts_with_all = ["key_column", "key_regex", "skip_lines", "delimiter", "csv_header"])]
+    key_field: Option<String>,
 }
 
 /// The records of a file.
@@ -75,20 +79,18 @@ impl InputFile {
     }
 
     fn parse(&self, name: &str, source: impl BufRead, records_max: usize) -> Outcome<Contents> {
-        let mut lines = Lines::new(
-            name,
-            Decoded::new(source, None).map_err(|error| unreadable(name, &error))?,
-        );
+        let mut source = Decoded::new(source, None).map_err(|error| unreadable(name, &error))?;
+        if let Some(key_field) = &self.key_field {
+            return parse_objects(name, source, key_field, records_max);
+        }
+        if self.key_column.is_some() {
+            source = source.for_table();
+        }
+        let mut lines = Lines::new(name, source);
         while lines.number() < self.skip_lines.unwrap_or(0) && lines.next_exact()?.is_some() {}
         let mut contents = Contents::default();
-        let mut add = |line: u64, key: &[u8], value: &[u8]| {
-            if value.len() > LINE_BYTES_MAX {
-                return Err(wrong_line(
-                    name,
-                    line,
-                    &format!("it is longer than {LINE_BYTES_MAX} bytes"),
-                ));
-            }
+        let mut add = |line: u64, key: &[u8], value: &[u8]| -> Outcome<bool> {
+            check_length(name, line, value)?;
             contents.records.push((key.to_vec(), value.to_vec()));
             Ok(contents.records.len() < records_max)
         };
@@ -159,6 +161,39 @@ impl InputFile {
             (None, None) => Ok(KeyOf::Line),
         }
     }
+}
+
+fn check_length(name: &str, line: u64, value: &[u8]) -> Outcome {
+    if value.len() > LINE_BYTES_MAX {
+        return Err(wrong_line(
+            name,
+            line,
+            &format!("it is longer than {LINE_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(())
+}
+
+/// Reads JSON objects as `produce --key-field` does.
+fn parse_objects(name: &str, source: impl BufRead, key_field: &str, records_max: usize) -> Outcome<Contents> {
+    let mut objects = JsonStream::new(name, source);
+    let mut contents = Contents::default();
+    while contents.records.len() < records_max
+        && let Some((line, object)) = objects.next()?
+    {
+        check_length(name, line, &object)?;
+        let record = json::event(&object, key_field)
+            .map_err(|wrong| objects.wrong(line + wrong.lines_below, &wrong.why))?;
+        if record.key.is_none() && contents.warnings.is_empty() {
+            let why = "the key field is null; all such objects have one key";
+            contents.warnings.push(wrong_line(name, line, why).to_string());
+        }
+        contents.records.push((record.key.unwrap_or_default(), object));
+    }
+    if contents.records.is_empty() {
+        return Err(Failure::failed(format!("{name} has no JSON objects")));
+    }
+    Ok(contents)
 }
 
 impl KeyOf {
@@ -319,5 +354,15 @@ mod tests {
         ] {
             assert_eq!(key(&flags, "a,1").unwrap_err().message, why);
         }
+    }
+
+    #[test]
+    fn a_nested_field_of_json_objects_is_the_key() {
+        let file = br#"[{"customer":{"id":"c7"}}, {"customer":{"id":null}}, {}]"#;
+        let flags = ["--key-field", "/customer/id"];
+        let contents = parse(&flags, file, 2).unwrap();
+        assert_eq!(contents.records[0].0, b"c7");
+        assert!(contents.warnings[0].contains("is null"));
+        assert!(parse(&flags, file, 3).unwrap_err().message.contains("no field"));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::BufRead;
+use std::path::Path;
 
 use clap::ValueEnum;
 use encoding_rs::Encoding;
@@ -54,7 +55,7 @@ pub(super) struct Reading {
         help_heading = "Input"
     )]
     key_separator: String,
-    /// Send each object whole, with this field as its key [json only].
+    /// Send each object whole, with this field as its key: a name, or a JSON Pointer like /customer/id [json only].
     #[arg(long, value_name = "NAME", help_heading = "Input")]
     key_field: Option<String>,
     /// The column with the key: its name, or its number from 1 [csv only].
@@ -124,11 +125,25 @@ impl Reading {
         let decoded = |source| Decoded::new(source, self.encoding).map_err(|error| unreadable(name, &error));
         let mut notes = Notes::default();
         let format = match self.input {
-            Input::Lines => Format::Lines(Lines::new(name, source)),
+            Input::Lines => {
+                let extension = Path::new(name).extension().unwrap_or_default();
+                if ["csv", "tsv"]
+                    .iter()
+                    .any(|known| extension.eq_ignore_ascii_case(known))
+                {
+                    notes.once("table", || {
+                        format!("note: each line of {name} is sent as it is, a header too; --input csv reads it as a table")
+                    });
+                }
+                Format::Lines(Lines::new(name, source))
+            }
             Input::Kv => Format::Kv(Lines::new(name, decoded(source)?), unescape(&self.key_separator)),
             Input::Json => Format::Json(JsonStream::new(name, decoded(source)?), self.key_field.clone()),
             Input::Csv => {
-                let table = Table::open(Lines::new(name, decoded(source)?), &self.table_options())?;
+                let table = Table::open(
+                    Lines::new(name, decoded(source)?.for_table()),
+                    &self.table_options(),
+                )?;
                 notes.once("layout", || format!("note: {}", table.layout()));
                 let records = CsvRecords::new(table, self.key_column.as_ref(), self.value_column.as_ref())?;
                 Format::Csv(Box::new(records))

@@ -267,3 +267,41 @@ proptest! {
         prop_assert_eq!(shown("csv --delimiter ; --csv-header no --key-column 1 --value-column 2", text), expected);
     }
 }
+
+#[test]
+fn a_key_field_is_a_name_or_else_a_json_pointer() {
+    let event = r#"{"/a/b":"name","a":{"b":"nested","c/~":[0, {"id": 1.10}],"d":"x"}}"#;
+    for (field, key) in [("/a/b", "name"), ("/a/d", "x"), ("/a/c~1~0/1/id", "1.10")] {
+        assert_eq!(
+            shown(&format!("json --key-field {field}"), event),
+            [format!("{key}={event}")]
+        );
+    }
+    assert_rejected("json --key-field /a/d/e", event, "no field `/a/d/e`");
+    assert_rejected("json --key-field a.d", event, "as `/a/d`");
+}
+
+#[test]
+fn rows_may_end_in_cr_although_a_cell_or_the_last_line_has_an_lf() {
+    for (table, first) in [
+        ("id,note\r1,\"a\nb\"\r2,c\r", "1=a\nb"),
+        ("id,note\r1,\"a\r\nb\"\r2,c", "1=a\r\nb"),
+        ("id,note\r1,a\r2,c\n", "1=a"),
+        ("id,note\n1,\"a\rb\rc\rd\re\"\n2,c\n", "1=a\rb\rc\rd\re"),
+    ] {
+        assert_eq!(
+            shown("csv --key-column id --value-column note", table),
+            [first, "2=c"]
+        );
+    }
+}
+
+#[test]
+fn a_table_that_is_sent_as_lines_gets_a_note() {
+    let reading = Flags::parse_from(["produce"]).reading;
+    for (name, has_note) in [("orders.csv", true), ("ORDERS.TSV", true), ("orders.txt", false)] {
+        let mut records = reading.records(name, &b"id,note\n1,a\n"[..]).unwrap();
+        assert_eq!(records.next().unwrap().unwrap().value.unwrap(), b"id,note");
+        assert_eq!(records.notes.pending.concat().contains("--input csv"), has_note);
+    }
+}

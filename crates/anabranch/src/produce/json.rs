@@ -38,10 +38,10 @@ const ALIASES: [(&str, &str); 2] = [("payload", "value"), ("ts", "timestamp")];
 
 /// What is wrong with an object.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Wrong {
+pub(crate) struct Wrong {
     /// How many lines after the object's first.
-    pub(super) lines_below: u64,
-    pub(super) why: String,
+    pub(crate) lines_below: u64,
+    pub(crate) why: String,
 }
 
 impl From<String> for Wrong {
@@ -85,6 +85,25 @@ impl<'a> Members<'a> {
                 lines_below: error.line().saturating_sub(1) as u64,
                 why: format!("invalid JSON: {reason}"),
             }
+        })
+    }
+
+    fn get(&self, name: &str) -> Option<&'a str> {
+        let (_, value) = self.0.iter().find(|(own, _)| own == name)?;
+        Some(value.get())
+    }
+
+    /// Returns the JSON at a pointer as it is written, which `serde_json::Value` would not keep of a number.
+    fn at_pointer(&self, pointer: &str) -> Option<&'a str> {
+        let steps = pointer.strip_prefix('/')?.split('/');
+        let mut steps = steps.map(|step| step.replace("~1", "/").replace("~0", "~"));
+        let first = self.get(&steps.next()?)?;
+        steps.try_fold(first, |json, step| {
+            if json.starts_with('[') {
+                let elements: Vec<&'a RawValue> = serde_json::from_str(json).ok()?;
+                return elements.into_iter().nth(step.parse().ok()?).map(RawValue::get);
+            }
+            serde_json::from_str::<Members<'a>>(json).ok()?.get(&step)
         })
     }
 
@@ -138,13 +157,19 @@ pub(super) fn record(object: &[u8]) -> Result<Record, Wrong> {
     })
 }
 
-/// Reads any object as the value of a record whose key is the field `key_field`.
-pub(super) fn event(object: &[u8], key_field: &str) -> Result<Record, Wrong> {
+/// Reads any object as the value of a record whose key is the field `key_field`: a name, or else a JSON Pointer.
+pub(crate) fn event(object: &[u8], key_field: &str) -> Result<Record, Wrong> {
     let members = Members::parse(object)?;
-    let key = members.0.iter().find(|(name, _)| name == key_field);
-    let key = key.ok_or_else(|| format!("it has no field `{key_field}`"))?;
+    let key = members.get(key_field).or_else(|| members.at_pointer(key_field));
+    let key = key.ok_or_else(|| {
+        let pointer = format!("/{}", key_field.replace('.', "/"));
+        match members.at_pointer(&pointer) {
+            Some(_) => format!("it has no field `{key_field}`; write a nested field as `{pointer}`"),
+            None => format!("it has no field `{key_field}`"),
+        }
+    })?;
     Ok(Record {
-        key: bytes("key", Some(key.1.get()), None)?,
+        key: bytes("key", Some(key), None)?,
         value: Some(object.to_vec()),
         ..Record::default()
     })

@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::text::{LINE_BYTES_MAX, unreadable, wrong_line};
 
 /// The objects of one source.
-pub(super) struct JsonStream<R> {
+pub(crate) struct JsonStream<R> {
     name: String,
     source: R,
     /// The line of the next byte.
@@ -48,7 +48,7 @@ impl Nesting {
 }
 
 impl<R: BufRead> JsonStream<R> {
-    pub(super) fn new(name: &str, source: R) -> JsonStream<R> {
+    pub(crate) fn new(name: &str, source: R) -> JsonStream<R> {
         JsonStream {
             name: name.to_owned(),
             source,
@@ -58,7 +58,7 @@ impl<R: BufRead> JsonStream<R> {
     }
 
     /// Returns the next object with the line where it begins; `None` at the end.
-    pub(super) fn next(&mut self) -> Outcome<Option<(u64, Vec<u8>)>> {
+    pub(crate) fn next(&mut self) -> Outcome<Option<(u64, Vec<u8>)>> {
         if !self.skip_to_object()? {
             return match self.array {
                 Some(line) => Err(self.wrong(line, "the array that begins here is not closed")),
@@ -114,7 +114,7 @@ impl<R: BufRead> JsonStream<R> {
         }
     }
 
-    pub(super) fn wrong(&self, line: u64, why: &str) -> Failure {
+    pub(crate) fn wrong(&self, line: u64, why: &str) -> Failure {
         wrong_line(&self.name, line, why)
     }
 }

@@ -34,6 +34,8 @@ pub(crate) struct Decoded<R> {
     decoder: Option<Decoder>,
     /// Whether a lone CR ends a line; `None` until a line end has been seen.
     ends_in_cr: Option<bool>,
+    /// Whether a line end inside quotation marks is a part of a cell.
+    is_table: bool,
     buffer: Vec<u8>,
     consumed: usize,
     is_at_end: bool,
@@ -63,10 +65,19 @@ impl<R: BufRead> Decoded<R> {
             head,
             decoder: (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling()),
             ends_in_cr: None,
+            is_table: false,
             buffer: Vec::new(),
             consumed: 0,
             is_at_end: false,
         })
+    }
+
+    /// Finds the line ends as in CSV, whose rows may end in CR although a cell or the last line has an LF.
+    pub(crate) fn for_table(self) -> Decoded<R> {
+        Decoded {
+            is_table: true,
+            ..self
+        }
     }
 
     fn refill(&mut self) -> io::Result<()> {
@@ -97,22 +108,35 @@ impl<R: BufRead> Decoded<R> {
         Ok(())
     }
 
-    /// Turns CR into LF in a stream that begins with a CR inside text and has no LF there.
+    /// Turns CR into LF in a stream that begins with a CR inside text and has no LF there, or whose rows end in CR.
     fn translate_line_ends(&mut self) {
         if self.ends_in_cr.is_none() {
             let before_last = &self.buffer[..self.buffer.len().saturating_sub(1)];
             if self.buffer.contains(&b'\n') {
-                self.ends_in_cr = Some(false);
+                self.ends_in_cr = Some(self.is_table && rows_end_in_cr(&self.buffer));
             } else if before_last.contains(&b'\r') {
                 self.ends_in_cr = Some(true);
             }
         }
         if self.ends_in_cr == Some(true) {
-            for byte in self.buffer.iter_mut().filter(|byte| **byte == b'\r') {
-                *byte = b'\n';
+            for at in 0..self.buffer.len() {
+                if self.buffer[at] == b'\r' && self.buffer.get(at + 1) != Some(&b'\n') {
+                    self.buffer[at] = b'\n';
+                }
             }
         }
     }
+}
+
+/// Returns whether at least half of the line ends outside quotation marks are bare CRs.
+fn rows_end_in_cr(table: &[u8]) -> bool {
+    let is_line_end = |byte: &u8| b"\r\n".contains(byte);
+    let unquoted = table.split(|byte| *byte == b'"').step_by(2);
+    let ends = unquoted.flat_map(|text| text.split(|byte| !is_line_end(byte)));
+    let (with_lf, bare): (Vec<_>, Vec<_>) = ends
+        .filter(|end| !end.is_empty())
+        .partition(|end| end.contains(&b'\n'));
+    !bare.is_empty() && bare.len() >= with_lf.len()
 }
 
 impl<R: BufRead> BufRead for Decoded<R> {
