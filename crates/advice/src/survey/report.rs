@@ -137,7 +137,10 @@ impl Evidence {
                 .ordering_keys
                 .extend(key.map(|key| KeyFigures::new(topic, key, &spread, members)));
             let proposals = sample.proposals(&spread, is_compacted);
-            let others = proposals.iter().filter(|(other, _)| Some(other) != key);
+            let is_set = |source: &Source| key.is_some_and(|key| key.sources().contains(source));
+            let others = proposals
+                .iter()
+                .filter(|(other, _)| !other.sources().iter().all(is_set));
             report
                 .proposals
                 .extend(others.map(|(other, spread)| KeyFigures::new(topic, other, spread, members)));

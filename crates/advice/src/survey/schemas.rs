@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anabranch_ordering::{visit_json_fields, without_prefix};
+use anabranch_ordering::{Missing, Part, Source, visit_json_fields, without_prefix};
 
 use super::TopicSample;
 use super::keys::hash;
@@ -38,7 +38,7 @@ pub(super) struct Prefixes {
 /// Splits a key into the prefix that names its schema, which may be empty, and the rest.
 fn split_prefix(key: &[u8]) -> (&[u8], &[u8]) {
     let length = match key {
-        // Apicurio's id has eight bytes, and no registry counts beyond four.
+        // Apicurio's older id has eight bytes, and no registry counts beyond four.
         [0, 0, 0, 0, 0, a, b, c, d, _, ..] if [a, b, c, d] != [&0; 4] => 9,
         [0, a, b, c, d, ..] if i32::from_be_bytes([*a, *b, *c, *d]) > 0 => CONFLUENT_BYTES,
         // AWS Glue: its version, its compression, and a UUID.
@@ -80,6 +80,17 @@ impl TopicSample {
             .map(KeySchemas::InPrefix)
             .or_else(|| several(BTreeSet::from_iter(envelopes).len()).map(KeySchemas::InEnvelope))
             .or_else(|| several(BTreeSet::from_iter(headers).len()).map(KeySchemas::InHeader))
+    }
+
+    /// Returns whether the keys are Protobuf messages, some with Confluent's prefix and some without. Only the former
+    /// have message indexes, which `key:payload` leaves in.
+    pub(super) fn has_mixed_protobuf_keys(&self) -> bool {
+        let keys = self.distinct_keys();
+        let first_field = Source::Protobuf(Part::Key, vec![1]);
+        let is_message = |key: &&[u8]| matches!(first_field.extract_from(key), Ok(_) | Err(Missing::NoField));
+        let has_prefix = |key: &&[u8]| split_prefix(key).0.len() == CONFLUENT_BYTES;
+        let is_bare = |key: &&[u8]| key.first().is_some_and(|first| *first != 0);
+        keys.iter().any(has_prefix) && keys.iter().any(is_bare) && keys.iter().all(is_message)
     }
 
     fn distinct_keys(&self) -> BTreeSet<&[u8]> {

@@ -112,6 +112,13 @@ impl TopicSample {
         if !is_whole_key && !sources.contains(&Source::KeyPayload) {
             return None;
         }
+        if self.has_mixed_protobuf_keys() {
+            return Some(format!(
+                "the Protobuf keys of {topic} come both with a schema registry's prefix and without it, and even \
+                 key:payload keeps the prefix's message indexes. So an entity can have two keys, and a split lets their \
+                 records overtake each other; name its id by the field's number, as in --order-by 'key:#1'"
+            ));
+        }
         let prefixes = self.prefixes();
         if let Some(length) = prefixes.as_ref().and_then(|prefixes| prefixes.too_long)
             && !is_whole_key

@@ -309,3 +309,24 @@ fn the_sample_has_both_ends_of_a_backlog_and_each_record_once() {
     );
     assert_eq!(read(3_000, 0, 70, 0), (Vec::new(), 0));
 }
+
+#[test]
+fn protobuf_keys_with_and_without_a_prefix_are_a_sign_unless_a_field_orders_them() {
+    let has_sign = |earlier: &[u8], later: &[u8], order_by: &str| {
+        let key = |number: u64| {
+            let prefix = if number < 500 { earlier } else { later };
+            Some([prefix, &[8, (number % 100) as u8]].concat())
+        };
+        let signs = sample(key, row).signs(Some(&order_by.parse().unwrap()), false);
+        signs.iter().any(|sign| sign.kind == SignKind::Schemas)
+    };
+    for prefix in [&[0, 0, 0, 0, 7, 0][..], &[0, 0, 0, 0, 7, 2, 4]] {
+        assert!(has_sign(prefix, &[], "key:payload"));
+        assert!(!has_sign(prefix, &[], "key:#1"));
+        assert!(!has_sign(prefix, prefix, "key:payload"));
+    }
+    assert!(
+        !has_sign(&[0, 0, 0, 0, 7], &[], "key:payload"),
+        "Avro has no indexes"
+    );
+}
