@@ -87,7 +87,10 @@ test("an operator pauses, splits after a rehearsal, and sees it", { timeout: 120
   await page.getByRole("button", { name: "Enable…" }).click();
   await page.getByRole("dialog").getByText("anabranch group enable billing --dry-run").waitFor();
   const preview = JSON.parse(await broker.run(["group", "enable", "billing", "--dry-run", "--format", "json"]));
-  assert.deepEqual(await page.getByRole("dialog").getByRole("listitem").allTextContents(), preview.vouched_for);
+  await page.getByRole("dialog").getByText("every member's library is supported").waitFor();
+  const items = [...preview.vouched_for];
+  for (const { item, text } of preview.checked_items) items[item - 1] += ` [checked: ${text}]`;
+  assert.deepEqual(await page.getByRole("dialog").getByRole("listitem").allTextContents(), items);
   assert.ok(await page.getByRole("dialog").getByRole("button", { name: "Enable" }).isDisabled());
   await page.getByRole("button", { name: "Cancel" }).click();
 

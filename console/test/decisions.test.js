@@ -71,3 +71,9 @@ test("sentences name members as people do", () => {
   assert.equal(sentence(decision, (id) => names[id]), "the records of A app-1 in t-0 are divided: 5 for A app-1 and 5 for B app-2");
   assert.equal(sentence(one(1, { text: "nothing", from: null }), () => "x"), "nothing");
 });
+
+test("members with the same client id are told apart", () => {
+  const [first, second, third] = ["rdkafka", "rdkafka", "app"].map((client, at) => `${client}-0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f${at}`);
+  const decision = one(1, { text: `${first} keeps 9, ${second} gets 5 and ${third} gets 4`, from: first });
+  assert.equal(sentence(decision, (id) => id), "rdkafka..d2e1f0 keeps 9, rdkafka..d2e1f1 gets 5 and app gets 4");
+});

@@ -1,6 +1,6 @@
 // Decisions and refusals: keeping them, telling their kinds apart, placing them on a time line. Pure.
 
-import { withoutUuids } from "./format.js";
+import { withShortIds } from "./format.js";
 
 /** Decisions that the page keeps. */
 const KEPT_MAX = 1000;
@@ -54,7 +54,7 @@ export function sentence(one, name, known = []) {
   ids.delete(undefined);
   // The longest first: one id may be the beginning of another.
   const ordered = [...ids].filter((id) => id.length > 3).sort((a, b) => b.length - a.length);
-  return withoutUuids(ordered.reduce((words, id) => words.replaceAll(id, name(id)), one.text));
+  return withShortIds(ordered.reduce((words, id) => words.replaceAll(id, name(id)), one.text));
 }
 
 /** Marks for a time line of `width` from `from` to `to`; those that would cover each other are one, of the first's tone. */

@@ -108,6 +108,19 @@ export function withoutUuids(words) {
   return words.replaceAll(new RegExp(`(\\S)-${UUID}\\b`, "g"), "$1");
 }
 
+/**
+ * Shortens the ids of members in a text to their clients' names. Members with the same name keep the ends of their ids.
+ * @param {string} words
+ */
+export function withShortIds(words) {
+  const pattern = new RegExp(`([^\\s(]+)-${UUID}\\b`, "g");
+  const found = [...words.matchAll(pattern)];
+  return words.replaceAll(pattern, (id, client) => {
+    const isShared = found.some(([otherId, otherClient]) => otherClient === client && otherId !== id);
+    return isShared ? `${client}..${id.slice(-6)}` : client;
+  });
+}
+
 /** What tells an id from others in little room: the client's name, if it begins with one. */
 export function brief(whole, length = 18) {
   const id = withoutUuids(whole);

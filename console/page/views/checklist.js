@@ -124,6 +124,11 @@ export async function checklistDialog(group) {
     toast(/** @type {Error} */ (error).message, "bad");
     return;
   }
+  const items = requirements.map((requirement) => h("li", {}, requirement));
+  // Without a response no item is marked, and the user checks them all.
+  get(["groups", group, "health"]).catch(() => ({})).then((health) => {
+    for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
+  });
   const vouched = h("input", { type: "checkbox" });
   const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small" });
   const { input, result, state } = trial(group);
@@ -132,7 +137,7 @@ export async function checklistDialog(group) {
     title: `Is it safe to split ${group}?`,
     content: [
       h("p", {}, "Before you enable the group, check that its application"),
-      h("ol", { class: "checklist" }, ...requirements.map((requirement) => h("li", {}, requirement))),
+      h("ol", { class: "checklist" }, ...items),
       field("Ordering key (--order-by)", input),
       result,
       field("Members for a partition", slices),

@@ -8,7 +8,7 @@ import { say } from "../lib/names.js";
 import { link, panel } from "../lib/parts.js";
 
 /** A list, newest first: {element, update(decisions, now)}. */
-export function decisionList({ withGroup = false, withTopic = true, max = 100, name = (id) => text.brief(id), ids = () => [] } = {}) {
+export function decisionList({ withGroup = false, withTopic = true, max = 100, name = shortUnlessNamed, ids = () => [] } = {}) {
   const list = h("ol", { class: "decisions" });
   const empty = h("p", { class: "empty" }, "No decisions yet.");
   const fill = keyed(list, (one) => `${one.group}/${one.topic}/${one.seq}/${one.outcome}`, () => item({ withGroup, withTopic, name, ids }));
@@ -78,4 +78,12 @@ export function decisionsView() {
       draw();
     },
   };
+}
+
+/**
+ * Leaves an id that begins with its client's name to the sentence, which tells members with the same name apart.
+ * @param {string} id
+ */
+function shortUnlessNamed(id) {
+  return text.withoutUuids(id) === id ? text.brief(id) : id;
 }

@@ -1,6 +1,7 @@
 //! The safety checklist as `advise` and `group enable` print it.
 
 use anabranch_server::admin::checklist::ITEMS;
+use anabranch_server::admin::outlook::CheckedItem;
 
 /// Replaces the first item, which is about order, under `elastic.order=none`.
 const NO_ORDER: &str = "needs no order at all, and may process records of one key at the same time";
@@ -14,8 +15,13 @@ pub(crate) fn requirements(order: &str) -> Vec<&'static str> {
     requirements
 }
 
-/// Returns one line for each requirement, with the number that it has in the manual.
-pub(crate) fn numbered(requirements: &[&str]) -> Vec<String> {
-    let lines = requirements.iter().zip(1..);
-    Vec::from_iter(lines.map(|(requirement, number)| format!("{number:>4}. {requirement}")))
+/// Returns one line for each requirement, with the number that it has in the manual, and a mark if it is `checked`.
+pub(crate) fn numbered(requirements: &[&str], checked: &[CheckedItem]) -> Vec<String> {
+    let lines = requirements.iter().zip(1..).map(|(requirement, number)| {
+        match checked.iter().find(|checked| checked.item == number) {
+            Some(checked) => format!("{number:>4}. {requirement} [checked: {}]", checked.text),
+            None => format!("{number:>4}. {requirement}"),
+        }
+    });
+    lines.collect()
 }

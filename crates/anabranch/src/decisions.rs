@@ -136,12 +136,22 @@ fn place(decision: &Decision) -> String {
 
 /// What was decided and why, in one line.
 pub(crate) fn sentence(decision: &Decision) -> String {
+    // Some codes are not the glossary's words.
+    let kind = match decision.kind.as_str() {
+        "steal" | "isolate" => "split",
+        "merge" => "grant",
+        "balance" => "assign",
+        "fold" => "merge",
+        "plain" => "unsplit",
+        "wish" => "override",
+        kind => kind,
+    };
     let mut line = match decision.outcome {
-        Verdict::Decided if decision.text.starts_with(&decision.kind) => decision.text.clone(),
-        Verdict::Decided => format!("{}: {}", decision.kind, decision.text),
+        Verdict::Decided if decision.text.starts_with(kind) => decision.text.clone(),
+        Verdict::Decided => format!("{kind}: {}", decision.text),
         // What was not done need not have a kind: nothing helped.
         Verdict::Refused if decision.kind == "none" => format!("refused: {}", decision.text),
-        Verdict::Refused => format!("no {}: {}", decision.kind, decision.text),
+        Verdict::Refused => format!("no {kind}: {}", decision.text),
     };
     // The planner repeats a refusal in every round, so the count only measures time.
     if decision.count > 1 {

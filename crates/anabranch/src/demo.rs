@@ -291,6 +291,7 @@ fn perform(
     };
     if format == Format::Text {
         output::print(&introduction(place, workload))?;
+        output::print("Each key belongs to one of 4,096 slots. A split gives each member some slots.\n\n")?;
     }
     backlog::write(place, workload, interrupted)?;
     let script = Script {

@@ -23,8 +23,7 @@ pub(crate) fn named(group: &GroupDescription) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(found.map(Program::sentence)))
 }
 
-/// Returns the sentences of [`named`], and those of the programs that cannot be told from other users of
-/// librdkafka.
+/// Returns the sentences of [`named`], and one for the programs that cannot be told from other users of librdkafka.
 pub(crate) fn sentences(group: &GroupDescription) -> Vec<String> {
     let mut sentences = named(group);
     if group
@@ -32,9 +31,9 @@ pub(crate) fn sentences(group: &GroupDescription) -> Vec<String> {
         .iter()
         .any(|member| member.client_id == LIBRDKAFKA_CLIENT_ID)
     {
-        let possible = Program::with_client_id(LIBRDKAFKA_CLIENT_ID);
-        sentences
-            .extend(possible.map(|program| format!("If this is {}, it {}", program.name, program.verdict())));
+        sentences.push(
+            "If this is a ready-made program or a framework on librdkafka, look it up in docs/reference/programs.md".to_owned(),
+        );
     }
     sentences
 }

@@ -22,6 +22,9 @@ use crate::programs;
 /// A note says so if records are less than this fraction of the offsets.
 const SPARSE_BELOW: f64 = 0.9;
 
+pub(super) const KEYLESS_NOTE: &str =
+    "there are records without a key, and a split keeps no order among those";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Verdict {
@@ -379,7 +382,7 @@ fn notes(load: &GroupLoad, assessment: &Assessment, order_by: &OrderBy) -> Vec<S
         .iter()
         .filter(|(at, _)| order_by.of_topic(&at.topic).is_none());
     if by_key.any(|(_, keys)| keys.as_ref().is_ok_and(|keys| keys.has_keyless)) {
-        notes.push("there are records without a key, and a split keeps no order among those".to_owned());
+        notes.push(KEYLESS_NOTE.to_owned());
     }
     let backlogs = load.backlogs();
     let records: f64 = backlogs.iter().map(|one| one.records).sum();

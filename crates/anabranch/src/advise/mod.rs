@@ -20,13 +20,14 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use anabranch_advice::{FETCH_BYTES, GroupLoad, Samples, Schedule};
+use anabranch_ordering::OrderBy;
 use anabranch_registry::Registry;
 use anabranch_server::admin::checklist::ITEMS;
 use anabranch_server::settings::parse_size_bytes;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
 
-use self::advice::{Advice, Advisor};
+use self::advice::{Advice, Advisor, KEYLESS_NOTE, Verdict};
 use self::obstacles::Catalog;
 pub(crate) use self::obstacles::{has_moved, topic_signs};
 use crate::client::{Admin, ConfigOwner, Connection, Fetcher};
@@ -157,6 +158,24 @@ fn registry(connection: &Connection, format: Format) -> Option<Registry> {
     })
 }
 
+/// Corrects the notes of a group whose `own` ordering keys are not those that the times go by.
+fn note_own_order(advice: &mut Advice, sampled_by: &OrderBy, own: &OrderBy) {
+    if own == sampled_by {
+        return;
+    }
+    if advice
+        .partitions
+        .iter()
+        .all(|partition| own.of_topic(&partition.topic).is_some())
+    {
+        advice.notes.retain(|note| note != KEYLESS_NOTE);
+    }
+    if !advice.estimates.is_empty() {
+        let note = "the times go by the records' keys; name only this group for times by its ordering key";
+        advice.notes.push(note.to_owned());
+    }
+}
+
 fn advise(
     admin: &Admin,
     connection: &Connection,
@@ -206,8 +225,23 @@ fn advise(
         &scope,
         SAMPLE_BYTES.min(options.sample_bytes / 4),
     );
-    let order_by = evidence::resolve(&evidence, &order_by, registry)?;
-    failures.extend(evidence.try_out(&order_by).err().map(Failure::from));
+    let given = evidence::resolve(&evidence, &order_by, registry)?;
+    failures.extend(evidence.try_out(&given).err().map(Failure::from));
+    let is_anabranch = matches!(admin.instance(), Ok(Some(_)));
+    let order_of = |group: &str| {
+        if given.is_empty()
+            && is_anabranch
+            && let Ok(Ok(configs)) = admin.configs_of(ConfigOwner::Group(group))
+        {
+            return stored_order_by(&configs);
+        }
+        given.clone()
+    };
+    // All groups share one sample, so it can go by a stored ordering key only if there is one group.
+    let order_by = match &watched.groups[..] {
+        [only] => order_of(&only.description.group),
+        _ => given.clone(),
+    };
     let fetcher = Fetcher::new(connection)?;
     let deadline = Instant::now() + SAMPLE_TIME_MAX;
     let samples = Samples::take_by(
@@ -232,7 +266,7 @@ fn advise(
         registry,
         bootstrap: connection.broker(),
         has_properties: connection.has_properties(),
-        is_anabranch: matches!(admin.instance(), Ok(Some(_))),
+        is_anabranch,
     };
     let mut groups = Vec::from_iter(
         watched
@@ -245,21 +279,18 @@ fn advise(
         if !group.needs_evidence(load, !named.is_empty()) {
             continue;
         }
-        let mut own = order_by.clone();
-        if own.is_empty()
-            && advisor.is_anabranch
-            && let Ok(Ok(configs)) = admin.configs_of(ConfigOwner::Group(&advice.group))
-        {
-            own = stored_order_by(&configs);
+        if advice.verdict == Verdict::AlreadyMoved && !is_anabranch && given.is_empty() {
+            let why = "only its node knows the group's ordering key, so run this there for the signs in its records";
+            advice.records.records_unchecked.push(why.to_owned());
+            continue;
         }
-        if own != order_by && !advice.estimates.is_empty() {
-            advice.notes.push(format!(
-                "the times go by the records' keys; for the group's own order, add --order-by {}",
-                output::argument(&own.to_string())
-            ));
-        }
+        let own = order_of(&advice.group);
+        note_own_order(advice, &order_by, &own);
         advice.records = evidence.report(&group.topics(), &own, advice.members);
         ordering_flag::add_proposals(advice, &order_by, &own);
+        if given.is_empty() {
+            ordering_flag::remove_stored(advice, &own);
+        }
     }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();

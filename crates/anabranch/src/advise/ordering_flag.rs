@@ -40,3 +40,11 @@ pub(super) fn add_proposals(advice: &mut Advice, given: &OrderBy, own: &OrderBy)
     let check = "# check in the code that this --order-by is the order that the application needs:";
     advice.next.insert(step, check.to_owned());
 }
+
+/// Takes the flag out of the next steps where it only repeats the group's `stored` ordering keys.
+pub(super) fn remove_stored(advice: &mut Advice, stored: &OrderBy) {
+    let flag = format!("{} ", order_by_flag(&stored.to_string()));
+    for step in &mut advice.next {
+        *step = step.replacen(&flag, " ", 1);
+    }
+}

@@ -250,11 +250,12 @@ fn a_ready_made_program_is_named_with_its_settings() {
         ("connector-consumer-orders-0", "depends on the connector"),
         ("otel-collector", "message_marking.after"),
         ("ClickHouse-host-db-table", "ReplacingMergeTree"),
-        ("rdkafka", "If this is rsyslog"),
+        ("rdkafka", "docs/reference/programs.md"),
     ] {
         let mut group = group(4, 1);
         group.members[0].client_id = client_id.to_owned();
         let advice = uniform(group, &[100]);
+        assert_eq!(advice.programs.len(), 1, "{:?}", advice.programs);
         assert!(advice.programs[0].contains(words), "{:?}", advice.programs);
         assert_eq!(advice.estimates[0].split_ms, DrainTime::Ms(104_000));
         assert_eq!(

@@ -159,6 +159,11 @@ impl Journal {
             .compare_exchange(0, done_us, Ordering::Relaxed, Ordering::Relaxed);
     }
 
+    /// Returns when the member began its next record after `count` others; `None` if it has had no more.
+    pub(crate) fn began_after_us(&self, count: u64) -> Option<u64> {
+        Some(self.entries().all.get(count as usize)?.delivery.start_us)
+    }
+
     /// The member was assigned something else, or gave something up.
     pub(crate) fn reassigned(&self) {
         self.entries().assignment += 1;

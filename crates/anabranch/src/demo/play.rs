@@ -181,7 +181,10 @@ impl Play<'_> {
                 "below-threshold" | "finishing-soon" | "nothing-to-serve" | "no-receiver"
             );
             if !is_rest || self.decisions.iter().all(|earlier| earlier.moves.is_empty()) {
-                let text = self.with_names(decisions::sentence(&decision));
+                let text = self.with_names(match decision.outcome {
+                    model::Verdict::Decided => decisions::sentence(&decision),
+                    model::Verdict::Refused => format!("for now, {}", decision.text),
+                });
                 self.event(now_us, text);
             }
             self.decisions.push(decision);

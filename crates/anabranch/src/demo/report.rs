@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::oracle::Verdict;
 use super::play::{Played, rate};
-use super::timeline::Change;
+use super::timeline::{Change, SETTLE_MAX, TRIAL_RECORDS_MAX};
 use crate::output::grouped;
 
 /// A phase as it was measured.
@@ -17,6 +17,9 @@ pub(crate) struct Measured {
     pub(crate) change: &'static str,
     /// From the change to the first record of the new member, or the end of the leaver; `None` if it did not arrive.
     pub(crate) settled_ms: Option<f64>,
+    /// How long the new member waited for work, also beyond the phase; `None` if it never got any, or none has joined.
+    #[serde(skip)]
+    waited_ms: Option<f64>,
     pub(crate) measured_seconds: f64,
     /// Records per second of all members.
     pub(crate) rate: f64,
@@ -167,9 +170,12 @@ impl Verdict {
 fn line(phase: &Measured) -> String {
     let change = match (phase.change, phase.settled_ms) {
         ("join", Some(ms)) => format!("the newest had records after {ms:.0} ms"),
-        ("join", None) => "the newest had no records in time".to_owned(),
+        ("join", None) => match phase.waited_ms {
+            Some(ms) => format!("the newest had records only after {ms:.0} ms"),
+            None => format!("the newest got at most {TRIAL_RECORDS_MAX} records in the whole run"),
+        },
         (_, Some(ms)) => format!("one had left after {ms:.0} ms"),
-        (_, None) => "one did not leave in time".to_owned(),
+        (_, None) => format!("one had not left after {} ms", SETTLE_MAX.as_millis()),
     };
     let speed_up = phase
         .speed_up
@@ -191,7 +197,13 @@ fn phases(played: &Played) -> Vec<Measured> {
         let measured_us = if rate.is_some() { to - from } else { 0 };
         let worked =
             |member: &&super::member::Member| measured_us > 0 && member.journal.done_between(from, to) > 0;
+        let newest = played
+            .members
+            .get(phase.step.members as usize - 1)
+            .filter(|_| phase.step.change == Change::Join);
+        let began_us = newest.and_then(|member| member.journal.began_after_us(TRIAL_RECORDS_MAX));
         Measured {
+            waited_ms: began_us.map(|at| (at - phase.begun_us) as f64 / 1e3),
             members: phase.step.members,
             change: match phase.step.change {
                 Change::Join => "join",
@@ -208,4 +220,24 @@ fn phases(played: &Played) -> Vec<Measured> {
         }
     });
     measured.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_that_outlasts_its_phase_is_printed() {
+        let phase = Measured {
+            members: 2,
+            change: "join",
+            settled_ms: None,
+            waited_ms: Some(7_250.0),
+            measured_seconds: 2.0,
+            rate: 900.0,
+            working: 2,
+            speed_up: None,
+        };
+        assert!(line(&phase).ends_with("only after 7250 ms\n"));
+    }
 }

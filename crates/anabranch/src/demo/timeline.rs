@@ -12,7 +12,7 @@ use super::member::Member;
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(6);
 
 /// A member that joins is at work when it has processed more than so many records.
-const TRIAL_RECORDS_MAX: u64 = 16;
+pub(super) const TRIAL_RECORDS_MAX: u64 = 16;
 
 /// How long a new member waits for work until that was seen: the heartbeat interval of librdkafka, at which the present
 /// members learn that something has changed.

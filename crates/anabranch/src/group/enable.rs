@@ -182,7 +182,7 @@ pub(super) fn run(
     let lines = if args.dry_run {
         declaration.dry_run_lines()
     } else {
-        declaration.stored_lines()
+        declaration.stored_lines(args.strict)
     };
     lines
         .iter()
@@ -310,13 +310,18 @@ fn store(admin: &Admin, args: &Args, order_by: Option<&OrderBy>) -> Outcome {
 }
 
 impl Declaration<'_> {
-    fn stored_lines(&self) -> Vec<String> {
+    /// Returns the result. `--strict` is the step after `advise` or a dry run, which have printed the checklist.
+    fn stored_lines(&self, is_strict: bool) -> Vec<String> {
         let Self { group, order, .. } = self;
         let id = output::argument(group);
         let mut lines = vec![format!(
             "Group {group} has elastic.mode={MODE} and elastic.order={order}. You have vouched that its application"
         )];
-        lines.extend(checklist::numbered(&self.vouched_for));
+        if is_strict {
+            lines[0] += " passes the safety checklist, which --dry-run prints.";
+        } else {
+            lines.extend(checklist::numbered(&self.vouched_for, &[]));
+        }
         lines.extend(self.order_by_line());
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());
@@ -361,7 +366,7 @@ impl Declaration<'_> {
         let mut lines = vec![format!(
             "Group {group} would get elastic.mode={MODE} and elastic.order={order}. Check that its application"
         )];
-        lines.extend(checklist::numbered(&self.vouched_for));
+        lines.extend(checklist::numbered(&self.vouched_for, &self.signs.checked_items));
         lines.extend(self.order_by_line());
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line());

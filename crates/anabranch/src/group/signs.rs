@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anabranch_server::admin::model::{Decision, Group, MemberState, Verdict};
+use anabranch_server::admin::outlook::CheckedItem;
 use serde::Serialize;
 
 use crate::client::{Admin, AdminUrl, Wanted};
@@ -24,6 +25,9 @@ pub(super) struct Signs {
     report: RecordReport,
     /// Why the behaviour of the members is unknown; `None` if the broker has reported it.
     members_unchecked: Option<String>,
+    /// The items of the checklist that the broker has checked itself.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) checked_items: Vec<CheckedItem>,
 }
 
 impl Signs {
@@ -32,6 +36,7 @@ impl Signs {
         Self {
             report,
             members_unchecked: Some("only a dry run checks them".to_owned()),
+            checked_items: Vec::new(),
         }
     }
 
@@ -39,7 +44,7 @@ impl Signs {
     pub(super) fn read(admin: &Admin, url: &AdminUrl, group: &str, report: RecordReport) -> Outcome<Self> {
         let mut found = Self {
             report,
-            members_unchecked: None,
+            ..Self::default()
         };
         let Some(description) = super::find(admin, group)? else {
             return Ok(found.unchecked("there is no such group yet"));
@@ -61,6 +66,9 @@ impl Signs {
         found.report.signs.extend(member_signs(&seen, &decisions));
         if seen.members.is_empty() {
             return Ok(found.unchecked("no member is connected to this broker"));
+        }
+        if let Ok(Some(health)) = url.open().and_then(|api| api.health(group)) {
+            found.checked_items = health.checked_items;
         }
         Ok(found)
     }
@@ -149,8 +157,10 @@ fn member_signs(group: &Group, decisions: &[Decision]) -> Vec<String> {
             signs.push(format!("member {id}: {sign}"));
         }
         let behaviour = match member.state {
-            MemberState::Paused => "does not fetch, so it may have paused a partition",
-            MemberState::Stuck => "has unread records and commits none, so it may have paused a partition",
+            MemberState::Paused => "does not fetch, so it is stalled or has paused a partition",
+            MemberState::Stuck => {
+                "has unread records and commits none, so it is stalled or has paused a partition"
+            }
             _ => continue,
         };
         signs.push(format!("member {id} {behaviour}"));
@@ -204,8 +214,8 @@ mod tests {
             member_signs(&serde_json::from_value(group).unwrap(), &decisions),
             [
                 "the broker has marked the group: it stalls at a gap",
-                "member m2 has unread records and commits none, so it may have paused a partition",
-                "member m3 does not fetch, so it may have paused a partition",
+                "member m2 has unread records and commits none, so it is stalled or has paused a partition",
+                "member m3 does not fetch, so it is stalled or has paused a partition",
                 "member m4: its client is unknown",
                 "in the decision log: it would seek again",
             ]
@@ -226,6 +236,7 @@ mod tests {
                 ..RecordReport::default()
             },
             members_unchecked: Some("no listener".to_owned()),
+            checked_items: Vec::new(),
         };
         assert_eq!(
             signs.lines()[10..],

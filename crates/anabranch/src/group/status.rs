@@ -42,7 +42,13 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
         )
     };
     let mut lines = vec![health.summary.clone()];
-    lines.extend(health.held_back.iter().map(|held| held.text.clone()));
+    lines.extend(
+        health
+            .held_back
+            .iter()
+            .filter(|held| !held.routine)
+            .map(|held| held.text.clone()),
+    );
     lines.extend(health.action.clone());
     for stall in health.stalls.iter().filter(|stall| !stall.at_gap) {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);

@@ -204,3 +204,23 @@ fn a_partition_may_be_named_as_it_is_printed() {
         "rows-0"
     );
 }
+
+#[test]
+fn advise_goes_by_a_stored_ordering_key_and_strict_does_not_repeat_the_checklist() {
+    let broker = broker_with(keyless);
+    let enabled = run(&broker, "group enable g --strict --order-by value:/account/id")
+        .expect(0)
+        .text();
+    assert!(!enabled.contains("no state per partition"), "{enabled}");
+    let report = run(&broker, "advise g --watch 1s --format json").expect(0).json();
+    for list in ["notes", "next", "proposals"] {
+        let said = report["groups"][0][list]
+            .as_array()
+            .map(|all| json!(all).to_string())
+            .unwrap();
+        assert!(
+            !said.contains("/account/id") && !said.contains("without a key"),
+            "{said}"
+        );
+    }
+}

@@ -278,6 +278,8 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
 
     let preview = server.run("group enable billing --dry-run").expect(0).text();
     assert!(preview.contains("- topic prices is compacted"), "{preview}");
+    assert!(preview.contains("in memory [checked: this group"), "{preview}");
+    assert!(preview.contains("64-bit integers [checked: "), "{preview}");
     let requirements = Vec::from_iter(ITEMS.iter().map(|item| item.requirement));
     assert!(requirements.iter().all(|one| preview.contains(one)), "{preview}");
     assert_eq!(server.get("/console/checklist"), json!(requirements).to_string());
@@ -289,6 +291,7 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
     assert_eq!(preview["members_unchecked"], Value::Null);
     let unknown = server.run("group enable later --dry-run").expect(0).text();
     assert!(unknown.contains("there is no such group yet"), "{unknown}");
+    assert!(!unknown.contains("[checked"), "{unknown}");
 
     server.run("group enable billing --order any").expect(2);
     server.run("group config billing elastic.order=any").expect(1);

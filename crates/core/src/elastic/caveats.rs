@@ -1,8 +1,5 @@
 //! What an application may rely on with Kafka, a split breaks, and no request shows to the broker.
 
-use super::Change;
-use crate::group::model::GroupEdit;
-
 /// Habits that make an application wrong in a split group. Each completes "an application that ...". The safety
 /// checklist, which `group enable --dry-run` prints, has these and more.
 pub const UNDETECTABLE_HABITS: [&str; 6] = [
@@ -25,16 +22,11 @@ pub fn split_warning(group: &str) -> String {
 }
 
 /// Returns the warning for the first split of a group that is not declared.
-pub(super) fn first_split_warning(group: &GroupEdit<'_, '_>, change: &Change) -> String {
-    let mut warning = "members of this group now share a partition by key".to_owned();
-    if change
-        .moves
-        .iter()
-        .any(|one| group.topics().ordering_key(group.id, one.of.topic).is_none())
-    {
-        warning = format!("{warning}. {}", keyless_warning(group.id));
-    }
-    format!("{warning}; {}", split_warning(group.id))
+pub(super) fn first_split_warning(group: &str) -> String {
+    format!(
+        "members of this group now share a partition by key; {}",
+        split_warning(group)
+    )
 }
 
 /// Returns the sentences, without the last full stop, on what a split does to records without a key.

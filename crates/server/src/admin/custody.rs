@@ -183,7 +183,8 @@ pub(super) fn sentence(custody: &Custody) -> String {
             repeats()
         ),
         "returning" => "This node is giving it back to Kafka".to_owned(),
-        _ => "This node coordinates it, so Kafka admits no member until it is released".to_owned(),
+        _ => "This node coordinates it, so its members must connect through a node until it is released"
+            .to_owned(),
     };
     match (&custody.obstacle, custody.state.as_str()) {
         (Some(why), "held") => format!("{words}. It cannot be released while it has members: {why}."),

@@ -4,6 +4,7 @@
 //! - Records that slices have delivered without their ordering key. The engine counts them.
 //! - Topics that a group subscribes to after its ordering keys were set.
 //! - The signs in the next records of such a topic, and of each topic at its first split in this process.
+//! - Records without a key in a group that is split without having been enabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -39,6 +40,9 @@ const SAMPLE_BYTES: u64 = 3 << 20;
 
 /// A smaller sample is taken again when the partition has twice as many records.
 const ENOUGH_OFFSETS: u64 = 500;
+
+/// A split group that is not enabled is sampled again after so long, until a sample has records without a key.
+const KEYLESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most samples in one round, and the most sentences on one group.
 const SAMPLES_MAX: usize = 4;
@@ -87,6 +91,8 @@ struct WatchedTopic {
     is_read: bool,
     /// The offsets of its last sample.
     sampled: u64,
+    /// When it was last searched for records without a key, and for nothing else.
+    searched_at: Option<Instant>,
     /// Whether it had been split by then.
     was_split: bool,
     /// Sentences without the last full stop.
@@ -101,6 +107,8 @@ struct Due {
     key: Option<OrderingKey>,
     is_compacted: bool,
     is_split: bool,
+    /// Whether an operator has said which order the topic needs.
+    is_declared: bool,
 }
 
 /// When the records without their ordering key were last reported, and how many there were in all.
@@ -260,6 +268,7 @@ impl OrderWatch {
         // the operator has seen and accepted unless the topic came later.
         let signs = signs
             .into_iter()
+            .filter(|sign| due.is_declared || sign.kind == SignKind::NoKey)
             .filter(|sign| state.is_later || !matches!(sign.kind, SignKind::Missing | SignKind::NoRepeats));
         let findings = Vec::from_iter(
             untried
@@ -269,6 +278,7 @@ impl OrderWatch {
         let is_news = findings.len() > state.findings.len() || due.is_split != state.was_split;
         state.findings.clone_from(&findings);
         state.sampled = offsets;
+        state.searched_at = (!due.is_declared).then(Instant::now);
         state.was_split = due.is_split;
         drop(groups);
         for text in findings.iter().filter(|_| is_news) {
@@ -302,6 +312,18 @@ impl WatchedGroup {
         }
         self.topics.retain(|name, topic| {
             topic.is_read = read.contains(name.as_str());
+            // An operator has answered the findings: the records need no order.
+            let is_unordered =
+                |found: TopicId| node.partitions().record_order(id, found) == RecordOrder::None;
+            if !topic.findings.is_empty()
+                && self.order_by.of_topic(name).is_none()
+                && node
+                    .topic_by_name(name)
+                    .is_some_and(|found| is_unordered(found.id))
+            {
+                topic.findings.clear();
+                topic.was_split = false;
+            }
             topic.is_read || node.topic_by_name(name).is_some()
         });
     }
@@ -316,25 +338,37 @@ impl WatchedGroup {
         self.topics.iter().filter_map(move |(name, state)| {
             let topic = node.topic_by_name(name).filter(|_| state.is_read)?.id;
             let is_split = split.is_some_and(|split| split.contains(&topic));
-            let is_first_split = is_split && !state.was_split;
-            if !is_first_split && (!(is_split || state.is_later) || state.sampled >= ENOUGH_OFFSETS) {
+            if !is_split && !state.is_later {
                 return None;
             }
             let topics = node.partitions();
             let key = self.order_by.of_topic(name).cloned();
-            let needs_order = key.is_some() || topics.record_order(id, topic) == RecordOrder::Key;
-            if !needs_order || topics.elastic_mode(id, topic) != Mode::Slices {
+            let order = topics.record_order(id, topic);
+            let is_declared = key.is_some() || order == RecordOrder::Key;
+            let is_overdue = state.searched_at.is_some_and(|at| {
+                is_declared
+                    || (state.findings.is_empty()
+                        && at.elapsed() >= KEYLESS_INTERVAL
+                        && node.groups().has_own_state(id))
+            });
+            let is_due = is_overdue || (is_split && !state.was_split);
+            let needs_order = is_declared || (is_split && order == RecordOrder::Auto);
+            if (!is_due && state.sampled >= ENOUGH_OFFSETS)
+                || !needs_order
+                || topics.elastic_mode(id, topic) != Mode::Slices
+            {
                 return None;
             }
             let log = next_records(logs_of(node, id, name, &KafkaOffsets::new())?)?;
             let has_grown = log.offsets.end - log.offsets.start > 2 * state.sampled;
-            (is_first_split || has_grown).then(|| Due {
+            (is_due || has_grown).then(|| Due {
                 group: id.to_owned(),
                 topic: name.clone(),
                 log,
                 key,
                 is_compacted: topics.is_compacted(topic),
                 is_split,
+                is_declared,
             })
         })
     }

@@ -27,6 +27,19 @@ pub struct HeldBack {
     pub members: Vec<String>,
     /// All that as a sentence.
     pub text: String,
+    /// Whether this is how the broker paces members that work, so that it needs no action.
+    #[serde(default)]
+    pub routine: bool,
+}
+
+/// An item of the safety checklist that the broker has checked in a group's present members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct CheckedItem {
+    /// Its number, from 1.
+    pub item: usize,
+    /// What the broker has seen, as a clause.
+    pub text: String,
 }
 
 /// What an overview says of a group beside its row.

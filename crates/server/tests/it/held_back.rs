@@ -189,6 +189,11 @@ async fn a_member_that_does_not_commit_fills_its_window() {
         read_on(&mut member.client, &mut at).await;
     })
     .await;
+    assert_eq!(entry["routine"], true, "{entry}");
+    assert!(
+        entry["text"].to_string().contains("no further records"),
+        "{entry}"
+    );
     assert_gets_nothing(&entry, &member);
 }
 
@@ -287,9 +292,9 @@ async fn a_quota_is_named() {
     assert_gets_nothing(&entry, &member);
 }
 
-/// The member may be a sink that would commit if it had a full batch.
+/// The member may hang at the record, or be a sink that would commit if it had a full batch.
 #[tokio::test]
-async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_member_back() {
+async fn a_stall_at_the_prefetch_limit_names_both_causes_and_the_record() {
     let limit = [
         ("elastic.rate.records.per.second", "100"),
         ("elastic.rate.ahead.ms", "1000"),
@@ -312,8 +317,12 @@ async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_memb
         member.follow().await;
         read_on(&mut member.client, &mut at).await;
         let health = health(&server).await;
-        assert!(health["stalls"][0].is_null(), "{health}");
         if health["condition"] == "stalled" {
+            assert_eq!(health["stalls"][0]["offset"], 3, "{health}");
+            assert!(
+                health["action"].to_string().contains("Its log shows which"),
+                "{health}"
+            );
             assert!(
                 health["action"]
                     .as_str()
@@ -326,4 +335,20 @@ async fn no_record_is_offered_for_a_skip_while_the_prefetch_limit_holds_its_memb
         wait.check();
         server.tick().await;
     }
+}
+
+#[tokio::test]
+async fn no_more_members_are_advised_if_the_only_partition_with_a_backlog_has_its_maximum() {
+    let server = server_with(&[("elastic.slices.max", "1")]).await;
+    let mut producer = server.client().await;
+    producer.create_topic("t", 3, &[]).await;
+    producer.produce("t", 0, numbered(0..RECORDS)).await;
+    let mut member = Member::enter(&server, LIBRDKAFKA).await;
+    member.position().await;
+    member.commit(0).await;
+    let health = health(&server).await;
+    assert!(
+        health["action"].to_string().contains("raise elastic.slices.max"),
+        "{health}"
+    );
 }

@@ -323,7 +323,7 @@ impl Control {
         let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
         let is_guess = Inference::of(group.view(), group.topics()).is_some();
         if is_split && is_guess && !std::mem::replace(&mut state.has_warned, true) {
-            group.warn(super::caveats::first_split_warning(group, change));
+            group.warn(super::caveats::first_split_warning(group.id));
         }
         for one in &change.moves {
             if is_split {

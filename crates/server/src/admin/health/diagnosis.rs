@@ -413,8 +413,8 @@ pub(in crate::admin) fn plural(count: u64, noun: &str) -> String {
 pub(super) fn duration(ms: u64) -> String {
     match ms / 1_000 {
         seconds @ ..120 => format!("{} s", seconds.max(1)),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", grouped(seconds / 3_600)),
+        seconds @ ..7_200 => format!("{} min", (seconds + 30) / 60),
+        seconds => format!("{} h", grouped((seconds + 1_800) / 3_600)),
     }
 }
 

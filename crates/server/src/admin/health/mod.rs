@@ -5,6 +5,7 @@
 mod advice;
 mod bottleneck;
 mod brakes;
+mod checked_items;
 mod diagnosis;
 mod failing_records;
 mod fetch_limits;
@@ -42,6 +43,9 @@ pub(super) use hot_keys::KeySamples;
 
 /// Partitions that are searched for a hot key.
 const HOT_PARTITIONS_MAX: usize = 3;
+
+/// A partition with less than the longest backlog, divided by this, has no work for further members.
+const MINOR_BACKLOG_DIVISOR: u64 = 10;
 
 fn no_group(group: &str) -> Rejection {
     refused(
@@ -175,6 +179,7 @@ pub(super) async fn take(
     brakes::describe(&mut health, set, limiter);
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
+        checked_items::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
         if core.node().has_drill(&health.group) {
             let drill = "A drill (`anabranch group drill`) pauses the planner and holds slices back on purpose. Wait for its end.";
@@ -344,9 +349,13 @@ fn add_backlog(
     facts.downstream_limit = node.groups().downstream_limit(&group);
     facts.is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
     facts.is_capped = fullest
-        .and_then(|(_, id)| snapshot.topics.get(&id))
-        .is_some_and(|topic| {
-            snapshot.members.len() >= topic.partitions.len() * topic.settings.slices_max as usize
+        .and_then(|(most, id)| Some((most, snapshot.topics.get(&id)?)))
+        .is_some_and(|(most, topic)| {
+            let behind = topic
+                .partitions
+                .values()
+                .filter(|view| view.remaining() >= most / MINOR_BACKLOG_DIVISOR);
+            snapshot.members.len() >= behind.count() * topic.settings.slices_max as usize
         });
     facts.splitting = match fullest {
         _ if snapshot.paused => Splitting::Paused,

@@ -25,6 +25,10 @@ pub struct Health {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_back: Vec<crate::admin::outlook::HeldBack>,
+    /// The items of the safety checklist that the broker has checked itself; absent if there is none.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checked_items: Vec<crate::admin::outlook::CheckedItem>,
     /// Records that are not yet processed.
     pub unread: u64,
     /// When the lag will be gone; absent without a backlog, and until that is measured.
@@ -144,4 +148,7 @@ pub struct LagSample {
     pub left: u32,
     /// Slice holders that splits have added; negative after merges.
     pub splits: i64,
+    /// An estimate of the records within `lag` that faster slices have committed.
+    #[serde(skip)]
+    pub(crate) committed_ahead: u64,
 }

@@ -1,6 +1,7 @@
 //! The one drain time of a group, which the console, `top` and `group explain` show. Pure.
 //!
-//! It extends the measured lag, so arrivals, limits and slow slices all count, and a lag that grows never has an end.
+//! It extends the measured lag, so arrivals and limits count, and a lag that grows never has an end. What faster slices
+//! have committed is left out, since their members will relieve the slowest one.
 
 use crate::admin::model::LagSample;
 use crate::admin::outlook::Drain;
@@ -55,7 +56,10 @@ pub(in crate::admin) fn forecast(samples: &[LagSample], is_stopped: bool) -> Opt
     if is_stopped {
         return Some(NOT_CATCHING_UP);
     }
-    let samples = since_last_change(samples);
+    let samples = &Vec::from_iter(since_last_change(samples).iter().map(|sample| LagSample {
+        lag: sample.lag - sample.committed_ahead,
+        ..*sample
+    }));
     let (first, last) = samples.first().zip(samples.last())?;
     // A lag that has not moved at all may wait for a rare commit.
     if samples.len() < SAMPLES_MIN || last.lag == 0 || samples.iter().all(|sample| sample.lag == last.lag) {
@@ -130,5 +134,15 @@ mod tests {
         assert_eq!(seconds(&all), Some(None));
         all[2].splits = 2;
         assert_eq!(seconds(&all), Some(Some(185)));
+    }
+
+    #[test]
+    fn uneven_slices_drain_at_the_speed_of_all_members() {
+        // Three members do 20 records a second each. The slowest slice has half of the keys.
+        let mut all = samples([3_900, 3_700, 3_500, 3_300], 600_000);
+        for (number, sample) in (0..).zip(&mut all) {
+            sample.committed_ahead = 100 * number;
+        }
+        assert_eq!(seconds(&all), Some(Some(50)));
     }
 }

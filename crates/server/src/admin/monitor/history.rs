@@ -8,7 +8,7 @@ use crate::admin::model::LagSample;
 /// Samples in an hour.
 const SAMPLES_MAX: usize = (3_600_000 / super::INTERVAL_MS) as usize;
 
-/// Pairs of a group and a topic that have had lag in that time. Each takes up to 32 KiB.
+/// Pairs of a group and a topic that have had lag in that time. Each takes up to 40 KiB.
 const SERIES_MAX: usize = 2_000;
 
 /// Samples of one group whose joins and leaves are kept.
@@ -22,6 +22,10 @@ pub(super) struct TopicLag {
     pub(super) oldest_ms: Option<std::num::NonZeroI64>,
     /// Slice holders beyond one for each partition.
     pub(super) further_holders: u32,
+    /// An estimate of those `records` that faster slices have committed.
+    pub(super) committed_ahead: u64,
+    /// Whether other members will not relieve a slowest slice, so that its lag decides when the backlog is gone.
+    pub(super) waits_for_slowest: bool,
 }
 
 /// A group at one time.
@@ -142,6 +146,10 @@ impl History {
                             .oldest_ms
                             .map(|oldest| time_ms.saturating_sub(oldest.get()).max(0).unsigned_abs());
                         sample.lag = sample.lag.saturating_add(lag.records);
+                        if series.back().is_some_and(|(_, newest)| !newest.waits_for_slowest) {
+                            sample.committed_ahead =
+                                sample.committed_ahead.saturating_add(lag.committed_ahead);
+                        }
                         sample.lag_ms = sample.lag_ms.zip(age_ms).map(|(one, other)| one.max(other));
                     }
                 }
@@ -185,6 +193,7 @@ mod tests {
                     records,
                     oldest_ms,
                     further_holders,
+                    ..TopicLag::default()
                 },
             )
         };

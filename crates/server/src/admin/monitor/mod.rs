@@ -5,6 +5,7 @@ pub(super) mod drain;
 mod history;
 mod share_demand;
 mod share_groups;
+mod slices;
 mod stalls;
 
 use std::cmp::Reverse;
@@ -298,6 +299,7 @@ impl Observed {
         let topic = self.sample.topics.entry(progress.topic.name.clone()).or_default();
         topic.records = topic.records.saturating_add(lag);
         topic.further_holders += holders.saturating_sub(1) as u32;
+        slices::add_lead(topic, node, group, progress);
         let most = if self.sample.members.is_empty() {
             IDLE_POSITIONS_MAX
         } else {

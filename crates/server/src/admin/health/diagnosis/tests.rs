@@ -187,3 +187,11 @@ fn more_members_are_advised_only_for_a_backlog_of_healthy_ones() {
         assert!(!action.contains("add members") && !action.contains("skip") && failing.stalls.is_empty());
     }
 }
+
+#[test]
+fn a_duration_is_rounded_to_the_nearest_unit() {
+    assert_eq!(
+        [119_000, 125_000, 175_000, 10_700_000].map(super::duration),
+        ["119 s", "2 min", "3 min", "3 h"]
+    );
+}
