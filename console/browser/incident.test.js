@@ -51,6 +51,15 @@ test("a hot key is named, and the record of a stalled member is opened and skipp
   assert.equal(await dialog.getByRole("button", { name: "Skip" }).isDisabled(), true);
   await dialog.getByLabel("will not process").check();
   await shots(page, "skip");
+  // The first response is that of a node which is still taking the group from Kafka.
+  await page.evaluate(() => {
+    const real = window.fetch;
+    window.fetch = async (url, options) => {
+      if (!String(url).endsWith("/skip")) return real(url, options);
+      window.fetch = real;
+      return Response.json({ error: { code: "unavailable", message: "not yet" } }, { status: 503, headers: { "retry-after": "1" } });
+    };
+  });
   await dialog.getByRole("button", { name: "Skip" }).click();
   await page.getByText(`Skipped offset ${offset} of orders-0.`).waitFor();
   await row.waitFor({ state: "detached" });

@@ -3,10 +3,12 @@
 const TOKEN = "anabranch-token";
 
 export class Refused extends Error {
-  constructor(status, code, message) {
+  constructor(status, code, message, isPending = false) {
     super(message);
     this.status = status;
     this.code = code;
+    /** Whether a node is still taking the group from Kafka, so that the request is to be repeated. */
+    this.isPending = isPending;
   }
 }
 
@@ -77,5 +79,5 @@ async function answer(response) {
   if (response.ok && body) return body;
   const error = body?.error ?? { code: "unknown", message: `the broker responded with status ${response.status}` };
   if (error.code === "no-session") showLogin();
-  throw new Refused(response.status, error.code, error.message);
+  throw new Refused(response.status, error.code, error.message, response.headers.has("retry-after"));
 }

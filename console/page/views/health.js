@@ -1,6 +1,6 @@
 // The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its hot keys.
 
-import { get, post } from "../lib/api.js";
+import { Refused, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog } from "../lib/dialog.js";
 import { attribute, h, text as put, visible } from "../lib/dom.js";
@@ -15,7 +15,7 @@ import { loadRecord } from "./record.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], held_back?: { text: string }[], ordering?: string[], custody_text?: string }} Health
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -23,6 +23,9 @@ const TONES = { stalled: "bad", "caught-up": "good", backlog: "", "no-offsets": 
 
 /** The broker sends a diagnosis every two seconds. After this time without one, the last is marked as old. */
 const VALID_MS = 15_000;
+
+/** The pause before a skip is sent again. */
+const RETRY_MS = 1000;
 
 /** @param {Health} health */
 function toneOf({ condition, action, stalls }) {
@@ -59,8 +62,9 @@ export function healthBanner(group) {
       putWithCode(action, health.action ?? "");
       putWithCode(ordering, health.ordering?.join(" ") ?? "");
       ordering.hidden = !health.ordering;
-      put(heldBack, health.held_back?.map((held) => held.text).join(" ") ?? "");
-      heldBack.hidden = !health.held_back;
+      const unusual = health.held_back?.filter((held) => !held.routine) ?? [];
+      put(heldBack, unusual.map((held) => held.text).join(" "));
+      heldBack.hidden = unusual.length === 0;
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
@@ -103,6 +107,7 @@ function hotKeyRow(hot) {
 function skipDialog(group, stall) {
   const { topic, partition, offset } = stall;
   const agreed = h("input", { type: "checkbox" });
+  const waiting = h("p", { role: "status", hidden: true });
   const orderingKey = h("p", { hidden: true });
   // A node of an older version lacks the route, and has no ordering keys.
   get(["groups", group, "ordering"], { topic, partition, offset }).catch(() => ({})).then(({ record }) => {
@@ -116,13 +121,26 @@ function skipDialog(group, stall) {
       orderingKey,
       h("p", { class: "quiet" }, "The record stays in the topic for other groups. A member that has fetched it is assigned the partition again; restart one that no longer polls."),
       h("label", {}, agreed, `Group ${group} will not process this record`),
+      waiting,
     ],
     verb: "Skip",
     confirmed: () => agreed.checked,
     command: () => cli.skip(group, stall),
     async submit() {
-      await post(["groups", group, "skip"], { topic, partition, offset }, askToken);
-      toast(`Skipped offset ${offset} of ${topic}-${partition}.`);
+      // Closing the dialog ends the attempts.
+      while (waiting.isConnected) {
+        try {
+          await post(["groups", group, "skip"], { topic, partition, offset }, askToken);
+          toast(`Skipped offset ${offset} of ${topic}-${partition}.`);
+          return;
+        } catch (error) {
+          waiting.hidden = true;
+          if (!(error instanceof Refused && error.isPending)) throw error;
+          put(waiting, `Still waiting, since ${error.message}.`);
+          waiting.hidden = false;
+          await new Promise((resolve) => { setTimeout(resolve, RETRY_MS); });
+        }
+      }
     },
   });
 }

@@ -96,7 +96,7 @@ enum GroupCommand {
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
     Release(release::Args),
     /// Split a partition now, with or without a backlog.
-    Split(elastic::MoveArgs),
+    Split(elastic::SplitArgs),
     /// Merge slices: one member's slice goes to the others.
     Merge(elastic::MoveArgs),
     /// Slow a group down: limit its records a second, or the members that share a partition.
@@ -139,8 +139,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
-        GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),
-        GroupCommand::Merge(what) => elastic::move_slots(&api()?, "merge", what, format),
+        GroupCommand::Split(what) => elastic::split(&api()?, what, format),
+        GroupCommand::Merge(what) => elastic::merge(&api()?, what, format),
         GroupCommand::Limit(what) => brakes::limit(&args.admin, what, format),
         GroupCommand::Suspend(what) => brakes::suspend(&args.admin, what, format),
         GroupCommand::Continue(what) => brakes::end_suspension(&args.admin, what.name(), format),

@@ -4,6 +4,7 @@
 //! every failure here names the address, what is wrong with it, and the flag or setting that helps.
 
 mod brakes;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{
-    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, Order, PlannerSwitch, QueueWish,
-    Queues, Refusal, Skip,
+    Cluster, Decisions, DiskSpace, DrillRequest, DrillStatus, Group, Health, PlannerSwitch, QueueWish,
+    Queues, Refusal,
 };
 use anabranch_server::admin::outlook::OverviewWithOutlooks;
 use serde::Serialize;
@@ -289,11 +290,6 @@ impl AdminApi {
         self.get(&path, wanted.wait)
     }
 
-    /// Has slots of a partition moved: `verb` is `split` or `merge`.
-    pub(crate) fn order(&self, group: &str, verb: &str, order: &Order) -> Outcome<Decisions> {
-        self.post(&format!("groups/{}/{verb}", escape(group)), order)
-    }
-
     /// Tells the planner to leave a group alone, or not to: `verb` is `pause` or `resume`.
     pub(crate) fn switch(&self, group: &str, verb: &str) -> Outcome<PlannerSwitch> {
         let nothing = serde_json::Map::new();
@@ -303,11 +299,6 @@ impl AdminApi {
     /// Carries out an action of a drill.
     pub(crate) fn drill(&self, group: &str, request: &DrillRequest) -> Outcome<DrillStatus> {
         self.post(&format!("groups/{}/drill", escape(group)), request)
-    }
-
-    /// Has a group go on without a record.
-    pub(crate) fn skip(&self, group: &str, order: &Skip) -> Outcome<Skip> {
-        self.post(&format!("groups/{}/skip", escape(group)), order)
     }
 
     /// A topic in queue mode.
@@ -342,13 +333,17 @@ impl AdminApi {
     }
 
     pub(crate) fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Outcome<T> {
+        self.answer(path, Ok(self.send(path, body)?))
+    }
+
+    fn send(&self, path: &str, body: &impl Serialize) -> Outcome<ureq::http::Response<ureq::Body>> {
         let body = serde_json::to_vec(body)
             .map_err(|error| Failure::failed(format!("cannot write the request as JSON: {error}")))?;
         let request = self
             .logged_in(self.agent.post(self.url(path)))
             .content_type("application/json");
         let request = request.config().timeout_global(Some(self.patience)).build();
-        self.answer(path, request.send(&body))
+        request.send(&body).map_err(|error| self.unreachable(&error))
     }
 
     fn url(&self, path: &str) -> String {
@@ -410,7 +405,14 @@ impl AdminApi {
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let why = match error {
-            ureq::Error::Timeout(_) => "no response in time".to_owned(),
+            ureq::Error::Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect) => {
+                "no connection in time".to_owned()
+            }
+            ureq::Error::Timeout(_) => {
+                return Failure::unreachable(format!("no response in time from the broker's HTTP listener at {}", self.base)).hint(
+                    "the broker or the network may be slow or stalled, and a change may still take effect; see the broker's log",
+                );
+            }
             ureq::Error::HostNotFound => "the host name cannot be resolved".to_owned(),
             ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
                 "it closes the connection without a response, as the Kafka listener would".to_owned()

@@ -111,7 +111,7 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
             return Ok(Some(brakes));
         }
         if noted.elapsed() >= NOTE_INTERVAL {
-            output::note(&why_not_stopped(&brakes), format);
+            output::note(&brakes.why_not_stopped(), format);
             noted = Instant::now();
         }
         Ok(None)
@@ -124,23 +124,12 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
     if !brakes.stopped {
         let failure = Failure::failed(format!(
             "group \"{group}\" has not stopped yet; {}",
-            why_not_stopped(&brakes)
+            brakes.why_not_stopped()
         ));
         let failure = failure.hint("restart members that no longer poll, and run this again");
         return Err(with_in_force(failure, wait.in_force));
     }
     print(&brakes, format)
-}
-
-fn why_not_stopped(brakes: &GroupBrakes) -> String {
-    match &brakes.obstacle {
-        Some(why) => why.clone(),
-        None if brakes.stopping_members.is_empty() => "the node has yet to lock it in Kafka".to_owned(),
-        None => format!(
-            "these members have yet to revoke: {}",
-            brakes.stopping_members.join(", ")
-        ),
-    }
 }
 
 pub(super) fn end_suspension(url: &AdminUrl, group: &str, format: Format) -> Outcome {

@@ -1,5 +1,7 @@
 //! What an operator asks about a divided group, and tells it to do: split, merge, pause, resume, skip, plan, explain.
 
+use std::time::Duration;
+
 use anabranch_server::admin::model::{Decisions, Form, Group, Order, Ordering, Partition, Skip};
 
 use super::{reset, status};
@@ -24,6 +26,16 @@ pub(crate) struct MoveArgs {
     dry_run: bool,
 }
 
+/// The arguments of a split on request.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SplitArgs {
+    #[command(flatten)]
+    partition: MoveArgs,
+    /// How long to wait until a node has taken the group from Kafka. A member that has crashed can delay that until its session ends.
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::time::parse_duration_ms)]
+    wait: u64,
+}
+
 /// Which record a group is to go on without.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SkipArgs {
@@ -35,6 +47,9 @@ pub(crate) struct SkipArgs {
     /// The record's log offset, or the slice offset at which a member got it.
     #[arg(allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     offset: i64,
+    /// How long to wait until a node has taken the group from Kafka. A member that has crashed can delay that until its session ends.
+    #[arg(long, value_name = "TIME", default_value = "6m", value_parser = crate::time::parse_duration_ms)]
+    wait: u64,
 }
 
 /// A group that is asked about.
@@ -54,8 +69,22 @@ pub(crate) struct ExplainArgs {
     limit: u32,
 }
 
+pub(super) fn split(api: &AdminApi, args: &SplitArgs, format: Format) -> Outcome {
+    move_slots(
+        api,
+        "split",
+        &args.partition,
+        Duration::from_millis(args.wait),
+        format,
+    )
+}
+
+pub(super) fn merge(api: &AdminApi, args: &MoveArgs, format: Format) -> Outcome {
+    move_slots(api, "merge", args, Duration::ZERO, format)
+}
+
 /// Splits or merges: `verb` says which.
-pub(super) fn move_slots(api: &AdminApi, verb: &str, args: &MoveArgs, format: Format) -> Outcome {
+fn move_slots(api: &AdminApi, verb: &str, args: &MoveArgs, wait: Duration, format: Format) -> Outcome {
     let group = api.group(&args.group)?;
     let (topic, partition) = place(&group, &args.at, format)?;
     let order = Order {
@@ -64,7 +93,7 @@ pub(super) fn move_slots(api: &AdminApi, verb: &str, args: &MoveArgs, format: Fo
         member: None,
         dry_run: args.dry_run,
     };
-    let decided = api.order(&args.group, verb, &order)?;
+    let decided: Decisions = api.change_partition(&args.group, verb, &order, wait, format)?;
     print(&decided, format, why_nothing(verb))?;
     if args.dry_run && format == Format::Text {
         output::say("nothing was changed; leave out --dry-run to do it");
@@ -109,7 +138,8 @@ pub(super) fn skip(url: &AdminUrl, args: &SkipArgs, format: Format) -> Outcome {
         partition,
         offset: args.offset,
     };
-    let done = match api.skip(&args.group, &order) {
+    let wait = Duration::from_millis(args.wait);
+    let done: Skip = match api.change_partition(&args.group, "skip", &order, wait, format) {
         // In upstream mode only Kafka knows a group that has long been without members.
         Err(unknown) if unknown.exit == Exit::NotFound => match url.broker_of(&api) {
             Some(admin) => reset::past_next_record(&admin, &args.group, order)?.ok_or(unknown)?,
@@ -257,6 +287,12 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
                 output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
             }
             let mut lines = describe(&group);
+            let held_back = health.iter().flat_map(|health| &health.held_back);
+            lines.extend(
+                held_back
+                    .filter(|held| held.routine)
+                    .map(|held| held.text.clone()),
+            );
             lines.push(String::new());
             if latest.decisions.is_empty() {
                 lines.push("No decisions yet.".to_owned());

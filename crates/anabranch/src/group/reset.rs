@@ -102,8 +102,11 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
         output::note(&understood(ms), format);
     }
     let is_share = match require_no_members(admin, &args.group) {
-        Err(_) if splits::has_stopped(admin, url, &args.group) => false,
-        kind => kind?.is_some_and(|kind| kind == SHARE),
+        Ok(kind) => kind.is_some_and(|kind| kind == SHARE),
+        Err(failure) => {
+            splits::require_stopped(admin, url, &args.group, failure)?;
+            false
+        }
     };
     let committed = if is_share {
         admin
@@ -216,7 +219,7 @@ fn require_no_members(admin: &Admin, group: &str) -> Outcome<Option<String>> {
                 found.state
             );
             Err(Failure::failed(message)
-                .hint("stop its consumers first, and wait for their session timeout if they crashed; on Anabranch, `anabranch group suspend` is enough"))
+                .hint("stop its consumers first, and wait for their session timeout if they crashed; on Anabranch you can instead run `anabranch group suspend`, and wait until it succeeds"))
         }
         found => Ok(found.map(|found| found.kind)),
     }

@@ -11,7 +11,10 @@ use crate::group::model::TopicPartition;
 use crate::group::state::MemberState;
 use crate::group::step::Step;
 use crate::group::{Brakes, Effects, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, Offset};
+
+/// The most members that a sentence names.
+const NAMED_MAX: usize = 4;
 
 impl Coordinator {
     /// Returns the brakes that are set on a group, which need not exist.
@@ -144,6 +147,65 @@ impl Coordinator {
             .members()
             .filter(move |state| view.brakes().is_suspended && self.inner.is_stopping(group, state));
         stopping.map(|state| state.member.member_id.as_str())
+    }
+
+    /// Returns a clause on the members that keep a suspended group from stopping; `None` if none does.
+    #[doc(hidden)]
+    pub fn awaited_by_suspension(&self, group: &str) -> Option<String> {
+        self.awaited_members(group, self.stopping_members(group))
+            .or_else(|| {
+                // A node takes a group only when it has heard from each member.
+                let view = self.model().view(group);
+                view.passed()?;
+                let ids = view.members().map(|state| state.member.member_id.as_str());
+                self.awaited_members(
+                    group,
+                    ids.filter(|id| !self.elastic().clients.is_connected(group, id)),
+                )
+            })
+    }
+
+    /// Returns a clause that names members for which a command waits, and what ends each wait; `None` without any.
+    #[doc(hidden)]
+    pub fn awaited_members<'a>(&self, group: &str, ids: impl Iterator<Item = &'a str>) -> Option<String> {
+        let view = self.model().view(group);
+        let mut clauses = ids.filter_map(|id| {
+            let member = &view.member(id)?.member;
+            let name = match &member.instance_id {
+                Some(instance) => format!("static member {id} (group.instance.id {instance:?})"),
+                None => format!("member {id} (client id {:?})", member.client_id),
+            };
+            if self.elastic().clients.is_connected(group, id) {
+                return Some(format!("{name} has yet to revoke"));
+            }
+            let session = member
+                .classic
+                .as_ref()
+                .map(|classic| format!(" of {} s", classic.session_timeout_ms / 1_000));
+            Some(format!(
+                "{name} has no connection, and counts until it returns or its session{} ends",
+                session.unwrap_or_default()
+            ))
+        });
+        let mut named = Vec::from_iter(clauses.by_ref().take(NAMED_MAX));
+        if let more @ 1.. = clauses.count() {
+            named.push(format!("and {more} more"));
+        }
+        (!named.is_empty()).then(|| named.join("; "))
+    }
+
+    /// Returns whether the members of a group may have offsets from before a reset.
+    #[doc(hidden)]
+    pub fn has_kept_offsets(&self, group: &str) -> bool {
+        self.inner.kept_offsets.has_group(group)
+    }
+
+    /// Returns whether a member's commit only repeats an offset from before a reset, and must not reach Kafka.
+    #[doc(hidden)]
+    pub fn is_kept_offset(&self, group: &str, member_id: &str, key: TopicPartition, offset: Offset) -> bool {
+        self.inner
+            .kept_offsets
+            .ignores(self.model().view(group), member_id, key, offset)
     }
 
     /// Returns whether a group has fetched so much that it would have to revoke for this rate limit.

@@ -11,6 +11,7 @@ use super::history;
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
 use super::model::{GroupEdit, Model};
+use super::offsets::kept_offsets::KeptOffsets;
 use super::offsets::reset_fences::ResetFences;
 use super::queue_offsets::NewReaders;
 use super::settings::GroupSettings;
@@ -40,6 +41,7 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) parked: Parked,
     pub(crate) new_readers: NewReaders,
     pub(super) reset_fences: ResetFences,
+    pub(crate) kept_offsets: KeptOffsets,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     given: BTreeSet<(String, String)>,
     /// The fault that a simulator has injected.
@@ -105,6 +107,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Reports an event to the hooks.
     pub(super) fn emit(&mut self, step: &mut Step<'_>, group: &str, event: Event<'_>) {
         self.reset_fences.on_event(self.model.view(group), event);
+        self.kept_offsets.on_event(self.model.view(group), event);
         self.hooks.on_event(&mut self.model.edit(step, group), event);
     }
 
@@ -156,6 +159,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.barriers.remove(group);
         self.parked.forget_group(group);
         self.reset_fences.forget_group(group);
+        self.kept_offsets.forget_group(group);
         for state in self.model.view(group).members() {
             self.holds.forget(group, &state.member.member_id);
         }
@@ -164,6 +168,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Keeps the members of a recovered group from undoing an earlier reset.
     pub(crate) fn recover_reset_fences(&mut self, topics: &dyn Topics, group: &str) {
         self.reset_fences.recover(self.model.view(group), topics);
+        self.kept_offsets.recover(self.model.view(group), topics);
     }
 
     /// Starts the deadlines of the recovered groups that `concerns` selects.

@@ -45,6 +45,10 @@ pub(super) fn status(broker: &Broker, group: &str) -> GroupBrakes {
                 .flatten()
                 .or_else(|| brakes.rate.and_then(|_| groups.rate_obstacle(&topics, group))),
             limit_pending: false,
+            waits_for: brakes
+                .is_suspended
+                .then(|| groups.awaited_by_suspension(group))
+                .flatten(),
         }
     });
     // Without the lock, Kafka would let a consumer work.
@@ -145,7 +149,7 @@ async fn lock_if_empty<'a>(
         if is_in_state(broker, group, "passed") {
             Ok(None)
         } else {
-            Err(why)
+            Err(why.into_reason())
         }
     })
 }
@@ -233,6 +237,10 @@ pub(super) async fn end_suspension(
     Path(group): Path<String>,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     require_known(&broker, &group)?;
+    // Only the node that serves the fetches sees that a member has been sent its records again.
+    if broker.with(|core| core.node().groups().has_kept_offsets(&group)) {
+        broker.backend.gather_topics(&group).await;
+    }
     apply(&broker, &group, &[(Brakes::SUSPENDED, None)]).await
 }
 

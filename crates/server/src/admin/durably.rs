@@ -6,11 +6,13 @@ use std::time::Duration;
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::{ADMIN_DISK_WAIT_MS_MAX, reached};
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 
 use super::routes::{Door, broker, refused};
 use crate::broker::Broker;
+use crate::broker::backend::NotHeld;
 use crate::support::durable::Failed;
 
 /// What was done may be acknowledged: it is durable, as everything is that is acknowledged. Else the answer that says so.
@@ -54,4 +56,16 @@ pub(super) async fn when_durable(State(door): State<Door>, response: Response) -
 
 pub(super) fn unavailable(code: &str, text: &str) -> Box<Response> {
     Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, code, text))
+}
+
+/// Returns the response for a group that a node does not hold. `Retry-After` says that the node is still taking it.
+pub(super) fn not_held(why: NotHeld) -> Box<Response> {
+    let is_pending = matches!(why, NotHeld::Pending(_));
+    let mut response = unavailable("unavailable", &why.into_reason());
+    if is_pending {
+        response
+            .headers_mut()
+            .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
 }

@@ -143,7 +143,7 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
         return Err(Box::new(no_group(group)));
     }
     if !described.members.is_empty() && !node.groups().has_stopped(group) {
-        return Err(Box::new(has_members(group)));
+        return Err(Box::new(has_members(core, group)));
     }
     let topic = node.topic_by_name(&order.topic);
     let topic = topic.ok_or_else(|| Box::new(no_topic(&order.topic)))?;
@@ -180,10 +180,18 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
     wanted.into_iter().map(target).collect()
 }
 
-fn has_members(group: &str) -> Response {
-    let text = format!(
-        "group {group:?} has members, whose next commit would undo the reset; stop them first, or wait for `anabranch group suspend`"
-    );
+fn has_members(core: &Core, group: &str) -> Response {
+    let groups = core.node().groups();
+    let awaited = groups
+        .obstacle(group)
+        .map(str::to_owned)
+        .or_else(|| groups.awaited_by_suspension(group));
+    let text = match awaited.filter(|_| groups.brakes(group).is_suspended) {
+        Some(why) => format!("group {group:?} is suspended, but has not stopped yet: {why}"),
+        None => format!(
+            "group {group:?} has members, whose next commit would undo the reset; stop them first, or wait for `anabranch group suspend`"
+        ),
+    };
     refused(StatusCode::CONFLICT, "has-members", &text)
 }
 
@@ -256,7 +264,7 @@ async fn execute(
     match errors.find(|error| *error != ErrorCode::None) {
         None => durable(broker, after).await,
         Some(ErrorCode::UnknownMemberId | ErrorCode::StaleMemberEpoch | ErrorCode::IllegalGeneration) => {
-            Err(Box::new(has_members(group)))
+            Err(Box::new(broker.with(|core| has_members(core, group))))
         }
         Some(error) => {
             let text = format!("the coordinator rejected the offsets: {error:?}");

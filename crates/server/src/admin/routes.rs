@@ -24,7 +24,7 @@ use axum::{Extension, Json, Router};
 use serde::Deserialize;
 
 use super::access::Identity;
-use super::durably::{durable, unavailable, when_durable};
+use super::durably::{durable, not_held, unavailable, when_durable};
 use super::groups::{count, no_group};
 use super::model::{Counters, Order as OrderBody, PlannerSwitch, Refusal, RefusalDetail};
 use super::nodes::Origin;
@@ -366,7 +366,7 @@ async fn ordered(
                 && broker.backend.custody(group).is_some_and(is_unprepared)
                 && let Err(why) = broker.backend.hold_group(group, &body.topic, key.1).await
             {
-                return *unavailable("unavailable", &why);
+                return *not_held(why);
             }
             order(broker, &visible, group, kind(key), body.dry_run).await
         }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::{Extension, Json};
 
 use super::access::Identity;
-use super::durably::{durable, unavailable};
+use super::durably::{durable, not_held};
 use super::model::Skip;
 use super::routes::{Live, Rejection, key_of, refused};
 
@@ -30,7 +30,7 @@ pub(super) async fn skip(
         .backend
         .hold_group(&group, &order.topic, order.partition)
         .await;
-    let held = held.map_err(|why| unavailable("unavailable", &why))?;
+    let held = held.map_err(not_held)?;
     let key = key_of(&broker, &order.topic, order.partition)?;
     let inherited = held.as_ref().and_then(|held| held.committed.clone());
     let (result, after) = broker.group(|groups, topics, now| {

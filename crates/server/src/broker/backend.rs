@@ -246,7 +246,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
         _group: &'a str,
         _topic: &'a str,
         _partition: i32,
-    ) -> Later<'a, Option<Hold<'a>>> {
+    ) -> Later<'a, Option<Hold<'a>>, NotHeld> {
         Box::pin(async { Ok(None) })
     }
 }
@@ -258,6 +258,22 @@ pub(crate) struct Identity {
     pub(crate) instance: Vec<u8>,
     /// No ACL opens a topic or group whose name begins with this.
     pub(crate) hidden_prefix: Option<&'static str>,
+}
+
+/// Why a request does not have its group held. Each reason is a clause.
+#[derive(Debug)]
+pub(crate) enum NotHeld {
+    /// The takeover is under way, and the request is to be repeated.
+    Pending(String),
+    /// Waiting is not known to help.
+    Failed(String),
+}
+
+impl NotHeld {
+    pub(crate) fn into_reason(self) -> String {
+        let (Self::Pending(why) | Self::Failed(why)) = self;
+        why
+    }
 }
 
 /// A group that stays held until this is dropped.

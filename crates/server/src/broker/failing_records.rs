@@ -10,6 +10,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use super::Broker;
+use super::backend::NotHeld;
 
 /// The pause between two attempts for one group.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -61,7 +62,8 @@ async fn park(broker: &Arc<Broker>, record: &FailingRecord) -> Result<(), String
     let held = broker
         .backend
         .hold_group(&record.group, &letters.source, record.key.1)
-        .await?;
+        .await
+        .map_err(NotHeld::into_reason)?;
     if held.is_none() && broker.backend.has_other_coordinators() {
         return Err("no member of the group is at this node".to_owned());
     }

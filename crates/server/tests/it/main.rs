@@ -29,6 +29,8 @@ mod http_connections;
 mod http_health;
 mod http_search;
 mod http_topics;
+mod kept_offsets;
+mod keyless_records;
 mod like_kafka;
 mod losses;
 mod metrics;

@@ -35,6 +35,10 @@ const FORWARDS_MAX: usize = 16_384;
 /// How long a request waits for a takeover or a release. Then its client is told to repeat it.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(8);
 
+/// How long a request waits for the takeover of a group that is passed through. Members of the consumer protocol hear at
+/// their next heartbeat that they must revoke.
+pub(super) const PASSED_WAIT_MAX: Duration = WAIT_MAX.saturating_mul(2);
+
 /// A group stays held for so long for a client that has been told its member id and is about to join.
 const JOIN_TIME: Duration = Duration::from_secs(3);
 
@@ -407,18 +411,24 @@ pub(super) fn retriable(why: String) -> Refused {
 
 /// Takes a group over unless it is held. The error says why it cannot be locked in Kafka now.
 pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered, Refused> {
+    let taken = await_takeover(shard, group).await;
+    taken.unwrap_or_else(|| Err(retriable("the group is being taken over from Kafka".to_owned())))
+}
+
+/// Does [`take_over`]. Returns `None` if the takeover has not ended in time.
+pub(super) async fn await_takeover(
+    shard: &Shard<impl Host>,
+    group: &str,
+) -> Option<Result<Entered, Refused>> {
     let (lock, (reply, replied)) = (shard.locks.of(group), oneshot::channel());
-    // Members of the consumer protocol hear at their next heartbeat that they must revoke.
     let time = if crate::lock(&lock.passage).is_open {
-        2 * WAIT_MAX
+        PASSED_WAIT_MAX
     } else {
         WAIT_MAX
     };
     Mirror::new(shard, group, &lock).spawn_taking(reply);
-    match shard.runtime.within(time, replied).await {
-        Some(Ok(taken)) => taken.map(|guard| Entered { lock, guard }),
-        _ => Err(retriable("the group is being taken over from Kafka".to_owned())),
-    }
+    let taken = shard.runtime.within(time, replied).await?.ok()?;
+    Some(taken.map(|guard| Entered { lock, guard }))
 }
 
 /// Locks the groups again that the former owner held. It is unknown how long those locks still last, so this waits

@@ -2,7 +2,7 @@
 //!
 //! A partition of a held group that has no cursor here has Kafka's offset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -11,7 +11,9 @@ use anabranch_core::group::{Caller, Effects, InheritedOffsets};
 use anabranch_core::ids::Lsn;
 use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use anabranch_wire::msg::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::group_lock::{self, Entered};
@@ -105,7 +107,8 @@ pub async fn commit_without_epoch(
             .is_from_member(caller, &request.group_id, &request.member_id)
     });
     let rejected = if is_member && !shard.runtime.breaks(Mutant::MemberTakenForTool) {
-        reject_slice_offsets(&mut request)
+        let leftovers = Leftovers::of(shard, [&request]);
+        reject_leftovers(&mut request, &leftovers)
     } else {
         Vec::new()
     };
@@ -126,13 +129,65 @@ pub async fn commit_without_epoch(
     Ok((response, after))
 }
 
-/// Takes the slice offsets out of a commit, and returns their part of the response.
-fn reject_slice_offsets(request: &mut OffsetCommitRequest) -> Vec<OffsetCommitResponseTopic> {
+/// The offsets in a member's commits that must not reach Kafka: slice offsets, and those from before a reset.
+pub(super) struct Leftovers(BTreeMap<String, BTreeSet<(i32, i64)>>);
+
+impl Leftovers {
+    pub(super) fn of<'a>(
+        shard: &Shard<impl Host>,
+        requests: impl IntoIterator<Item = &'a OffsetCommitRequest>,
+    ) -> Self {
+        let mut kept = BTreeMap::<String, BTreeSet<_>>::new();
+        shard.read(|node| {
+            let groups = node.groups();
+            for request in requests
+                .into_iter()
+                .filter(|request| groups.has_kept_offsets(&request.group_id))
+            {
+                for topic in &request.topics {
+                    let Some(found) = node.topic_by_name(&topic.name) else {
+                        continue;
+                    };
+                    let offsets = topic
+                        .partitions
+                        .iter()
+                        .map(|partition| (partition.partition_index, partition.committed_offset));
+                    kept.entry(topic.name.clone())
+                        .or_default()
+                        .extend(offsets.filter(|(index, offset)| {
+                            groups.is_kept_offset(
+                                &request.group_id,
+                                &request.member_id,
+                                (found.id, *index),
+                                *offset,
+                            )
+                        }));
+                }
+            }
+        });
+        Self(kept)
+    }
+
+    pub(super) fn contains(&self, topic: &str, partition: &OffsetCommitRequestPartition) -> bool {
+        let offset = partition.committed_offset;
+        SliceOffset::has_slice(offset)
+            || self
+                .0
+                .get(topic)
+                .is_some_and(|kept| kept.contains(&(partition.partition_index, offset)))
+    }
+}
+
+/// Takes the leftovers out of a commit, and returns their part of the response.
+fn reject_leftovers(
+    request: &mut OffsetCommitRequest,
+    leftovers: &Leftovers,
+) -> Vec<OffsetCommitResponseTopic> {
     let mut rejected = Vec::new();
     for topic in &mut request.topics {
         let taken = topic
             .partitions
-            .extract_if(.., |one| SliceOffset::has_slice(one.committed_offset));
+            .extract_if(.., |one| leftovers.contains(&topic.name, one));
         let partitions = Vec::from_iter(taken.map(|one| OffsetCommitResponsePartition {
             partition_index: one.partition_index,
             error_code: ErrorCode::UnknownMemberId.code(),

@@ -54,3 +54,15 @@ fn a_listener_that_speaks_no_http_is_said_in_words() {
     );
     kafka.join().unwrap();
 }
+
+#[test]
+fn a_listener_that_is_slow_is_not_called_unreachable() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let api = AdminApi::at(&listener.local_addr().unwrap().to_string()).unwrap();
+    let failure = api
+        .with_patience(Duration::from_millis(200))
+        .group("g")
+        .unwrap_err();
+    assert!(failure.message.starts_with("no response in time"), "{failure}");
+    assert_eq!(failure.exit, crate::failure::Exit::Unreachable);
+}

@@ -59,11 +59,22 @@ pub(super) fn plan_splits(
     Ok(())
 }
 
-/// Returns whether a group is known to be suspended, with no member at work. The broker checks that again at the commit.
-pub(super) fn has_stopped(admin: &Admin, url: &AdminUrl, group: &str) -> bool {
-    matches!(admin.instance(), Ok(Some(_)))
-        && url
-            .open()
-            .and_then(|api| api.brakes(group))
-            .is_ok_and(|brakes| brakes.stopped)
+/// Fails unless a group is known to be suspended, with no member at work. The broker checks that again at the commit.
+/// `has_members` is the failure for a group that is not suspended.
+pub(super) fn require_stopped(admin: &Admin, url: &AdminUrl, group: &str, has_members: Failure) -> Outcome {
+    if !matches!(admin.instance(), Ok(Some(_))) {
+        return Err(has_members);
+    }
+    match url.open().and_then(|api| api.brakes(group)) {
+        Ok(brakes) if brakes.stopped => Ok(()),
+        Ok(brakes) if brakes.suspended => Err(Failure::failed(format!(
+            "cannot reset group \"{group}\": it is suspended, but has not stopped yet; {}",
+            brakes.why_not_stopped()
+        ))
+        .hint(format!(
+            "`anabranch group suspend {}` waits until it has",
+            output::argument(group)
+        ))),
+        _ => Err(has_members),
+    }
 }

@@ -326,3 +326,20 @@ fn a_reader_far_beyond_a_limited_group_never_waits_for_its_commits() {
         }
     }
 }
+
+#[test]
+fn an_offset_from_before_a_reset_is_ignored_after_a_restart_too() {
+    let mut world = rewound();
+    world.bench.set_suspended(false);
+    world.calm();
+    world.restart();
+    for member in ["a", "b"] {
+        assert!(world.try_commit(member, 100).is_ok());
+        assert_eq!(world.bench.committed("t", 0), 7);
+    }
+    let owner = world.sole_owner();
+    assert!(world.try_commit(&owner, 9).is_ok());
+    world.restart();
+    assert!(world.try_commit(&owner, 100).is_ok());
+    assert_eq!(world.bench.committed("t", 0), 100);
+}

@@ -10,6 +10,9 @@ use crate::ordering::{OrderingKey, SlotScheme};
 /// The most partitions that a sentence names.
 const NAMED_PARTITIONS_MAX: usize = 8;
 
+/// Begins the text of a tool's reset. It is stored, so it must not change.
+const SET_BY_TOOL: &str = "a client that is no member set";
+
 /// Something that has happened to a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -137,11 +140,12 @@ impl Event {
         let named = listed(offsets, |(partition, offset)| {
             format!("{topic}-{partition} to offset {offset}")
         });
-        Self::of_topic(
-            EventKind::Reset,
-            topic,
-            &format!("a client that is no member set {named}"),
-        )
+        Self::of_topic(EventKind::Reset, topic, &format!("{SET_BY_TOOL} {named}"))
+    }
+
+    /// Returns whether a tool has set offsets, rather than a member or the end of a split.
+    pub(crate) fn is_reset_by_tool(&self) -> bool {
+        self.kind == EventKind::Reset && self.text.starts_with(SET_BY_TOOL)
     }
 
     /// Removes a whole partition from an assignment if `later` revokes just that at once. Returns whether it did.

@@ -14,7 +14,7 @@
 use anabranch_wire::ErrorCode;
 
 use super::find;
-use super::reset_fences::blocked_error;
+use super::reset_fences::{StaleOffset, blocked_error};
 use crate::cursor::{Cursor, Fault, Plain, SliceOffset};
 use crate::group::api::{Caller, CommitAnswer, CommitPartition, OffsetCommit, TopicRef};
 use crate::group::client_assigned::Phase;
@@ -93,23 +93,18 @@ impl<H: Hooks> GroupCoordinator<H> {
                 }
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
-                    let view = self.model.view(&request.group_id);
                     if is_of_member
-                        && self
-                            .reset_fences
-                            .blocks(view, &request.member_id, key, partition.offset)
+                        && let Some(stale) = self.screen_offset(&mut step, request, key, partition.offset)
                     {
-                        let error = *blocked.get_or_insert_with(|| blocked_error(view, topics, request));
-                        answered.push((partition.partition, error));
-                        if self.reset_fences.note_blocked(&request.group_id, key) {
-                            let text = format!(
-                                "offset {} of {}-{} is not stored: the partition was reset, and member {} has not been \
-                                 assigned it since",
-                                partition.offset, found.name, key.1, request.member_id
-                            );
-                            step.warn(&request.group_id, text);
+                        if stale == StaleOffset::Late {
+                            let view = self.model.view(&request.group_id);
+                            error = *blocked.get_or_insert_with(|| blocked_error(view, topics, request));
                         }
+                        answered.push((partition.partition, error));
                         continue;
+                    }
+                    if !is_of_member {
+                        self.kept_offsets.reset(self.model.view(&request.group_id), key);
                     }
                     let mut plain = to_plain(now, request, partition);
                     let mut group = self.model.edit(&mut step, &request.group_id);

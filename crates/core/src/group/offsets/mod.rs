@@ -1,6 +1,7 @@
 //! Cursors of a group, besides commits: fetch, delete, expire.
 
 mod commit;
+pub(super) mod kept_offsets;
 mod pending;
 pub(super) mod reset_fences;
 

@@ -53,14 +53,18 @@ impl<H: Hooks> GroupCoordinator<H> {
             }
             answer.push((topic.clone(), answered));
         }
-        let view = self.model.view(group);
-        let named = staged.len();
+        // The output of a late batch must not be committed, however often the member tries.
+        let mut has_late = false;
         staged.retain(|tp, plain| {
-            !self
-                .reset_fences
-                .blocks(view, &request.member_id, *tp, plain.offset)
+            let is_stale = self
+                .screen_offset(&mut step, request, *tp, plain.offset)
+                .is_some();
+            has_late |=
+                self.reset_fences
+                    .blocks(self.model.view(group), &request.member_id, *tp, plain.offset);
+            !is_stale
         });
-        if staged.len() < named && !blocked_error(view, topics, request).is_ok() {
+        if has_late && !blocked_error(self.model.view(group), topics, request).is_ok() {
             return (answer_all(request, ErrorCode::IllegalGeneration), step.effects);
         }
         let is_new = |tp: &&TopicPartition| {

@@ -2,21 +2,24 @@
 //!
 //! Kafka resets only empty groups, so no member has records from before a reset. A suspended group keeps its members,
 //! and one may finish an old batch at any later time. So after such a reset, no member's commit moves the partition
-//! until the member has been assigned it again.
+//! until the member has been assigned it again. From then on, [`super::kept_offsets`] protects the reset.
 //!
 //! The fences are volatile. A recovery may set more than there were, which can only repeat records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use anabranch_wire::ErrorCode;
 
 use super::find;
 use crate::cursor::SliceOffset;
-use crate::group::api::OffsetCommit;
+use crate::group::api::{Caller, OffsetCommit};
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::history::{EventKind, History};
-use crate::group::hooks::Event;
+use crate::group::hooks::{Event, Hooks};
 use crate::group::model::change::GroupChange;
 use crate::group::model::{GroupView, TopicPartition};
+use crate::group::step::Step;
 use crate::group::topics::Topics;
 use crate::ids::Offset;
 
@@ -148,6 +151,67 @@ impl ResetFences {
 
     pub(in crate::group) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
+    }
+}
+
+/// Why a member's offset does not move a partition that was reset.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StaleOffset {
+    /// The member repeats an old offset. That is no error: it would come again with every commit.
+    Repeated,
+    /// A batch has ended after the reset. It gets [`blocked_error`].
+    Late,
+}
+
+impl<H: Hooks> GroupCoordinator<H> {
+    /// Returns why a member's offset must not be stored, or `None` if it may be.
+    pub(super) fn screen_offset(
+        &mut self,
+        step: &mut Step<'_>,
+        request: &OffsetCommit,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> Option<StaleOffset> {
+        let group = self.model.view(&request.group_id);
+        let member_id = &request.member_id;
+        let stale = if self.reset_fences.blocks(group, member_id, tp, offset) {
+            let was_committed = self.kept_offsets.was_committed(group.id, tp, offset);
+            let is_new = !was_committed && self.kept_offsets.note_late(group, tp, offset);
+            match group.member(member_id) {
+                Some(_) if was_committed => StaleOffset::Repeated,
+                // A classic member rejoins at each error, so it is told only once.
+                Some(state) if state.member.is_classic() && !is_new => StaleOffset::Repeated,
+                _ => StaleOffset::Late,
+            }
+        } else if group.passed().is_none()
+            && !member_id.is_empty()
+            && self.kept_offsets.ignores(group, member_id, tp, offset)
+        {
+            StaleOffset::Repeated
+        } else {
+            self.kept_offsets.committed(group, member_id, tp, offset);
+            return None;
+        };
+        if self.reset_fences.note_blocked(group.id, tp) {
+            let topic = step.topics.by_id(tp.0).map_or("", |topic| topic.name);
+            let text = format!(
+                "offset {offset} of {topic}-{} is not stored: member {member_id} has it from before the partition's reset",
+                tp.1
+            );
+            step.warn(group.id, text);
+        }
+        Some(stale)
+    }
+
+    /// Notes the records of a response in an unsplit partition, which may be the replay after a reset.
+    pub(crate) fn replay_delivered(
+        &mut self,
+        topics: &dyn Topics,
+        caller: &Caller,
+        tp: TopicPartition,
+        sent: &Range<Offset>,
+    ) {
+        self.kept_offsets.delivered(&self.model, topics, caller, tp, sent);
     }
 }
 

@@ -6,9 +6,6 @@ use super::plural;
 use crate::admin::model::{GroupBrakes, Health};
 use crate::admin::monitor::drain;
 
-/// The most members that a sentence names.
-const NAMED_MAX: usize = 4;
-
 const AWAITS_COMMIT: &str = "A member gets no more records until it commits. If the application commits rarely or never, \
     raise elastic.rate.ahead.ms.";
 
@@ -34,7 +31,7 @@ pub(super) fn describe(health: &mut Health, brakes: GroupBrakes, limiter: Option
             .map(|why| format!("Its brake does not hold as it should: {why}.")),
     );
     health.summary = sentences.join(" ");
-    if limiter == Some(Limiter::Prefetch) && !brakes.suspended {
+    if limiter == Some(Limiter::Prefetch) && !brakes.suspended && health.stalls.is_empty() {
         let rest = health.action.as_deref().unwrap_or_default();
         health.action = Some(format!("{AWAITS_COMMIT} {rest}").trim_end().to_owned());
     }
@@ -55,14 +52,9 @@ fn describe_suspension(health: &mut Health, brakes: &GroupBrakes) {
         health.action = Some(action.to_owned());
         return;
     }
-    let slow = &brakes.stopping_members;
     "suspending".clone_into(&mut health.condition);
     health.summary = format!("Group {group} is being suspended, with {unread}.");
-    health.action = (!slow.is_empty()).then(|| {
-        format!(
-            "It waits for {} to revoke, such as {}. Restart those that no longer poll.",
-            plural(slow.len() as u64, "member"),
-            slow[..slow.len().min(NAMED_MAX)].join(", ")
-        )
-    });
+    let awaited = brakes.waits_for.as_ref().filter(|_| brakes.obstacle.is_none());
+    health.action =
+        awaited.map(|members| format!("It waits because {members}. Restart members that no longer poll."));
 }

@@ -26,6 +26,26 @@ pub struct GroupBrakes {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub limit_pending: bool,
+    /// The members that keep a suspended group from stopping, in words; absent if none does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub waits_for: Option<String>,
+}
+
+impl GroupBrakes {
+    /// Returns why a suspended group has not stopped, as a clause.
+    #[doc(hidden)]
+    pub fn why_not_stopped(&self) -> String {
+        match self.obstacle.as_ref().or(self.waits_for.as_ref()) {
+            Some(why) => why.clone(),
+            None if self.stopping_members.is_empty() => "the node has yet to lock it in Kafka".to_owned(),
+            // A broker of an older release sends only the ids.
+            None => format!(
+                "these members have yet to revoke: {}",
+                self.stopping_members.join(", ")
+            ),
+        }
+    }
 }
 
 /// The response to a pause of the planner, or to its end. It can be read as [`super::Decisions`].

@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use super::skip::HeldGroup;
 use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
-use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
+use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, NotHeld, Statistics, TimeLookup};
 use crate::broker::bottleneck::Bottleneck;
 use crate::broker::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::broker::retention::RetentionLimits;
@@ -366,7 +366,7 @@ impl Backend for Shard {
         group: &'a str,
         topic: &'a str,
         partition: i32,
-    ) -> Later<'a, Option<Hold<'a>>> {
+    ) -> Later<'a, Option<Hold<'a>>, NotHeld> {
         Box::pin(async move {
             let held = HeldGroup::take(self, group, topic, partition).await?;
             Ok(held.map(|mut held| Hold {

@@ -2,10 +2,12 @@
 
 use anabranch_core::cursor::Plain;
 use anabranch_upstream::placeholder::{self, Partitions};
-use anabranch_upstream::shard::group_lock::{self, Entered};
+use anabranch_upstream::shard::group_lock::Entered;
+use anabranch_upstream::shard::passage::{awaited_by_takeover, take_urgently};
 use anabranch_upstream::shard::topics;
 
 use super::Shard;
+use crate::broker::backend::NotHeld;
 
 /// A group that is locked in Kafka for as long as this exists.
 pub(crate) struct HeldGroup<'a> {
@@ -27,25 +29,39 @@ impl<'a> HeldGroup<'a> {
         group: &'a str,
         topic: &str,
         partition: i32,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, NotHeld> {
         let broker = &shard.host.0;
         if !broker.with(|core| core.node().groups().groups().contains_key(group)) {
             return Ok(None);
         }
-        let failed = |failure| format!("cannot look up {topic}-{partition} in Kafka: {failure}");
+        let failed =
+            |failure| NotHeld::Failed(format!("cannot look up {topic}-{partition} in Kafka: {failure}"));
         let missing = topics::missing(shard, [topic]);
         topics::adopt(shard, &missing).await.map_err(failed)?;
-        let Some(log) = broker.with(|core| core.node().topic_by_name(topic)?.log(partition)) else {
+        let found = broker.with(|core| {
+            let topic = core.node().topic_by_name(topic)?;
+            Some((topic.id, topic.log(partition)?))
+        });
+        let Some((topic_id, log)) = found else {
             return Ok(None);
         };
         if !anabranch_upstream::shard::spread::gather(shard, group, Some(topic)).await {
-            return Err(format!(
-                "topic {topic:?} is on its way to the node of group {group:?}; retry"
-            ));
+            return Err(NotHeld::Pending(format!(
+                "topic {topic:?} is on its way to the node of group {group:?}"
+            )));
         }
-        let entered = group_lock::take_over(shard, group).await;
-        let entered =
-            entered.map_err(|why| format!("cannot lock group {group:?} in Kafka: {}", why.message()))?;
+        let Some(entered) = take_urgently(shard, group, (topic_id, partition)).await else {
+            let awaited = awaited_by_takeover(shard, group);
+            let why = awaited
+                .as_deref()
+                .unwrap_or("Kafka is rebalancing the group, or is slow to respond");
+            return Err(NotHeld::Pending(format!(
+                "the node has yet to take group {group:?} from Kafka: {why}"
+            )));
+        };
+        let entered = entered.map_err(|why| {
+            NotHeld::Failed(format!("cannot lock group {group:?} in Kafka: {}", why.message()))
+        })?;
         shard.logs.refresh(&[log]).await;
         let wanted = Partitions::from([(topic.to_owned(), [partition].into())]);
         let offsets = placeholder::committed(&shard.node.cluster, group, Some(&wanted), false).await;

@@ -2,6 +2,7 @@
 
 mod admin;
 mod brakes;
+mod crash_loops;
 mod data_format;
 mod empty_groups;
 mod fitness;

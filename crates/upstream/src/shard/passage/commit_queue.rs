@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Connection;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::offset_commit::{
@@ -16,6 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::{Forwarder, UNAVAILABLE};
 use crate::lock;
+use crate::shard::offsets::Leftovers;
 use crate::shard::{Host, Shard};
 
 type Waiting = (OffsetCommitRequest, oneshot::Sender<OffsetCommitResponse>);
@@ -39,14 +39,14 @@ fn sender(request: &OffsetCommitRequest) -> impl PartialEq {
 
 /// Returns one commit that leaves the same offsets as these in a row. `batch` is not empty.
 ///
-/// Slice offsets are left out. They are from before the group's release, and change nothing, as in a held group.
-fn merge(batch: &[Waiting]) -> OffsetCommitRequest {
+/// Leftovers are left out. They are from before the group's release, and change nothing, as in a held group.
+fn merge(batch: &[Waiting], leftovers: &Leftovers) -> OffsetCommitRequest {
     let mut latest = BTreeMap::<_, BTreeMap<_, _>>::new();
     for topic in batch.iter().flat_map(|(request, _)| &request.topics) {
         for one in topic
             .partitions
             .iter()
-            .filter(|one| !SliceOffset::has_slice(one.committed_offset))
+            .filter(|one| !leftovers.contains(&topic.name, one))
         {
             latest
                 .entry(&topic.name)
@@ -68,7 +68,7 @@ fn merge(batch: &[Waiting]) -> OffsetCommitRequest {
 }
 
 /// Gives each commit Kafka's result for its partitions.
-fn respond(batch: Vec<Waiting>, result: &Result<OffsetCommitResponse, ErrorCode>) {
+fn respond(batch: Vec<Waiting>, leftovers: &Leftovers, result: &Result<OffsetCommitResponse, ErrorCode>) {
     let mut codes = BTreeMap::new();
     for topic in result.iter().flat_map(|response| &response.topics) {
         codes.extend(
@@ -89,7 +89,7 @@ fn respond(batch: Vec<Waiting>, result: &Result<OffsetCommitResponse, ErrorCode>
             partitions: Vec::from_iter(topic.partitions.iter().map(|one| OffsetCommitResponsePartition {
                 partition_index: one.partition_index,
                 error_code: match codes.get(&(topic.name.as_str(), one.partition_index)) {
-                    _ if SliceOffset::has_slice(one.committed_offset) => of_leftovers,
+                    _ if leftovers.contains(&topic.name, one) => of_leftovers,
                     code => *code.unwrap_or(&otherwise),
                 },
             })),
@@ -119,8 +119,9 @@ impl<H: Host> Forwarder<H> {
         if !is_running {
             self.shard.clone().spawn_for(&group, async move {
                 while let Some(batch) = self.next_batch() {
-                    let result = self.send_commit(&mut merge(&batch)).await;
-                    respond(batch, &result);
+                    let leftovers = Leftovers::of(&self.shard, batch.iter().map(|(request, _)| request));
+                    let result = self.send_commit(&mut merge(&batch, &leftovers)).await;
+                    respond(batch, &leftovers, &result);
                 }
             });
         }

@@ -121,7 +121,8 @@ impl<H: Host> Forwarder<H> {
         let (group, id, mut passage) = (&request.group_id, &request.member_id, self.passage());
         let caller = &self.caller;
         let epoch = response.member_epoch;
-        if passage.is_draining {
+        let is_urgent = !passage.urgent.is_empty();
+        if passage.is_draining || is_urgent {
             passage
                 .unhurried
                 .retain(|other| other != id && self.is_member(group, other));
@@ -142,8 +143,12 @@ impl<H: Host> Forwarder<H> {
                 })
         };
         let is_suspended = self.shard.read(|node| node.groups().brakes(group).is_suspended);
-        let is_withheld =
-            is_suspended || (passage.is_draining && passage.unhurried.is_empty() && !is_spared());
+        let is_withheld = is_suspended
+            || (is_urgent
+                && self
+                    .shard
+                    .read(|node| passage.urgent.withholds(node, group, id, assignment)))
+            || (passage.is_draining && passage.unhurried.is_empty() && !is_spared());
         observe(
             &self.shard,
             group,

@@ -11,6 +11,7 @@
 //! | `watch` | the group's task: direct members, their offsets, and when to take the group |
 //! | `taking` | moving the members from Kafka's coordinator to the shard's |
 //! | `suspended` | the same for a suspended group, which need not be stable |
+//! | `urgent` | the same for a skip, a dead letter or a split on request |
 //! | `unanswered` | members that only Kafka lists, because their join got no response |
 
 mod classic;
@@ -20,6 +21,7 @@ mod consumer;
 mod suspended;
 mod taking;
 mod unanswered;
+mod urgent;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +42,8 @@ pub use commit_queue::await_commits;
 pub(super) use commits::copy_offsets;
 pub use commits::{commit_in_transaction, note_offset_fetch};
 pub use taking::take_before_join;
+#[doc(hidden)]
+pub use urgent::{awaited_by_takeover, take_urgently};
 
 use super::group_lock::{Entered, Lock, retriable};
 use super::mirror::{Mirror, Reply, State};
@@ -74,6 +78,7 @@ pub(super) struct Passage {
     pub(super) direct_members: usize,
     /// Callers that wait for the group to be held.
     pub(super) requests: Vec<Reply>,
+    urgent: urgent::UrgentPartitions,
     direct_seen_at: Option<Instant>,
     /// The members whose copy this owner has checked against Kafka. The journal may lag behind it.
     verified: BTreeSet<String>,
@@ -297,7 +302,7 @@ impl<H: Host> Forwarder<H> {
             .await
     }
 
-    /// Sends a request that waits for a rebalance, until the takeover of a suspended group interrupts it.
+    /// Sends a request that waits for a rebalance, until a takeover interrupts it.
     async fn send_interruptible<R: Request>(
         &self,
         group: &str,

@@ -30,12 +30,12 @@ impl<H: Host> Mirror<H> {
             .read(|node| node.groups().brakes(&self.group).is_suspended)
     }
 
-    /// Takes a suspended group unless members have yet to revoke.
-    pub(super) async fn take_suspended(&mut self) -> Result<State, NotTaken> {
+    /// Takes a group that need not be stable, unless members have yet to revoke.
+    pub(super) async fn take_immediately(&mut self) -> Result<State, NotTaken> {
         self.keep_starts();
         // No request is interrupted in vain.
-        self.check_copy(&lock(&self.lock.passage), Urgency::Suspension)?;
-        self.switch(Urgency::Suspension).await
+        self.check_copy(&lock(&self.lock.passage), Urgency::Immediate)?;
+        self.switch(Urgency::Immediate).await
     }
 
     /// Ends the joins and syncs that wait in Kafka, for two seconds.
@@ -46,13 +46,13 @@ impl<H: Host> Mirror<H> {
         }
     }
 
-    /// Returns the members of a suspended group whose requests have all ended.
-    pub(super) async fn check_suspended(&self) -> Result<Vec<Member>, NotTaken> {
-        let members = self.check_copy(&lock(&self.lock.passage), Urgency::Suspension)?;
+    /// Returns the members of a group whose requests have all ended.
+    pub(super) async fn check_interrupted(&self) -> Result<Vec<Member>, NotTaken> {
+        let members = self.check_copy(&lock(&self.lock.passage), Urgency::Immediate)?;
         if members.iter().all(Member::is_classic) {
             // The interrupted join of an old client has no member id, so Kafka's list cannot tell who is direct.
             return Ok(members);
         }
-        self.check_members(Urgency::Suspension).await
+        self.check_members(Urgency::Immediate).await
     }
 }

@@ -29,7 +29,19 @@ use crate::{Failure, lock};
 /// How long a takeover waits for the requests in flight. New ones wait meanwhile.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
-const BETWEEN_PROTOCOLS: &str = "it is between the classic and the consumer protocol";
+/// Returns the failure for a group that Kafka runs by the consumer protocol, and that has classic members.
+fn between_protocols(members: &[Member]) -> NotTaken {
+    let mut classic = members.iter().filter(|member| member.is_classic());
+    let first = classic.next().map_or("", |member| &member.member_id);
+    let subject = match classic.count() {
+        0 => format!("member {first} uses"),
+        more => format!("member {first} and {more} more use"),
+    };
+    NotTaken::Failed(format!(
+        "it is between the classic and the consumer protocol, and {subject} the classic one. Stop the members of one \
+         protocol, or complete the change"
+    ))
+}
 
 /// Why a group is still passed through.
 pub(super) enum NotTaken {
@@ -44,8 +56,8 @@ pub(super) enum NotTaken {
 pub(super) enum Urgency {
     /// A stable group, so that its members keep working.
     Planned,
-    /// As little as possible: see [`super::suspended`].
-    Suspension,
+    /// As little as possible: see [`super::suspended`] and [`super::urgent`].
+    Immediate,
 }
 
 impl From<Failure> for NotTaken {
@@ -95,7 +107,7 @@ impl<H: Host> Mirror<H> {
         let taken = taken.await;
         let has_drained = std::mem::take(&mut lock(&self.lock.passage).is_draining);
         match taken {
-            Err(NotTaken::Rebalancing) if has_drained => {
+            Err(NotTaken::Rebalancing) if has_drained && !self.is_urgent() => {
                 Err(NotTaken::Failed("it began to rebalance".to_owned()))
             }
             taken => taken,
@@ -118,7 +130,7 @@ impl<H: Host> Mirror<H> {
             return Err(NotTaken::Rebalancing);
         }
         if found.protocol.is_none() && members.iter().any(Member::is_classic) {
-            return Err(NotTaken::Failed(BETWEEN_PROTOCOLS.to_owned()));
+            return Err(between_protocols(&members));
         }
         Ok(members)
     }
@@ -148,7 +160,7 @@ impl<H: Host> Mirror<H> {
                 return obstacle("only its clients know its assignor");
             }
             let is_ready = match urgency {
-                Urgency::Suspension => members.iter().any(Member::is_classic) || groups.has_revoked_all(id),
+                Urgency::Immediate => members.iter().any(Member::is_classic) || groups.has_revoked_all(id),
                 Urgency::Planned if passage.is_draining => groups.has_revoked_all(id),
                 Urgency::Planned => groups.is_settled(id) && passage.unanswered.is_empty(),
             };
@@ -171,7 +183,7 @@ impl<H: Host> Mirror<H> {
             }
             let has_classic = members.iter().any(Member::is_classic);
             if has_classic && !members.iter().all(Member::is_classic) {
-                return Err(NotTaken::Failed(BETWEEN_PROTOCOLS.to_owned()));
+                return Err(between_protocols(&members));
             }
             Ok(members)
         })
@@ -195,8 +207,10 @@ impl<H: Host> Mirror<H> {
             passage.unhurried = owners;
         }
         let revoked = async {
-            // A suspension waits for the members without a limit, and also sees those that Kafka removes.
-            while !self.shard.read(|node| node.groups().has_revoked_all(&self.group)) && !self.is_suspended()
+            // A suspension or a request waits for the members itself, and also sees those that Kafka removes.
+            while !self.shard.read(|node| node.groups().has_revoked_all(&self.group))
+                && !self.is_suspended()
+                && !self.is_urgent()
             {
                 self.lock.wake.notified().await;
             }
@@ -215,12 +229,12 @@ impl<H: Host> Mirror<H> {
         let exclusive = Arc::clone(&self.lock.is_held).write_owned();
         let is_held = match urgency {
             Urgency::Planned => self.shard.runtime.within(QUIET_TIME, exclusive).await,
-            Urgency::Suspension => unless(self.interrupt_rebalance(), exclusive).await,
+            Urgency::Immediate => unless(self.interrupt_rebalance(), exclusive).await,
         };
         let mut is_held = is_held.ok_or(NotTaken::Rebalancing)?;
         let members = match urgency {
             Urgency::Planned => self.check_members(urgency).await?,
-            Urgency::Suspension => self.check_suspended().await?,
+            Urgency::Immediate => self.check_interrupted().await?,
         };
         self.copy_final_offsets().await?;
         let next = if members.iter().all(Member::is_classic) {

@@ -8,6 +8,7 @@ use anabranch_core::group::{Effects, Observed};
 use tokio::time::Instant;
 
 use super::taking::NotTaken;
+use super::urgent::UrgentPartitions;
 use super::{Passage, copy_offsets, observe, remove_stale_placeholder, suspended};
 use crate::description::{Description, direct_members};
 use crate::shard::Host;
@@ -37,9 +38,10 @@ impl<H: Host> Mirror<H> {
             self.shard.runtime.within(TICK, self.lock.wake.notified()).await;
             lock(&self.lock.flushes).clear();
             let is_requested = {
-                let requests = &mut lock(&self.lock.passage).requests;
-                requests.retain(|reply| !reply.is_closed());
-                !requests.is_empty()
+                let mut passage = lock(&self.lock.passage);
+                passage.requests.retain(|reply| !reply.is_closed());
+                passage.urgent.expire(self.shard.now());
+                !passage.requests.is_empty() || !passage.urgent.is_empty()
             };
             if self.end_if_empty(is_requested) {
                 return State::Free;
@@ -59,11 +61,13 @@ impl<H: Host> Mirror<H> {
             }
             let taken = if is_suspended {
                 patience = PATIENCE_MIN;
-                self.take_suspended().await
-            } else if crate::shard::spread::gather(&self.shard, &self.group, None).await {
-                self.take_members(patience).await
-            } else {
+                self.take_immediately().await
+            } else if !crate::shard::spread::gather(&self.shard, &self.group, None).await {
                 continue;
+            } else if self.is_urgent() {
+                self.take_for_request().await
+            } else {
+                self.take_members(patience).await
             };
             match taken {
                 Ok(next) => return next,
@@ -90,7 +94,9 @@ impl<H: Host> Mirror<H> {
     }
 
     fn reject_requests(&self, why: &str) {
-        for reply in lock(&self.lock.passage).requests.drain(..) {
+        let mut passage = lock(&self.lock.passage);
+        passage.urgent = UrgentPartitions::default();
+        for reply in passage.requests.drain(..) {
             drop(reply.send(Err(retriable(why.to_owned()))));
         }
     }

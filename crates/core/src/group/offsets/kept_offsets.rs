@@ -1,0 +1,384 @@
+//! Keeps the offsets that members remember from undoing the reset of a suspended group.
+//!
+//! Many applications keep a map of offsets, and commit all of it after each poll. On Kafka no such map outlives a reset.
+//! Here an offset from before the reset is *kept*: a member's commit of exactly that offset is ignored, until the member
+//! has committed another one, or has been sent the record before it again.
+//!
+//! Kept offsets belong to the partition, because members get new ids when a node gives their group back to Kafka. They
+//! are volatile, and a recovery takes them from the group's history. Ignoring a commit wrongly only repeats records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::cursor::{Cursor, SliceOffset};
+use crate::group::api::Caller;
+use crate::group::history::{self, EventKind, Extent, History};
+use crate::group::hooks::Event;
+use crate::group::model::change::GroupChange;
+use crate::group::model::{GroupView, Model, TopicPartition};
+use crate::group::topics::Topics;
+use crate::ids::{Offset, TopicId};
+
+/// The kept offsets of all groups, and the commits that a reset would add to them.
+#[derive(Debug, Default)]
+pub(crate) struct KeptOffsets {
+    /// By group and member: the latest commit in each partition that it has owned.
+    latest: BTreeMap<String, BTreeMap<String, BTreeMap<TopicPartition, Offset>>>,
+    groups: BTreeMap<String, ResetGroup>,
+}
+
+#[derive(Debug, Default)]
+struct ResetGroup {
+    partitions: BTreeMap<TopicPartition, ResetPartition>,
+    /// The partitions whose owner may still commit a kept offset.
+    watched: BTreeSet<TopicPartition>,
+    /// Whether [`KeptOffsets::recall_latest`] has run.
+    has_recalled: bool,
+}
+
+#[derive(Debug, Default)]
+struct ResetPartition {
+    /// The offsets that were committed before the reset.
+    committed: BTreeSet<Offset>,
+    /// The offsets of batches that ended after the reset: at most as many as there were members.
+    late: BTreeSet<Offset>,
+    /// The member that was last sent the record before each kept offset.
+    sent_again: BTreeMap<Offset, String>,
+    /// The members that have committed since the reset.
+    moved_on: BTreeSet<String>,
+}
+
+fn unsplit_offset(group: GroupView<'_>, tp: TopicPartition) -> Option<Offset> {
+    match group.cursor(tp)? {
+        Cursor::Plain(plain) => Some(plain.offset),
+        Cursor::Divided(_) => None,
+    }
+}
+
+impl ResetPartition {
+    fn has(&self, offset: Offset) -> bool {
+        self.committed.contains(&offset) || self.late.contains(&offset)
+    }
+}
+
+impl ResetGroup {
+    fn review_watch(&mut self, group: GroupView<'_>, tp: TopicPartition) {
+        let Some(partition) = self.partitions.get(&tp) else {
+            return;
+        };
+        if group
+            .owners(tp)
+            .is_some_and(|owners| !owners.is_subset(&partition.moved_on))
+        {
+            self.watched.insert(tp);
+        } else {
+            self.watched.remove(&tp);
+        }
+    }
+}
+
+impl KeptOffsets {
+    fn partition(&self, group: &str, tp: TopicPartition) -> Option<&ResetPartition> {
+        self.groups.get(group)?.partitions.get(&tp)
+    }
+
+    /// Returns whether a group has kept offsets.
+    pub(crate) fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group)
+    }
+
+    /// Returns whether [`Self::delivered`] is needed for any topic.
+    pub(crate) fn watches_any(&self) -> bool {
+        self.groups.values().any(|reset| !reset.watched.is_empty())
+    }
+
+    /// Returns whether [`Self::delivered`] is needed for a topic.
+    pub(crate) fn watches(&self, topic: TopicId) -> bool {
+        let mut groups = self.groups.values();
+        groups.any(|reset| {
+            reset
+                .watched
+                .range((topic, 0)..=(topic, i32::MAX))
+                .next()
+                .is_some()
+        })
+    }
+
+    /// Returns whether a member's commit only repeats an offset from before a reset, and would move the partition.
+    pub(crate) fn ignores(
+        &self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        self.partition(group.id, tp).is_some_and(|partition| {
+            let is_replayed = !group.is_split(tp)
+                && partition
+                    .sent_again
+                    .get(&offset)
+                    .is_some_and(|to| to == member_id);
+            partition.has(offset)
+                && !is_replayed
+                && !partition.moved_on.contains(member_id)
+                && unsplit_offset(group, tp) != Some(offset)
+        })
+    }
+
+    /// Returns whether a group had committed an offset before the partition's reset.
+    pub(super) fn was_committed(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
+        self.partition(group, tp)
+            .is_some_and(|partition| partition.committed.contains(&offset))
+    }
+
+    /// Keeps the offset of a batch that has ended after the reset. Returns whether it is new.
+    pub(super) fn note_late(&mut self, group: GroupView<'_>, tp: TopicPartition, offset: Offset) -> bool {
+        let reset = self.groups.get_mut(group.id);
+        let Some(partition) = reset.and_then(|reset| reset.partitions.get_mut(&tp)) else {
+            return true;
+        };
+        if partition.late.contains(&offset) {
+            return false;
+        }
+        if partition.late.len() >= group.members().count() {
+            partition.late.pop_first();
+        }
+        partition.late.insert(offset)
+    }
+
+    /// Notes a member's commit that is about to take effect.
+    pub(super) fn committed(
+        &mut self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) {
+        if group.member(member_id).is_none() {
+            return;
+        }
+        let own = self
+            .latest
+            .get_mut(group.id)
+            .and_then(|members| members.get_mut(member_id));
+        if let Some(latest) = own.and_then(|own| own.get_mut(&tp)) {
+            *latest = offset;
+        } else if group.is_owner(tp, member_id) || group.brakes().is_suspended {
+            let members = self.latest.entry(group.id.to_owned()).or_default();
+            members
+                .entry(member_id.to_owned())
+                .or_default()
+                .insert(tp, offset);
+        }
+        // A kept offset stays in the member's map, also while the group happens to be there.
+        if let Some(reset) = self.groups.get_mut(group.id)
+            && let Some(partition) = reset.partitions.get_mut(&tp)
+            && !partition.moved_on.contains(member_id)
+            && !(partition.has(offset) && unsplit_offset(group, tp) == Some(offset))
+        {
+            partition.moved_on.insert(member_id.to_owned());
+            reset.review_watch(group, tp);
+        }
+    }
+
+    /// Notes that a tool is about to set the offset of a partition.
+    pub(super) fn reset(&mut self, group: GroupView<'_>, tp: TopicPartition) {
+        if !group.brakes().is_suspended {
+            self.groups.remove(group.id);
+            return;
+        }
+        if !self.groups.get(group.id).is_some_and(|reset| reset.has_recalled) {
+            self.recall_latest(group);
+        }
+        let reset = self.groups.entry(group.id.to_owned()).or_default();
+        reset.has_recalled = true;
+        let partition = reset.partitions.entry(tp).or_insert_with(|| ResetPartition {
+            committed: BTreeSet::from_iter(unsplit_offset(group, tp)),
+            ..ResetPartition::default()
+        });
+        let members = self.latest.get(group.id).into_iter().flat_map(BTreeMap::values);
+        let latest = members.filter_map(|own| own.get(&tp).copied());
+        partition
+            .committed
+            .extend(latest.filter(|offset| !SliceOffset::has_slice(*offset)));
+        partition.sent_again.clear();
+        partition.moved_on.clear();
+    }
+
+    /// Notes the records of a response in an unsplit partition. They count for an owner that may have sent the Fetch.
+    pub(crate) fn delivered(
+        &mut self,
+        model: &Model,
+        topics: &dyn Topics,
+        caller: &Caller,
+        tp: TopicPartition,
+        sent: &Range<Offset>,
+    ) {
+        for (id, reset) in &mut self.groups {
+            let group = model.view(id);
+            if let Some(partition) = reset.partitions.get_mut(&tp)
+                && let Some(position) = unsplit_offset(group, tp)
+                && let Some(owner) = group.owners(tp).and_then(|owners| group.member(owners.first()?))
+                && owner.member.client_id == caller.client_id
+                && owner.member.client_host == caller.host
+            {
+                for &offset in partition.committed.union(&partition.late) {
+                    // A position can be after a transaction's marker, which a node counts as a record.
+                    let is_reached = || {
+                        offset - 1 <= sent.end || topics.records_between(tp.0, tp.1, sent.end, offset) == 0
+                    };
+                    if offset > sent.start.max(position) && is_reached() {
+                        partition
+                            .sent_again
+                            .insert(offset, owner.member.member_id.clone());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Follows the members of a group and their assignments.
+    pub(in crate::group) fn on_event(&mut self, group: GroupView<'_>, event: Event<'_>) {
+        match event {
+            Event::AssignmentChanged { member_id, .. } => self.watch_member(group, member_id),
+            Event::MemberReplaced { old, new } if old != new => {
+                self.forget_member(group.id, old);
+                self.watch_member(group, new);
+            }
+            Event::MemberRemoved { member_id, .. } => {
+                self.forget_member(group.id, member_id);
+                let is_last = group.members().all(|state| state.member.member_id == member_id);
+                if is_last && !group.brakes().is_suspended && !group.is_returning() {
+                    self.forget_group(group.id);
+                }
+            }
+            Event::Recording(GroupChange::Gone { .. }) => self.forget_group(group.id),
+            _ => {}
+        }
+    }
+
+    fn watch_member(&mut self, group: GroupView<'_>, member_id: &str) {
+        if let Some((reset, state)) = self.groups.get_mut(group.id).zip(group.member(member_id)) {
+            for tp in state.current.partitions() {
+                reset.review_watch(group, tp);
+            }
+        }
+    }
+
+    fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(members) = self.latest.get_mut(group) {
+            members.remove(member_id);
+        }
+        if let Some(reset) = self.groups.get_mut(group) {
+            for partition in reset.partitions.values_mut() {
+                partition.moved_on.remove(member_id);
+            }
+        }
+    }
+
+    pub(in crate::group) fn forget_group(&mut self, group: &str) {
+        self.latest.remove(group);
+        self.groups.remove(group);
+    }
+
+    /// Finds the kept offsets that a group may have had before a restart or a move.
+    pub(in crate::group) fn recover(&mut self, group: GroupView<'_>, topics: &dyn Topics) {
+        self.forget_group(group.id);
+        let history = group.model.histories().get(group.id);
+        let Some(history) = history.filter(|history| history.contains(EventKind::Reset)) else {
+            return;
+        };
+        let mut moves = PastMoves::default();
+        let mut reset = ResetGroup::default();
+        for event in history.events() {
+            moves.add(&event);
+            if event.is_reset_by_tool()
+                && let Some(topic) = topics.by_name(&event.topic)
+            {
+                for (tp, offset) in moves
+                    .revoked
+                    .values()
+                    .flatten()
+                    .filter(|(tp, _)| tp.0 == topic.id)
+                {
+                    reset.partitions.entry(*tp).or_default().committed.insert(*offset);
+                }
+            }
+        }
+        for (tp, partition) in &mut reset.partitions {
+            let offsets = moves.assigned_at.get(tp).copied().zip(unsplit_offset(group, *tp));
+            if offsets.is_some_and(|(start, position)| start != position) {
+                partition
+                    .moved_on
+                    .extend(group.owners(*tp).into_iter().flatten().cloned());
+            } else if group.owners(*tp).is_some() {
+                reset.watched.insert(*tp);
+            }
+        }
+        if !reset.partitions.is_empty() {
+            self.groups.insert(group.id.to_owned(), reset);
+        }
+    }
+
+    /// Adds the commits that members made before this process served their group.
+    fn recall_latest(&mut self, group: GroupView<'_>) {
+        let mut moves = PastMoves::default();
+        for event in group
+            .model
+            .histories()
+            .get(group.id)
+            .into_iter()
+            .flat_map(History::events)
+        {
+            moves.add(&event);
+        }
+        let members = self.latest.entry(group.id.to_owned()).or_default();
+        for (id, mut offsets) in moves.revoked {
+            offsets.extend(members.remove(&id).into_iter().flatten());
+            members.insert(id, offsets);
+        }
+    }
+}
+
+/// What a group's history says of the offsets at which unsplit partitions have changed their owners.
+#[derive(Default)]
+struct PastMoves {
+    /// Where each member that has not left last revoked a partition.
+    revoked: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+    /// Where the latest owner of each partition began.
+    assigned_at: BTreeMap<TopicPartition, Offset>,
+    /// The members that have left. Their last revocation comes after that entry.
+    gone: BTreeSet<String>,
+}
+
+impl PastMoves {
+    fn add(&mut self, event: &history::Event) {
+        let offsets = event
+            .partitions
+            .iter()
+            .filter_map(|(index, extent)| match extent {
+                Extent::Whole(offset) => Some(((event.topic_id, *index), (*offset)?)),
+                Extent::Slots(..) | Extent::OrderedSlots(..) => None,
+            });
+        match event.kind {
+            EventKind::Join => drop(self.gone.take(&event.member)),
+            EventKind::Leave => {
+                self.revoked.remove(&event.member);
+                self.gone.insert(event.member.clone());
+            }
+            EventKind::Assign | EventKind::Resume => self.assigned_at.extend(offsets),
+            EventKind::Revoke => {
+                for (tp, offset) in offsets {
+                    self.assigned_at.remove(&tp);
+                    if !self.gone.contains(&event.member) {
+                        self.revoked
+                            .entry(event.member.clone())
+                            .or_default()
+                            .insert(tp, offset);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
