@@ -28,7 +28,7 @@ BATCH_SECONDS = 0.25
 SESSION_MS = 10_000
 SETTINGS = {"group.consumer.session.timeout.ms": str(SESSION_MS)}
 # Every round has these, since each has failed before.
-FIRST_MEETINGS = (("suspended", "release"), ("paused", "off"))
+FIRST_MEETINGS = (("suspended", "release"), ("paused", "off"), ("working", "skip"), ("suspended", "reset"))
 
 
 class Deployment(NamedTuple):

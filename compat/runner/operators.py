@@ -13,6 +13,8 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
 from typing import NamedTuple
 
 from .errors import Failure
@@ -22,13 +24,18 @@ from .worklog import Judge
 
 MODE, ORDER, STANDING = "elastic.mode", "elastic.order", "elastic.split.standing"
 SUSPENDED, RATE, SLICES_MAX = "elastic.suspended", "elastic.rate.records.per.second", "elastic.slices.max"
+RELEASED = "elastic.released"
 # What a command meets, and the commands.
 STATES = ("working", "paused", "suspended")
-COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume")
+COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume", "skip")
 MEMBERS = 2
 # Whatever a command has stored holds within this time, also if a member crashes and a server restarts.
 HOLD_SECONDS = 90
 LIMIT = 10
+# Only this client's driver can crash at a record, and commit old offsets.
+TROUBLED_CLIENT = "librdkafka"
+# The stream has its keys in turn, so among this many records each key comes again.
+KEYS = 64
 # By these words a command that fails says that its settings are stored, or that it cannot know.
 IN_FORCE = "stays in force"
 UNKNOWN = ("may have taken effect", "may still take effect")
@@ -77,6 +84,12 @@ class Operator:
         self._stopped_us: int | None = None
         # The offset of the latest reset.
         self._start = 0
+        # The offsets that were skipped, or are about to be.
+        self._skipped: list[int] = []
+        self._crashes = 0
+        self._has_troubles = crew.client.name == TROUBLED_CLIENT
+        if self._has_troubles:
+            crew.work["troubles"] = self._set_troubles()
         self.commands = 0
         # A restart or a reset may take the committed offset back.
         crew.has_moved = lambda: True
@@ -89,12 +102,16 @@ class Operator:
 
     def meet(self, state: str, command: str) -> None:
         """Brings the group into one of `STATES`, runs one of `COMMANDS`, and lets the group work again."""
+        if command == "skip" and not self._has_troubles:
+            return
         self._crew.context.log(f"--- {command} while {state}")
         # A group that is not split is Kafka's at a node, which is another way to be suspended.
         if command in ("off", "release", "fewer") or self._chance.random() < 0.3:
             self._split()
         if self._chance.random() < 0.4:
-            self._crash()
+            self._crash(self._chance.choice(sorted(self._crew.members)))
+        if command == "skip":
+            self._start_crash_loop()
         if state == "paused":
             self._insist("pause")
         elif state == "suspended":
@@ -102,6 +119,9 @@ class Operator:
         getattr(self, f"_{command}")()
         if state == "suspended":
             self._continue()
+        if command == "skip":
+            self._await_skipped()
+        self._set_troubles()
         self._await_slices_max()
         if state == "paused":
             self._insist("resume")
@@ -116,14 +136,19 @@ class Operator:
         context = self._crew.context
         line = [context.environment.binary, "group", verb, self._crew.group, *words]
         listener = f"http://{context.broker.host}:{context.broker.port + 1}"
-        done = subprocess.run(
-            [*line, "--bootstrap", self._servers.bootstrap],
-            capture_output=True,
-            text=True,
-            timeout=2 * HOLD_SECONDS,
-            check=False,
-            env={**os.environ, "ANABRANCH_ADMIN": listener},
-        )
+        with ThreadPoolExecutor(1) as thread:
+            running = thread.submit(
+                subprocess.run,
+                [*line, "--bootstrap", self._servers.bootstrap],
+                capture_output=True,
+                text=True,
+                timeout=2 * HOLD_SECONDS,
+                check=False,
+                env={**os.environ, "ANABRANCH_ADMIN": listener},
+            )
+            while wait([running], 0.5).not_done:
+                self._replace_crashed()
+        done = running.result()
         return Result(done.returncode, done.stdout, done.stdout + done.stderr)
 
     def _run(self, verb: str, *words: str, sets: Mapping[str, str | None] | None = None) -> Result:
@@ -165,7 +190,7 @@ class Operator:
 
     def _until(self, what: str, holds: Callable[[], object]) -> None:
         def look() -> object:
-            self._crew.read()
+            self._replace_crashed()
             with contextlib.suppress(OSError, http.client.HTTPException):
                 if holds():
                     return True
@@ -179,8 +204,41 @@ class Operator:
         # If its first Metadata request fails, librdkafka joins at its next refresh.
         self._crew.join(f"m{self._joined}", driver=self._crew.context.spawn(), refresh_ms=5_000)
 
-    def _crash(self) -> None:
-        name = self._chance.choice(sorted(self._crew.members))
+    def _set_troubles(self, **troubles: int) -> str:
+        """Replaces the file that the members read at each poll, and returns its path."""
+        path: str = self._crew.context.file("troubles.json")
+        Path(f"{path}.new").write_text(json.dumps(troubles), encoding="ascii")
+        os.replace(f"{path}.new", path)
+        return path
+
+    def _replace_crashed(self) -> None:
+        """Reads the work logs, and starts a member for each one that a record has crashed."""
+        self._crew.read()
+        for log in list(self._crew.logs):
+            if log.member in self._crew.members and any(what == "crash" for _, what in log.failures):
+                self._crashes += 1
+                self._crash(log.member)
+
+    def _start_crash_loop(self) -> None:
+        self._skipped.append(len(self._crew.written) + KEYS)
+        self._set_troubles(crash_at=self._skipped[-1])
+        self._crashes = 0
+        self._until("a record crashes one member after another", lambda: self._crashes >= MEMBERS)
+
+    def _skip(self) -> None:
+        # Without a restart, one command must be enough.
+        with self._servers.restarting:
+            self._until("the group is served", lambda: self._cli("limit").code == 0)
+            place = f"{self._crew.topic}:0"
+            result = self._run("skip", place, str(self._skipped[-1]), "--wait", f"{HOLD_SECONDS}s")
+        check(result.code == 0, f"a record that crashes its members was not skipped: {result.text}")
+
+    def _await_skipped(self) -> None:
+        """Waits for the next record of the skipped one's key. The skipped one would still crash a member."""
+        later = (0, self._skipped[-1] + KEYS)
+        self._until("the group passes the skipped record", lambda: later in self._crew.done())
+
+    def _crash(self, name: str) -> None:
         self._crew.context.log(f"{time.strftime('%T')} {name} crashes")
         self._crew.members[name].driver.kill()
         self._crew.lose(name)
@@ -193,7 +251,7 @@ class Operator:
 
     def _split(self) -> None:
         most = str(MEMBERS)
-        sets = {MODE: "slices", ORDER: "key", STANDING: "true", SLICES_MAX: most}
+        sets = {MODE: "slices", ORDER: "key", STANDING: "true", SLICES_MAX: most, RELEASED: None}
         self._insist("enable", "--standing", "--slices-max", most, sets=sets)
 
         def is_split() -> bool:
@@ -238,15 +296,16 @@ class Operator:
 
     def _release(self) -> None:
         is_locked = self._servers.is_locked
+        sets = {MODE: "off", RELEASED: "true"}
         if self._stopped_us or not is_locked:
             # Forced only where it must be refused, since it would repeat records.
             for force in ([], ["--force"]):
-                result = self._run("release", *force, "--wait", "5s", sets={MODE: "off"})
+                result = self._run("release", *force, "--wait", "5s", sets=sets)
                 check(result.code != 0, f"a group that Kafka cannot take was released: {result.text}")
             return
         if self._chance.random() < 0.5:
-            self._run("release", "--wait", "10ms", sets={MODE: "off"})
-        self._insist("release", "--wait", f"{HOLD_SECONDS}s", sets={MODE: "off"})
+            self._run("release", "--wait", "10ms", sets=sets)
+        self._insist("release", "--wait", f"{HOLD_SECONDS}s", sets=sets)
         check(not is_locked(self._crew.group), "a released group is still locked in Kafka")
 
     def _fewer(self) -> None:
@@ -283,6 +342,9 @@ class Operator:
         self._check_stopped()
         self._judge(offset).check()
         self._start = offset
+        if self._chance.random() < 0.7:
+            self._crew.context.log("the members keep committing their offsets from before the reset")
+            self._set_troubles(repeat_before_us=now_us())
         for log in self._crew.logs:
             log.deliveries.clear()
 
@@ -294,6 +356,7 @@ class Operator:
         due = {
             place: record
             for place, record in written
-            if self._start <= place[1] and (place[1] < end or place in done)
+            if self._start <= place[1]
+            and (place in done or (place[1] < end and place[1] not in self._skipped))
         }
         return Judge(due, self._crew.logs)

@@ -6,7 +6,9 @@ keeps the records in a queue, and between two polls carries out what requests as
 
 import base64
 import collections
+import itertools
 import json
+import os
 import queue
 import sys
 import threading
@@ -53,6 +55,9 @@ class Work:
 
     def finish(self):
         """Waits until the records that it has taken are worked on."""
+
+    def idle(self, commit: Callable[[list], None]) -> None:
+        """Runs after a poll without records."""
 
     def _record_us(self):
         with open(self._pace, encoding="ascii") as text:
@@ -117,6 +122,43 @@ class RisingWork(Work):
         self._highest = max(self._highest, offset)
 
 
+class TroubledWork(Work):
+    """An application that does what the JSON file `troubles` says just then: it crashes at a record, or commits old offsets."""
+
+    LOG_OFFSETS = 1 << 46
+
+    def __init__(self, troubles: str, **options: object) -> None:
+        super().__init__(**options)
+        self._path = troubles
+        self._kept: list = []
+        self._kept_us = 0
+
+    def _trouble(self, name: str) -> int:
+        with open(self._path, encoding="ascii") as text:
+            return json.load(text).get(name, -1)
+
+    def on(self, records: list, commit: Callable[[list], None]) -> None:
+        def keep_and_commit(offsets: list) -> None:
+            self._kept = offsets
+            self._kept_us = time.time_ns() // 1000
+            commit(offsets)
+
+        fatal = self._trouble("crash_at")
+        good = list(itertools.takewhile(lambda record: record["offset"] % self.LOG_OFFSETS != fatal, records))
+        if good:
+            super().on(good, keep_and_commit)
+        if len(good) < len(records):
+            self.note("F", "crash")
+            os._exit(1)
+
+    def idle(self, commit: Callable[[list], None]) -> None:
+        if self._kept and self._kept_us < self._trouble("repeat_before_us"):
+            try:
+                commit(self._kept)
+            except Exception as error:  # the application goes on
+                self.note("F", "commit", repr(error).replace("\n", " "))
+
+
 class Member(threading.Thread):
     """A consumer. Libraries fill in `open`, `poll`, `assigned`, `shut` and the operations."""
 
@@ -135,7 +177,8 @@ class Member(threading.Thread):
         self.do_not_poll = threading.Event()
         # Set for a member that works by itself instead of keeping records for `take`.
         work = options.get("work")
-        self.work = (QueuedWork if "queued" in work else RisingWork if "above" in work else Work)(**work) if work else None
+        kinds = {"queued": QueuedWork, "above": RisingWork, "troubles": TroubledWork}
+        self.work = next((kinds[name] for name in kinds if name in work), Work)(**work) if work else None
         self.batch = self.work.batch if self.work else self.BATCH
 
     def open(self):
@@ -214,6 +257,8 @@ class Member(threading.Thread):
             records = self.poll()
             if records:
                 self.work.on(records, self.commit)
+            else:
+                self.work.idle(self.commit)
 
     def take(self, limit, wait_ms):
         """Queued records, the assignment, and the error of the last poll if there was one."""
