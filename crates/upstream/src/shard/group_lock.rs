@@ -5,7 +5,7 @@
 //! the write lock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ pub(super) struct Lock {
     pub(super) is_released: AtomicBool,
     /// The release waits neither for a merge nor for the members.
     pub(super) is_forced: AtomicBool,
-    /// The group is given back, and its placeholder waits in Kafka for the members.
-    pub(super) awaits_members: AtomicBool,
+    /// The releases whose placeholder waits in Kafka for the members. A group can be taken and released again meanwhile.
+    pub(super) waiting_releases: AtomicUsize,
     /// Locked before the engine.
     pub(super) passage: Mutex<Passage>,
     notes: Mutex<Notes>,
@@ -88,6 +88,11 @@ impl Lock {
     pub(super) fn is_in_use(&self, shard: &Shard<impl Host>, group: &str) -> bool {
         self.expects_join(shard.now())
             || shard.read(|node| node.groups().has_members(group) || node.groups().brakes(group).is_suspended)
+    }
+
+    /// Returns whether the group is given back, and its placeholder waits in Kafka for the members.
+    pub(super) fn awaits_members(&self) -> bool {
+        self.waiting_releases.load(Ordering::Relaxed) > 0
     }
 
     pub(super) fn expects_join(&self, now: Instant) -> bool {
@@ -224,8 +229,7 @@ impl Locks {
     pub(super) fn is_calm(&self, group: &str) -> bool {
         let entry = self.of(group);
         let passage = lock(&entry.passage);
-        let is_released =
-            entry.is_released.load(Ordering::Relaxed) || entry.awaits_members.load(Ordering::Relaxed);
+        let is_released = entry.is_released.load(Ordering::Relaxed) || entry.awaits_members();
         entry.is_held.try_read().is_ok() && !is_released && !passage.is_draining && !passage.is_joining()
     }
 

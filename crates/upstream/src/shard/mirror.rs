@@ -439,12 +439,12 @@ impl<H: Host> Mirror<H> {
         );
         self.shard.lease.covers(self.drop_returned_cursors()).await?;
         if rejoining > 0 {
-            self.lock.awaits_members.store(true, Ordering::Relaxed);
+            self.lock.waiting_releases.fetch_add(1, Ordering::Relaxed);
             self.free(&mut is_held);
             drop(is_held);
             self.await_members(rejoining).await;
             self.leave().await;
-            self.lock.awaits_members.store(false, Ordering::Relaxed);
+            self.lock.waiting_releases.fetch_sub(1, Ordering::Relaxed);
             return Ok(State::Free);
         }
         self.leave().await;

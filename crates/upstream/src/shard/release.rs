@@ -238,7 +238,7 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
         let is_suspended = groups.brakes(group).is_suspended;
         let refusal = refusal.as_ref().filter(|_| is_suspended).map(Refused::message);
         let (state, obstacle) = match is_held {
-            Some(false) if entry.awaits_members.load(Ordering::Relaxed) => ("returning", None),
+            Some(false) if entry.awaits_members() => ("returning", None),
             Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
             _ if passage.is_open => ("taking", None),
             Some(false) => ("free", refusal),

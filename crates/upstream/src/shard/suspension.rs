@@ -3,7 +3,6 @@
 //! A group with members has a task that holds or takes it. One without has none after a restart or a move, after its
 //! lock has lapsed, or if it was suspended before it had used the node.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Host, RESERVED_PREFIX, Shard, group_lock, spread};
@@ -40,7 +39,7 @@ fn is_unlocked(shard: &Shard<impl Host>, group: &str) -> bool {
     let is_free = entry.is_held.try_read().is_ok_and(|is_held| !*is_held);
     is_free
         && !lock(&entry.passage).is_open
-        && !entry.awaits_members.load(Ordering::Relaxed)
+        && !entry.awaits_members()
         && entry.refusal(shard.now(), RETRY_TIME).is_none()
 }
 

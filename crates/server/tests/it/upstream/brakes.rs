@@ -234,3 +234,27 @@ async fn a_member_of_a_limited_group_joins_only_when_all_its_topics_are_at_one_n
     .await;
     assert_eq!(leaders(asked, &names).await, [super::spread::port(asked); 6]);
 }
+
+#[tokio::test]
+async fn a_group_that_is_given_back_twice_in_a_row_is_free_only_when_its_lock_is_gone() {
+    let kafka = kafka_with_records().await;
+    let node = node(&kafka).await;
+    let mut operator = client(&node).await;
+    crate::share::consumer::configure(&mut operator, "elastic.mode", "off").await;
+    for _ in 0..2 {
+        crate::share::consumer::configure(&mut operator, "elastic.suspended", "true").await;
+        let mut member = Member::enter(&node, LIBRDKAFKA).await;
+        // The second release is to end well after the first.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        post(&node, "continue", "{}").await;
+        let response = post(&node, "release", r#"{"force":true}"#).await;
+        assert_eq!(parts(&response).0, 200, "{response}");
+        let heartbeat = request::heartbeat(&member.joined);
+        until(async || {
+            member.client.call(3, &heartbeat).await.error_code == ErrorCode::UnknownMemberId.code()
+        })
+        .await;
+    }
+    until(async || custody(&node).await.state == "free").await;
+    assert!(members_in(&kafka).await.is_empty());
+}

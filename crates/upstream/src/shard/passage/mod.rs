@@ -25,7 +25,6 @@ mod urgent;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -209,7 +208,7 @@ pub(super) async fn open(shard: &Shard<impl Host>, group: &str, entry: &Arc<Lock
 async fn remove_stale_placeholder(shard: &Shard<impl Host>, group: &str, found: &Description) {
     if let Some(stale) = found.locked_by(&shard.settings.placeholder_name())
         && shard.lease.holds()
-        && !shard.locks.of(group).awaits_members.load(Ordering::Relaxed)
+        && !shard.locks.of(group).awaits_members()
         && let Err(failure) = description::remove(&shard.locks.cluster, group, &[stale]).await
     {
         tracing::debug!(group, %failure, "a stale placeholder was not removed");
