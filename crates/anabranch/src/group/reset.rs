@@ -340,7 +340,8 @@ fn plan(
         }
         let (topic, partition) = (at.topic.clone(), at.partition);
         let current_offset = current.get(at).copied();
-        let moved = current_offset.map_or(0, |from| new_offset - from.clamp(start, end.max(start)));
+        // Without a commit, a group with `auto.offset.reset=earliest` would begin at the start.
+        let moved = new_offset - current_offset.map_or(start, |from| from.clamp(start, end.max(start)));
         steps.push(Step {
             group: group.to_owned(),
             topic,
@@ -349,7 +350,7 @@ fn plan(
             current_offset,
             skipped_records: moved.max(0).unsigned_abs(),
             repeated_records: moved.min(0).unsigned_abs(),
-            is_estimate: false,
+            is_estimate: current_offset.is_none() && moved > 0,
         });
     }
     Ok(steps)

@@ -120,3 +120,17 @@ fn commands_on_a_suspended_group_name_the_suspension_and_change_nothing_if_they_
     let deleted = cli(node, "group delete g").expect(1);
     assert!(deleted.err.contains("it is suspended"), "{}", deleted.err);
 }
+
+#[test]
+fn a_reset_counts_what_it_may_skip_in_a_partition_without_a_commit() {
+    let data = TempDir::new().unwrap();
+    let (_broker, started) = serve(data.path(), &[]);
+    let broker = &address(&started);
+    cli(broker, "topic create jobs -p 1").expect(0);
+    cli(broker, "produce jobs").expect(0);
+    let plan = cli(broker, "group reset g --topic jobs --to-latest --format json")
+        .expect(0)
+        .json();
+    assert_eq!(plan["partitions"][0]["skipped_records"], 1);
+    assert_eq!(plan["partitions"][0]["is_estimate"], true);
+}

@@ -65,13 +65,18 @@ pub(super) async fn plan(
                 .groups()
                 .rewind_target(&node.partitions(), group, key, new_offset);
         }
-        let step = ResetStep {
+        let mut step = ResetStep {
             partition: proposal.partition,
             current: node.groups().committed(group, key),
             new_offset,
             log_end: log.high_watermark(),
             ..ResetStep::default()
         };
+        // Without a commit, a group with `auto.offset.reset=earliest` would begin at the start. At a node, Kafka may have one.
+        if step.current.is_none() && !broker.backend.has_other_coordinators() {
+            step.skipped_records = log.records_between(log.start(), new_offset);
+            step.is_estimate = step.skipped_records > 0;
+        }
         Ok::<_, Rejection>((key, step))
     })?;
     add_counts(broker, group, key, &mut step).await;
