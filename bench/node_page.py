@@ -29,6 +29,7 @@ class Part(NamedTuple):
     script: str
     cases: tuple[str, ...] = ()
     needs_confluent_kafka: bool = False
+    options: tuple[str, ...] = ()
 
 
 PARTS = {
@@ -37,6 +38,14 @@ PARTS = {
         "[The method](README.md#lag-incidents). "
         "No record was lost, and each key was in order unless the row says otherwise.",
         "incidents/run.py",
+    ),
+    "I1r": Part(
+        "Figures that vary",
+        "[The method](README.md#lag-incidents). A cell has the median of five runs, and their range. "
+        "A target is met only if the worst run meets it.",
+        "incidents/run.py",
+        ("backlog", "backlog-kip848", "slow-machine"),
+        options=("--library=Java", "--side=node", "--side=standing", "--runs=5", "--side-by-side=5"),
     ),
     "I2": Part("The large incident", "[The method](README.md#the-large-incident).", "incidents/large.py"),
     "I3": Part(
@@ -93,7 +102,7 @@ def measure(part: Part, binary: str, cache: str) -> str | None:
         python = environment.path("python", "bin", "python")
     command = ["setpriv", "--pdeathsig", "TERM", python, "-B", str(HERE / part.script)]
     command += ["--binary", binary, "--cache", cache, *(f"--only={case}" for case in part.cases)]
-    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run([*command, *part.options], stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout, flush=True)
     # A script exits with 3 if it has run all cases and not met every target.
     return whole_tables(done.stdout) if done.returncode in (0, 3) else None

@@ -41,7 +41,7 @@ class Brokers:
         self._environment = environment
         cluster = start_kafka(environment, stack)
         self._brokers: dict[str, Broker | Cluster] = {KAFKA: cluster, WIDE: cluster}
-        for side in sides & {NODE, OWN_LOG}:
+        for side in {NODE if side == STANDING else side for side in sides} & {NODE, OWN_LOG}:
             place = (os.path.join(environment.logs, "anabranch"), PORTS.take(), environment.binary)
             settings = {"upstream.name": "incidents", "elastic.mode": "off"}
             broker = Node(*place, settings, cluster) if side == NODE else Anabranch(*place)

@@ -7,6 +7,7 @@ import statistics
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -43,6 +44,13 @@ class Outcome(NamedTuple):
     # The second figure of an incident with quiet partitions, which is no time.
     spare_capacity_used: float | None = None
 
+    @classmethod
+    def of_runs(cls, runs: "list[Outcome]", pick: Callable[[list[float]], float]) -> "Outcome":
+        """Picks each figure from those of several runs, such that `max` gives the worst."""
+        seconds = [pick(list(figure)) for figure in zip(*(run.seconds for run in runs), strict=True)]
+        unused = [1 - run.spare_capacity_used for run in runs if run.spare_capacity_used is not None]
+        return cls(seconds, int(pick([run.repeats for run in runs])), 1 - pick(unused) if unused else None)
+
     def text(self, figure: int) -> str:
         """Formats the figure with this index."""
         if figure == 1 and self.spare_capacity_used is not None:
@@ -50,6 +58,12 @@ class Outcome(NamedTuple):
         seconds = self.seconds[figure]
         shown = f"{rounded(seconds * 1000)} ms" if seconds < 0.05 else f"{rounded(seconds)} s"
         return shown + (f", {self.repeats} repeats" if self.repeats and figure == 0 else "")
+
+
+def with_range(runs: list[Outcome], figure: int) -> str:
+    """Formats the median of a figure, and its best and worst value if they differ."""
+    median, best, worst = (Outcome.of_runs(runs, pick).text(figure) for pick in (statistics.median, min, max))
+    return median if best == worst else f"{median} ({best} to {worst} in {len(runs)} runs)"
 
 
 def p99(waits: list[float]) -> float:
@@ -148,6 +162,8 @@ class Group:
             options += ["--order", self.incident.order]
         if self._side == STANDING:
             options.append("--standing")
+        for setting in self.incident.settings:
+            console.run(self._context, "group", "config", self._topic, setting)
         console.run(self._context, "group", "enable", self._topic, *options)
 
     def await_standing_split(self) -> None:
@@ -196,8 +212,12 @@ class Group:
         for _ in range(count):
             work_ms = self.incident.work_ms * (1 if self._members else self.incident.slowness)
             self._members += 1
-            protocol = "" if self.incident.protocol == CLASSIC else f" {self.incident.protocol}"
-            print(f"{self._topic}-{self._members} {work_ms}{protocol}", file=self._process.stdin, flush=True)
+            words: list[object] = [f"{self._topic}-{self._members}", work_ms]
+            if self.incident.call_records > 1:
+                words += [self.incident.protocol, self.incident.call_records]
+            elif self.incident.protocol != CLASSIC:
+                words.append(self.incident.protocol)
+            print(*words, file=self._process.stdin, flush=True)
 
     def _record(self, number: int, key: int) -> tuple[bytes, bytes]:
         if self.incident.has_ordering_key:

@@ -45,6 +45,10 @@ class Incident(NamedTuple):
     has_ordering_key: bool = False
     # The members' `group.protocol`. Parallel Consumer has only the classic one.
     protocol: str = CLASSIC
+    # A librdkafka member takes so many records in one call of `consume`; with 1 it calls `poll`.
+    call_records: int = 1
+    # Further settings of the group at a node, as KEY=VALUE.
+    settings: tuple[str, ...] = ()
 
     def has_quiet_partitions(self) -> bool:
         """Returns whether the backlog is in the first partition, while the others have a stream."""
@@ -88,12 +92,26 @@ QUIET_PARTITIONS = Incident(
     stream=(0, 2, 2, 2),
     stage=10,
 )
+LONG_CALLS = Incident(
+    "quiet partitions and calls of 500 records: 3 members and partitions; one has 9,000 records of 40 ms",
+    3,
+    40,
+    backlog=9_000,
+    stream=(0, 2, 2),
+    libraries=(LIBRDKAFKA,),
+    stage=13,
+    call_records=500,
+)
 INCIDENTS = {
     "backlog": BACKLOG,
     "backlog-kip848": BACKLOG._replace(title="the backlog with KIP-848", protocol=KIP848, stage=11),
     "quiet-partitions": QUIET_PARTITIONS,
     "quiet-partitions-kip848": QUIET_PARTITIONS._replace(
         title="the quiet partitions with KIP-848", protocol=KIP848, stage=12
+    ),
+    "long-calls": LONG_CALLS,
+    "long-calls-apart": LONG_CALLS._replace(
+        title="the calls of 500 records with `elastic.quiet.wait.ms=0`", settings=("elastic.quiet.wait.ms=0",)
     ),
     "varying-cost": Incident(
         "the backlog with records of varying cost, 100 ms on average",

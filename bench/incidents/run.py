@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -20,11 +21,12 @@ sys.path.insert(0, str(ROOT / "compat"))
 
 # ruff: noqa: E402
 from brokers import KAFKA, NODE, OWN_LOG, SETTLE_SECONDS, STANDING, WIDE, WIDE_PARTITIONS, Brokers
-from group import Group, Outcome, classpath
+from group import Group, Outcome, classpath, with_range
 from loads import BACKLOGS, CLASSIC, INCIDENTS, JAVA, LIBRDKAFKA, PARALLEL, Incident
 
 from runner import setup
 from runner.errors import Failure
+from runner.scenarios.registry import check
 
 # The targets: the backlog's ideal time over its time, and what a node adds to a healthy group's median wait.
 EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
@@ -32,6 +34,8 @@ EFFICIENCY_MIN, ADDED_MS_MAX = 0.9, 1
 KIP848_SECONDS_MAX = 6
 # The quiet partitions' p99 wait in seconds, and the backlog's part of the capacity that they leave.
 QUIET_WAIT_MAX, SPARE_CAPACITY_MIN = 3, 0.95
+# Their p99 wait beside long calls: by default, and in a group that never mixes.
+LONG_CALLS_WAIT_MAX, SEPARATED_WAIT_MAX = 30, 10
 # The p99 waits of a standing split beside the slow machine, in seconds: in all, and at the end.
 STANDING_WAITS_MAX = (12, 1)
 # On a busier machine, members and brokers also wait for a core.
@@ -47,10 +51,13 @@ class Cell(NamedTuple):
     incident: Incident
     library: str
     side: str
+    # Tells the runs of a repeated cell apart.
+    run: int = 0
 
     def is_measured(self) -> bool:
         """Returns whether the cell is run. More partitions are tried for Java groups that lag in order."""
-        if self.incident.protocol != CLASSIC and (self.library == PARALLEL or self.side == WIDE):
+        is_variant = self.incident.protocol != CLASSIC or self.incident.call_records > 1
+        if is_variant and (self.library == PARALLEL or self.side == WIDE):
             return False
         if self.side != WIDE:
             return True
@@ -64,12 +71,29 @@ class Cell(NamedTuple):
             return self.incident == INCIDENTS["200-members"]
         return self.side != KAFKA
 
-    def stage(self) -> int:
-        """Returns the stage in which the cell starts."""
+    def stage(self, side_by_side: int) -> tuple[int, int]:
+        """Returns the stage in which the cell starts, and the turn of its run within that."""
         if self.incident != INCIDENTS["200-members"] or self.library == PARALLEL:
-            return self.incident.stage
+            return self.incident.stage, self.run // side_by_side
         # Even idle, so many members take CPU time that the other groups need.
-        return self.incident.stage + {NODE: 0, STANDING: 1, WIDE: 2, KAFKA: 2}[self.side]
+        return self.incident.stage + {NODE: 0, STANDING: 1, WIDE: 2, KAFKA: 2}[self.side], self.run
+
+
+class Selection(NamedTuple):
+    """Which cells are run, and how often."""
+
+    incidents: list[str]
+    libraries: list[str]
+    sides: list[str]
+    # Of each cell at a node. Kafka alone varies little.
+    runs: int
+    side_by_side: int
+
+    def runs_of(self, cell: Cell) -> list[Cell]:
+        """Returns a cell once for each of its runs."""
+        if not cell.is_measured() or cell.library not in self.libraries or cell.side not in self.sides:
+            return []
+        return [cell._replace(run=run) for run in range(self.runs if cell.side in (NODE, STANDING) else 1)]
 
 
 class CpuTime(NamedTuple):
@@ -105,7 +129,7 @@ def run_cell(cell: Cell, group: Group) -> Outcome:
     return outcome
 
 
-def measure(environment: setup.Environment, cells: list[Cell]) -> Measured:
+def measure(environment: setup.Environment, cells: list[Cell], side_by_side: int = 1) -> Measured:
     """Runs the cells of each stage at once, since the members mostly sleep."""
     logs = environment.logs
     sources = {JAVA: HERE / "Members.java", PARALLEL: HERE.parent / "parallel" / "ParallelMember.java"}
@@ -117,8 +141,9 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> Measured:
     busy: list[float] = []
     with ThreadPoolExecutor(len(cells)) as pool, contextlib.ExitStack() as stack:
         brokers = Brokers(environment, {cell.side for cell in cells}, stack)
-        for stage in sorted({cell.stage() for cell in cells}):
-            groups = {cell: Group(*cell, brokers) for cell in cells if cell.stage() == stage}
+        for stage in sorted({cell.stage(side_by_side) for cell in cells}):
+            due = [cell for cell in cells if cell.stage(side_by_side) == stage]
+            groups = {cell: Group(cell.incident, cell.library, cell.side, brokers) for cell in due}
             list(pool.map(Group.form, groups.values()))
             list(
                 pool.map(
@@ -132,11 +157,11 @@ def measure(environment: setup.Environment, cells: list[Cell]) -> Measured:
                 if cell.is_awaited():
                     runs[cell].result()
             busy.append(CpuTime.now().busy_since(began))
-            sys.stderr.write(f"stage {stage} kept the machine {busy[-1]:.0%} busy\n")
+            sys.stderr.write(f"stage {stage[0]} kept the machine {busy[-1]:.0%} busy\n")
         return Measured({cell: run.result() for cell, run in runs.items()}, max(busy))
 
 
-def print_table(environment: setup.Environment, names: list[str]) -> None:
+def print_table(environment: setup.Environment, selection: Selection) -> None:
     """Prints the incidents with the same consumers through a node and on Kafka, beside Parallel Consumer."""
     rows = [
         (
@@ -146,22 +171,25 @@ def print_table(environment: setup.Environment, names: list[str]) -> None:
             Cell(one, library, WIDE),
             Cell(one, PARALLEL, KAFKA),
         )
-        for one in (INCIDENTS[name] for name in names)
+        for one in (INCIDENTS[name] for name in selection.incidents)
         for library in one.libraries
+        if library in selection.libraries
     ]
-    cells = dict.fromkeys(cell for row in rows for cell in row if cell.is_measured())
-    outcomes, busy = measure(environment, list(cells))
+    cells = list(dict.fromkeys(run for row in rows for cell in row for run in selection.runs_of(cell)))
+    check(cells, "no incident has a cell with these libraries and sides")
+    outcomes, busy = measure(environment, cells, selection.side_by_side)
+    runs = {cell: [outcomes[run] for run in selection.runs_of(cell)] for cell in cells if cell.run == 0}
     wide = f"Kafka, {WIDE_PARTITIONS} partitions"
     sides = f"through a node | standing split | Kafka alone | {wide} | Parallel Consumer"
     print(f"| incident | consumers | figure | {sides} | ideal |")
     print("|---" * 9 + "|")
     for row in rows:
-        incident, library, _ = row[0]
+        incident, library, *_ = row[0]
         for index, (figure, ideal) in enumerate(incident.figures()):
-            texts = (outcomes[cell].text(index) if cell.is_measured() else "not run" for cell in row)
+            texts = (with_range(runs[cell], index) if cell in runs else "not run" for cell in row)
             shown = (incident.title, library, figure, *texts, ideal)
             print("|", " | ".join(shown), "|")
-    print_targets(outcomes)
+    print_targets(runs)
     print_target(f"no stage uses more than {BUSY_MAX} of the machine", "all", busy, busy <= BUSY_MAX)
 
 
@@ -170,14 +198,16 @@ def print_target(target: str, consumers: str, value: float, is_met: bool) -> Non
     print(f"| {target} | {consumers} | {value:.2f} | {'yes' if is_met else '**no**'} |")
 
 
-def print_targets(outcomes: dict[Cell, Outcome]) -> None:
-    """Prints the targets of the incidents that were measured."""
+def print_targets(runs: dict[Cell, list[Outcome]]) -> None:
+    """Prints the targets of the incidents that were measured. The worst run of a cell counts."""
+    outcomes = {cell: Outcome.of_runs(all_runs, max) for cell, all_runs in runs.items()}
+    medians = {cell: Outcome.of_runs(all_runs, statistics.median) for cell, all_runs in runs.items()}
     print("\n| target | consumers | measured | met |\n|---|---|---|---|")
     for cell in (cell for cell in outcomes if cell.side == NODE):
         if cell.incident == INCIDENTS["backlog"]:
             value = cell.incident.ideal_seconds() / outcomes[cell].seconds[0]
             target, is_met = f"the backlog reaches {EFFICIENCY_MIN} of the ideal", value >= EFFICIENCY_MIN
-        elif cell.incident.is_healthy:
+        elif cell.incident.is_healthy and cell._replace(side=KAFKA) in outcomes:
             value = (outcomes[cell].seconds[0] - outcomes[cell._replace(side=KAFKA)].seconds[0]) * 1000
             target = f"a node adds at most {ADDED_MS_MAX} ms to a healthy group's median wait"
             is_met = value <= ADDED_MS_MAX
@@ -185,11 +215,11 @@ def print_targets(outcomes: dict[Cell, Outcome]) -> None:
             continue
         print_target(target, cell.library, value, is_met)
     for cell, outcome in outcomes.items():
-        for target, value, is_met in further_targets(cell, outcome, outcomes):
+        for target, value, is_met in further_targets(cell, outcome, medians):
             print_target(target, cell.library, value, is_met)
 
 
-def further_targets(cell: Cell, outcome: Outcome, outcomes: dict[Cell, Outcome]) -> Iterator[Target]:
+def further_targets(cell: Cell, outcome: Outcome, medians: dict[Cell, Outcome]) -> Iterator[Target]:
     """Yields a cell's targets for KIP-848, for quiet partitions and for a standing split."""
     incident = cell.incident
     if cell.side == STANDING and incident == INCIDENTS["slow-machine"]:
@@ -197,17 +227,22 @@ def further_targets(cell: Cell, outcome: Outcome, outcomes: dict[Cell, Outcome])
             incident.figures(), outcome.seconds, STANDING_WAITS_MAX, strict=True
         ):
             yield f"a standing split beside the slow machine: {figure} at most {most} s", value, value <= most
+    on_demand = medians.get(cell._replace(side=NODE))
+    if cell.side == STANDING and incident == INCIDENTS["200-members"] and on_demand:
+        added = outcome.seconds[0] - on_demand.seconds[0]
+        yield "200 members: a standing split adds no time to one on demand", added, added <= 0
+    classic = medians.get(cell._replace(incident=INCIDENTS["backlog"]))
+    if cell.side in (NODE, STANDING) and incident == INCIDENTS["backlog-kip848"] and classic:
+        added = outcome.seconds[0] - classic.seconds[0]
+        backlog = "the backlog" if cell.side == NODE else "the backlog of a standing split"
+        yield f"KIP-848 adds at most {KIP848_SECONDS_MAX} s to {backlog}", added, added <= KIP848_SECONDS_MAX
     if cell.side != NODE:
         return
-    classic = outcomes.get(cell._replace(incident=INCIDENTS["backlog"]))
-    if incident == INCIDENTS["backlog-kip848"] and classic:
-        added = outcome.seconds[0] - classic.seconds[0]
-        yield (
-            f"KIP-848 adds at most {KIP848_SECONDS_MAX} s to the backlog",
-            added,
-            added <= KIP848_SECONDS_MAX,
-        )
-    if outcome.spare_capacity_used is not None:
+    if incident.call_records > 1:
+        most = SEPARATED_WAIT_MAX if incident.settings else LONG_CALLS_WAIT_MAX
+        name = "calls of 500 records" + (", never mixed" if incident.settings else "")
+        yield f"{name}: p99 wait at most {most} s", outcome.seconds[0], outcome.seconds[0] <= most
+    elif outcome.spare_capacity_used is not None:
         name = "quiet partitions" if incident.protocol == CLASSIC else "quiet partitions with KIP-848"
         wait = outcome.seconds[0]
         yield f"{name}: p99 wait at most {QUIET_WAIT_MAX} s", wait, wait <= QUIET_WAIT_MAX
@@ -235,7 +270,22 @@ def main() -> int:
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--efficiency", action="store_true", help="backlogs on the embedded log, as JSON")
     choice.add_argument("--only", action="append", choices=list(INCIDENTS), help="only this one (repeatable)")
+    libraries = [JAVA, LIBRDKAFKA, PARALLEL]
+    sides = [NODE, STANDING, KAFKA, WIDE]
+    parser.add_argument("--library", action="append", choices=libraries, help="only this one (repeatable)")
+    parser.add_argument("--side", action="append", choices=sides, help="only this column (repeatable)")
+    parser.add_argument("--runs", type=int, default=1, help="run each cell at a node so many times")
+    parser.add_argument("--side-by-side", type=int, default=1, help="so many of those runs at a time")
     options = parser.parse_args()
+    if min(options.runs, options.side_by_side) < 1:
+        parser.error("--runs and --side-by-side must be at least 1")
+    selection = Selection(
+        options.only or list(INCIDENTS),
+        options.library or libraries,
+        options.side or sides,
+        options.runs,
+        options.side_by_side,
+    )
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is no program: run `cargo build --profile dist -p anabranch`")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -245,7 +295,7 @@ def main() -> int:
         if options.efficiency:
             print_efficiency(environment)
         else:
-            print_table(environment, options.only or list(INCIDENTS))
+            print_table(environment, selection)
     except Failure as error:
         print(f"{error}; logs in {environment.logs}", file=sys.stderr)
         return 1
