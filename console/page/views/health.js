@@ -15,7 +15,7 @@ import { loadRecord } from "./record.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -48,8 +48,9 @@ export function healthBanner(group) {
   const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
   const custody = h("p", { class: "quiet", hidden: true });
   const ordering = h("p", { class: "quiet", hidden: true });
+  const keepers = h("p", { class: "quiet", hidden: true });
   const heldBack = h("p", { class: "quiet", hidden: true });
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, heldBack, rows, ordering, custody);
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, keepers, heldBack, rows, ordering, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -65,6 +66,8 @@ export function healthBanner(group) {
       const unusual = health.held_back?.filter((held) => !held.routine) ?? [];
       put(heldBack, unusual.map((held) => held.text).join(" "));
       heldBack.hidden = unusual.length === 0;
+      put(keepers, health.keepers?.text ?? "");
+      keepers.hidden = !health.keepers;
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));

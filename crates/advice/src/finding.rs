@@ -127,6 +127,12 @@ impl Assessment {
         assessment
     }
 
+    /// Returns how many members the estimates leave to the quiet partitions, because the group commits rarely.
+    #[doc(hidden)]
+    pub fn keepers(load: &GroupLoad) -> u64 {
+        Forecast::new(load, ElasticSettings::default().slices_max).keepers()
+    }
+
     /// Returns the keys of a backlog, if they are known.
     pub fn keys_of(&self, backlog: &Backlog) -> Option<&Keys> {
         self.keys.get(&backlog.at)?.as_ref().ok()

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_core::elastic::{ASSUMED_BUSY, Workload};
+use anabranch_core::elastic::{ASSUMED_BUSY, KEEPER_BUSY_MAX, Workload};
 use anabranch_core::limits::HANDOVER_ASSUMED_MS;
 
 use crate::history::Partition;
@@ -13,6 +13,9 @@ use crate::load::{Backlog, GroupLoad, HORIZON_S, Reader, Standing};
 
 /// One handover splits a backlog, and another evens out its end.
 pub(crate) const HANDOVERS_S: f64 = 2.0 * HANDOVER_ASSUMED_MS as f64 / 1e3;
+
+/// A group whose commits are more seconds apart has keepers: the default of `elastic.quiet.wait.ms`, and a planning round.
+const RARE_COMMITS_S: f64 = 11.0;
 
 /// Only so many of the largest indivisible parts are dealt one by one.
 const PARTS_MAX: usize = 512;
@@ -231,9 +234,50 @@ impl<'a> Forecast<'a> {
         self.with_handovers(self.drain_s(work.times(fraction), spare * self.assumed_rate))
     }
 
+    /// Returns how many members would be kept for the quiet partitions from the start of a split.
+    pub(crate) fn keepers(&self) -> u64 {
+        if !self
+            .lagging()
+            .any(|reader| reader.pace.interval_s > Some(RARE_COMMITS_S))
+        {
+            return 0;
+        }
+        let quiet = || {
+            self.load
+                .readers
+                .iter()
+                .filter(|reader| reader.can_help && !reader.may_be_behind())
+        };
+        let busy = quiet().map(Reader::arrivals_per_s).sum::<f64>() / self.assumed_rate;
+        let most = if self.load.rate.is_some() {
+            quiet().count()
+        } else {
+            1
+        };
+        ((busy / KEEPER_BUSY_MAX).ceil() as u64).min(most as u64)
+    }
+
+    /// Returns the time in which the members that are no keepers do the work of those that are behind; 0 without keepers.
+    fn beside_keepers(&self, members: u64) -> f64 {
+        let keepers = self.keepers();
+        if keepers == 0 {
+            return 0.0;
+        }
+        let work = self
+            .lagging()
+            .map(|reader| self.work_of(reader))
+            .fold(Work::default(), Work::plus);
+        self.drain_s(
+            work,
+            members.saturating_sub(keepers).max(1) as f64 * self.assumed_rate,
+        )
+    }
+
     /// Returns the time with splitting. `slots` gives the fractions of a backlog that are in its fullest slots.
     pub(crate) fn split(&self, members: u64, slots: impl Fn(&Backlog) -> Vec<f64>) -> f64 {
-        let work_s = self.shared(members, f64::from(self.slices_max), slots);
+        let work_s = self
+            .shared(members, f64::from(self.slices_max), slots)
+            .max(self.beside_keepers(members));
         self.with_handovers(work_s).min(self.unsplit(members))
     }
 

@@ -151,6 +151,17 @@ fn assert_near(value: f64, right: f64) {
 }
 
 #[test]
+fn a_group_that_commits_rarely_leaves_a_member_to_its_quiet_partitions() {
+    for (interval_s, keepers, speedup) in [(5.0, 0, 2.96), (20.0, 1, 2.0)] {
+        let quiet = || flow(0.0, 2.0, 100.0, interval_s);
+        let group = watch(3, &[flow(420_000.0, 0.0, 100.0, interval_s), quiet(), quiet()]);
+        let (load, assessment) = group.assess_by(with_keys(|offset| offset));
+        assert_eq!(Assessment::keepers(&load), keepers);
+        assert_near(assessment.estimates[0].speedup(), speedup);
+    }
+}
+
+#[test]
 fn idle_members_share_a_backlog() {
     let group = watch(4, &[backlog()]);
     let (load, assessment) = group.assess_by(with_keys(|offset| offset));

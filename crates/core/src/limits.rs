@@ -333,7 +333,7 @@ limits! {
             "What a response has, in a group that may be split. Also what a window has beyond what its member processes until the next commit.";
         #[doc(hidden)]
         QUEUED_AHEAD_MS: u64 = 1_500, "queued.ahead.ms", "milliseconds of work",
-            "What waits of its slices in the client of a member that holds more than one partition. It grows to a batch for an application that needs more records at once.";
+            "What waits of its slices in the client of a member that also holds a partition without a backlog. It grows to a batch for an application that needs more records at once.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
             "Unless `elastic.split.min.remaining` is set, a member is behind if it needs so long for its records, plus its time between two commits.";
         SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",

@@ -1,6 +1,8 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
+mod elastic;
+
 use crate::broker::brakes::Braking;
 use crate::broker::{Intrusion, Settings, Upstream};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
@@ -19,6 +21,7 @@ use crate::faults::Faults;
 use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
+use elastic::{draw_elastic, draw_quiet_wait};
 
 /// Where records and state are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,6 +180,11 @@ impl Plan {
             for index in upstream.visitors.clone() {
                 clients.push(Box::new(Visitor::new(index)));
             }
+        }
+        if is_elastic {
+            broker
+                .elastic
+                .extend(draw_quiet_wait(&mut Rng::new(!of_table.bits()), has_backlog));
         }
         let mut faults = Faults::draw(rng);
         if has_slow_records {
@@ -341,46 +349,6 @@ fn draw_chaos(rng: &mut Rng) -> u64 {
 
 fn draw_topic(rng: &mut Rng) -> &'static str {
     TOPICS.get(rng.index(TOPICS.len())).copied().unwrap_or(STEADY)
-}
-
-/// Settings of groups whose members share partitions; in some runs they do not. All times are short, so that much happens.
-fn draw_elastic(rng: &mut Rng, must_split: bool) -> Vec<(&'static str, String)> {
-    if !must_split && rng.percent(30) {
-        return vec![("elastic.mode", "off".to_owned())];
-    }
-    let mut drawn = vec![("elastic.mode", "slices".to_owned())];
-    drawn.extend(draw_numbers(
-        rng,
-        &[
-            ("elastic.interval.ms", 50, 800),
-            ("elastic.split.min.remaining", 1, 12),
-            ("elastic.steal.min.remaining", 1, 12),
-            ("elastic.steal.min.ms", 0, 100),
-            ("elastic.split.cooldown.ms", 0, 500),
-            ("elastic.fence.timeout.ms", 200, 4_000),
-            ("elastic.merge.delay.ms", 100, 4_000),
-            ("elastic.balance.cooldown.ms", 0, 1_000),
-        ],
-    ));
-    if rng.percent(40) {
-        drawn.push(("elastic.commit.evidence", "latest".to_owned()));
-    }
-    // The others have the default, `revoke`.
-    if rng.percent(45) {
-        drawn.push((HANDOVER, "seamless".to_owned()));
-    }
-    // Most runs have the defaults of these, which are as good as none for groups so small and short.
-    let rare = [
-        ("elastic.slices.max", 1, 3),
-        ("elastic.watchdog.commit.ms", 1_000, 4_000),
-        ("elastic.watchdog.fetch.ms", 300, 4_000),
-    ];
-    for setting in rare {
-        if !must_split && rng.percent(15) {
-            drawn.extend(draw_numbers(rng, &[setting]));
-        }
-    }
-    drawn
 }
 
 /// Settings of a topic in queue mode, with short times, and who reads it: some of the groups, and one of its own.

@@ -361,6 +361,14 @@ fn notes(load: &GroupLoad, assessment: &Assessment, order_by: &OrderBy) -> Vec<S
         };
         notes.push(format!("the lag of {first}{others} is not counted: {reason}"));
     }
+    let keepers = Assessment::keepers(load);
+    if keepers > 0 {
+        notes.push(format!(
+            "its commits are far apart, so the estimates leave {} to the partitions without a backlog \
+             (elastic.quiet.wait.ms)",
+            plural(keepers, "member")
+        ));
+    }
     let untouched = load.readers.iter().flat_map(Reader::untouched_backlogs);
     if let Some(one) = untouched.max_by_key(|one| one.lag()) {
         notes.push(format!(

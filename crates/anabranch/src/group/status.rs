@@ -50,6 +50,7 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
             .map(|held| held.text.clone()),
     );
     lines.extend(health.action.clone());
+    lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
     for stall in health.stalls.iter().filter(|stall| !stall.at_gap) {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(

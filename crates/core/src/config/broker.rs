@@ -69,6 +69,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::QUEUES_MIN.broker,
     elastic::QUEUES_SHRINK_GRACE.broker,
     elastic::QUEUES_WRITE_DELAY.broker,
+    elastic::QUIET_WAIT.broker,
     elastic::SLICES_MAX.broker,
     elastic::SPLIT_COOLDOWN.broker,
     elastic::SPLIT_MIN_REMAINING.broker,

@@ -56,6 +56,10 @@ rows! {
          that a split could do harm. key: the order of each key and nothing else; the broker then looks for no such signs, and \
          also splits compacted topics and topics in queue mode. none: as key, but records are independent, so even those of one key \
          go to several members. It applies to a group while no topic that its members subscribe to has auto, and can change while they run.";
+    QUIET_WAIT: "elastic.quiet.wait.ms", Long, "10000", Check::AtLeast(0),
+        "How much longer than usual a record of a partition without a backlog may wait for its member's slices, in \
+         milliseconds. After such a wait, or if its commits are further apart than this, the group separates: some members \
+         read only the quiet partitions, and the others only the backlog. With 0 it always does.";
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
         "The most members that share one partition of a group. If more do, their slices merge at once.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),

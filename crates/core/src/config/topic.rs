@@ -51,6 +51,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::QUEUES_MIN.topic,
     elastic::QUEUES_SHRINK_GRACE.topic,
     elastic::QUEUES_WRITE_DELAY.topic,
+    elastic::QUIET_WAIT.topic,
     elastic::SLICES_MAX.topic,
     elastic::SPLIT_COOLDOWN.topic,
     elastic::SPLIT_MIN_REMAINING.topic,

@@ -12,9 +12,7 @@ use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
 use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::pauses::PauseGuard;
-use crate::elastic::{
-    self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, WhyNot, Workload,
-};
+use crate::elastic::{self, Decision, Elastic, Entry, Mode, Reading, Settled, Snapshot, Totals, WhyNot};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -273,58 +271,12 @@ impl Coordinator {
         self.model().totals()
     }
 
-    /// Iterates over the groups that would gain from splitting a topic whose mode is `off`, as of their latest
-    /// planning round.
-    pub fn gains(&self) -> impl Iterator<Item = (&str, &Gain)> {
-        self.elastic().control.gains.iter()
-    }
-
-    /// Returns the records that a member of a group processes in a second, if that was measured under a backlog.
-    pub fn member_rate(&self, group: &str) -> Option<f64> {
-        Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
-    }
-
-    /// Returns the number of members beyond which a group with a backlog has not become faster, if more were tried.
-    pub fn downstream_limit(&self, group: &str) -> Option<u64> {
-        let control = &self.elastic().control;
-        control
-            .downstream_limit(group)
-            .or_else(|| control.saturated_at(group))
-    }
-
-    /// Iterates over how many members the keys of a backlog have work for, in each counted partition of a topic.
-    pub fn members_for_keys<'a>(&'a self, group: &'a str, topic: TopicId) -> impl Iterator<Item = u64> + 'a {
-        let positions = self.elastic().ownership.positions(self.model().view(group));
-        let counted = self.elastic().control.traffic.hottest(group, topic);
-        let current = counted.filter(move |(tp, (_, until))| positions.lowest(*tp) < Some(*until));
-        current.map(|(_, (share, _))| Workload::members_max(share))
-    }
-
-    /// Measures what splitting would gain where the mode is `off`. Changes nothing durable. Returns the records to count.
-    fn measure_gain(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &str,
-        counts: &dyn Counts,
-    ) -> BTreeSet<CountWanted> {
-        let (view, elastic) = (self.model().view(group), self.elastic());
-        let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
-        let snapshot = is_idle.then(|| self.snapshot(step, group, counts)).flatten();
-        let gain = snapshot.as_ref().and_then(Snapshot::gain);
-        let (model, elastic) = self.inner.parts_mut();
-        let has_times = gain.as_ref().is_some_and(|gain| gain.times.is_some());
-        elastic.control.gains.set(group, gain);
-        let uncounted = snapshot
-            .filter(|_| has_times)
-            .and_then(|snapshot| snapshot.uncounted_for_gain());
-        let due = uncounted.filter(|tp| elastic.control.traffic.take_count(group, *tp, step.now.mono_ms));
-        control::counts_wanted(model.view(group), &elastic.ownership, step.topics, due)
-    }
-
     /// Runs one planning round. Returns the records to count before the next.
     fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
-            self.inner.parts_mut().1.delivery.slow_start.forget_group(group);
+            let elastic = self.inner.parts_mut().1;
+            elastic.delivery.slow_start.forget_group(group);
+            elastic.control.forget_lanes(group);
             return BTreeSet::new();
         }
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
@@ -360,12 +312,15 @@ impl Coordinator {
                 .ownership
                 .set_held_up(group.id, snapshot.held_up_receivers());
         });
-        let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
+        let mut snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
                 .control
                 .siblings
                 .for_round(group, &elastic.ownership, snapshot)
         });
+        if self.sort_into_lanes(step, group, &mut snapshot) {
+            return BTreeSet::new();
+        }
         let mut plan = elastic::plan(&snapshot);
         if self.defer_plan(step, group, &snapshot, &mut plan, counts) {
             return BTreeSet::new();

@@ -89,6 +89,8 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
+    #[doc(hidden)]
+    pub use crate::elastic::control::{Separation, SeparationCause};
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{
         DeletedRecords, FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening, SliceFetch,

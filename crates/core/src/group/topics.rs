@@ -108,6 +108,11 @@ pub trait Topics {
     fn record_order(&self, _group: &str, _topic: TopicId) -> RecordOrder {
         RecordOrder::Auto
     }
+    /// Returns `elastic.quiet.wait.ms` of a topic in a group. By default any wait is accepted.
+    #[doc(hidden)]
+    fn quiet_wait_ms(&self, _group: &str, _topic: TopicId) -> u64 {
+        u64::MAX
+    }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
     /// Returns `elastic.split.transactional` of a group, if it is set.

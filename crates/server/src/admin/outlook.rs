@@ -14,12 +14,24 @@ pub struct Drain {
     pub empty_in_ms: Option<u64>,
 }
 
+/// The members that are kept for the quiet partitions of a group while it has a backlog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Keepers {
+    /// `setting`, `rare-commits`, `retention`, `costly-polls` or `delay`.
+    pub reason: String,
+    /// Their ids.
+    pub members: Vec<String>,
+    /// All that in sentences.
+    pub text: String,
+}
+
 /// Members that got no records, or fewer, at their latest fetches, for one reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HeldBack {
     /// `position`, `draining`, `lull`, `failing-record`, `slow-start`, `window`, `slow-record`, `gaps`, `drill`,
-    /// `rate-limit`, `prefetch-limit`, `quota` or `suspension`.
+    /// `rate-limit`, `prefetch-limit`, `quota`, `suspension` or `separation`.
     pub reason: String,
     /// Whether they got no record at all.
     pub withheld: bool,

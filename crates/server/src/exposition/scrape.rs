@@ -68,6 +68,8 @@ pub(super) struct Group {
     pub(super) room: u64,
     /// Records that a member processes in a second, as the planner has measured it.
     pub(super) member_per_s: Option<f64>,
+    /// The members that read only quiet partitions, and so do not help with a backlog.
+    pub(super) keepers: u64,
     /// What it has a committed offset in.
     pub(super) places: Vec<Place>,
 }
@@ -198,6 +200,10 @@ impl Scrape {
                 idle: idle.sum(),
                 empty_since_ms: state.empty_since_ms,
                 member_per_s: node.groups().member_rate(id),
+                keepers: node
+                    .groups()
+                    .separation(id)
+                    .map_or(0, |separation| separation.keepers.len() as u64),
                 brakes: node.groups().brakes(id),
                 limiter: node.groups().group_limiter(now, id),
                 ..Group::default()
@@ -284,7 +290,10 @@ impl Group {
     fn add_room(&mut self, node: &Node, topic: TopicId) {
         let more = room(node, &node.partitions(), &self.id, topic, self.members == 0);
         let limit = node.groups().downstream_limit(&self.id);
-        self.room = self.room.saturating_add(more).min(limit.unwrap_or(u64::MAX));
+        self.room = self
+            .room
+            .saturating_add(more)
+            .min(limit.unwrap_or(u64::MAX).saturating_add(self.keepers));
     }
 }
 

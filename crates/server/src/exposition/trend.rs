@@ -410,15 +410,16 @@ impl Speed {
                 };
                 let useful = movable
                     .members_needed()
-                    .saturating_add(group.stalled_members as u64);
+                    .saturating_add(group.stalled_members as u64 + group.keepers);
                 // One more than the limit keeps busy, since keys do not spread evenly.
                 let for_limit = group
                     .brakes
                     .records_per_second()
                     .map_or(f64::MAX, |rate| (rate as f64 / member_per_s).ceil() + 1.0);
                 all.members_needed()
+                    .saturating_add(group.keepers)
                     .min(useful.max(group.members as u64))
-                    .min(for_limit as u64)
+                    .min((for_limit as u64).saturating_add(group.keepers))
             }
             None => group.members as u64,
         };

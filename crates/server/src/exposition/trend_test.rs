@@ -255,6 +255,17 @@ fn what_is_gone_is_forgotten() {
 }
 
 #[test]
+fn a_keeper_is_asked_for_beside_the_members_that_the_backlog_needs() {
+    for keepers in [0, 1] {
+        let mut world = World::new(2);
+        world.group.member_per_s = Some(100.0);
+        world.group.keepers = keepers;
+        world.work(10_000, 0);
+        assert_eq!(world.look().desired["g"], 2 + keepers);
+    }
+}
+
+#[test]
 fn a_group_that_the_broker_holds_up_is_to_get_no_more_members() {
     let mut world = World::new(2);
     world.group.member_per_s = Some(1.0);

@@ -29,6 +29,7 @@ mod http_connections;
 mod http_health;
 mod http_search;
 mod http_topics;
+mod keepers;
 mod kept_offsets;
 mod keyless_records;
 mod like_kafka;

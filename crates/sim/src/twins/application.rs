@@ -201,6 +201,9 @@ pub(super) struct Application {
     pub(super) protocol: Protocol,
     pub(super) commit: Commit,
     pub(super) poll_records_max: usize,
+    /// Gives a client that fetches in the background a channel of so many records for each partition, as sarama has.
+    /// It sends no Fetch until the last response fits into the channels, and no partition waits for another's records.
+    pub(super) channel_records: Option<usize>,
     pub(super) round_trip_s: f64,
     pub(super) members: usize,
     pub(super) scaling: Scaling,

@@ -2,18 +2,20 @@
 //!
 //! A request takes effect, durably, when it is sent. The network's time is all on the way back.
 
+mod observation;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::elastic::{Entry, Snapshot, Workload};
+use anabranch_core::elastic::Entry;
 use anabranch_core::group::{Answer, Caller, Coordinator, Effects, OffsetLookup, Token, Topics};
 use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, Options};
-use anabranch_engine::counting::{Counted, Counting, Thought};
+use anabranch_engine::counting::{Counting, Thought};
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
 use anabranch_engine::fetch::{Fetch, Place, Source, Want, WantTopic};
 use anabranch_engine::slice_fetch::renumbered;
@@ -22,14 +24,14 @@ use anabranch_engine::{Engine, GroupClock, Outcome, Recovery, tell_store};
 use anabranch_store::Store;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::batch::BatchHeader;
+use anabranch_wire::batch::{BatchHeader, BatchIter};
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 
 use super::application::OffsetReset;
 use super::settings::Overrides;
 use super::time::{Micros, ORIGIN, seconds};
-use super::topics::{TOPIC, TopicLayout};
+use super::topics::TopicLayout;
 
 pub(super) const GROUP: &str = "g";
 
@@ -52,6 +54,14 @@ pub(super) struct FetchedPartition {
     pub(super) partition: i32,
     pub(super) requested: Offset,
     pub(super) batches: Result<Vec<Bytes>, ErrorCode>,
+}
+
+impl FetchedPartition {
+    pub(super) fn has_records(&self) -> bool {
+        let bytes = self.batches.as_deref().unwrap_or_default().concat();
+        let mut headers = BatchIter::new(&bytes).flatten().map(|(_, header)| header);
+        headers.any(|header| !header.is_control() && header.record_count > 0)
+    }
 }
 
 /// The response to a request that may wait.
@@ -465,31 +475,5 @@ impl Broker {
         for sentence in sentences {
             self.note(format_args!("planner: {sentence}"));
         }
-    }
-
-    /// Returns how many members the planner's model of load asks for, from which the server computes
-    /// `anabranch_group_desired_members`. Returns `None` until the broker has measured a member's speed.
-    pub(super) fn members_needed(&self, arrivals_per_s: f64) -> Option<u64> {
-        let node = self.engine.node();
-        let partitions = self.layout.partitions;
-        let unread = |partition| {
-            node.groups()
-                .unread(&node.partitions(), GROUP, self.layout.locate(partition))
-        };
-        let workload = Workload {
-            backlog: (0..partitions).map(unread).sum(),
-            arrivals_per_s,
-            member_per_s: node.groups().member_rate(GROUP)?,
-        };
-        let may_split = node.groups().allows_splits(&node.partitions(), GROUP, TOPIC);
-        let room = if may_split { u64::MAX } else { partitions as u64 };
-        let room = room.min(node.groups().downstream_limit(GROUP).unwrap_or(u64::MAX));
-        Some(workload.members_needed().clamp(1, room))
-    }
-
-    /// Returns the group as an operator sees it.
-    pub(super) fn describe(&mut self) -> Option<Snapshot> {
-        self.engine
-            .look_at(clocks_at(self.now), GROUP, &Counted::default())
     }
 }

@@ -1,5 +1,7 @@
 //! Named applications that were also run with real clients. `TWINS.md` has their figures.
 
+pub(super) mod keepers;
+mod list;
 mod quiet;
 pub(super) mod standing;
 
@@ -10,8 +12,8 @@ use super::application::{
 use super::history::{History, percentile};
 use super::input::{Record, arrived_by};
 use super::oracles::{HelpRule, Oracle};
-use super::outage;
 use super::time::{micros, seconds};
+pub(super) use list::ALL;
 
 pub(super) struct Case {
     pub(super) name: &'static str,
@@ -25,99 +27,6 @@ pub(super) struct Case {
     /// The oracles that the broker does not meet yet. Each must be violated in one of those seeds.
     pub(super) known_failures: &'static [Oracle],
 }
-
-const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
-    Case {
-        name,
-        application,
-        measure: None,
-        help_rule: HelpRule::NoAllowance,
-        seeds: 1,
-        known_failures: &[],
-    }
-}
-
-pub(super) const ALL: [Case; 25] = [
-    case("database_recovers", database_recovers),
-    Case {
-        measure: Some(three_quarters_written),
-        ..case("sink_backlog", sink_backlog)
-    },
-    case("healthy_kip848", healthy_kip848),
-    case("healthy_cooperative", healthy_cooperative),
-    case("poll_cost_bursts", poll_cost_bursts),
-    case("poll_cost_stream", poll_cost_stream),
-    case("sink_healthy", sink_healthy),
-    case("dead_standby", dead_standby),
-    Case {
-        measure: Some(wait_during_stream),
-        ..case("slow_machine", slow_machine)
-    },
-    Case {
-        measure: Some(desired_members),
-        ..case("shared_database", shared_database)
-    },
-    case("trickle_after_burst", trickle_after_burst),
-    case("join_lone", join_lone),
-    Case {
-        measure: Some(early_efficiency),
-        ..case("members_200", members_200)
-    },
-    Case {
-        measure: Some(last_busy_minute),
-        seeds: 6,
-        ..case("cold_cache", cold_cache)
-    },
-    Case {
-        measure: Some(last_busy_minute),
-        seeds: 6,
-        ..case("assignment_4s_librdkafka", assignment_4s_librdkafka)
-    },
-    Case {
-        help_rule: HelpRule::AnyLength,
-        ..case("first_record_slow", first_record_slow)
-    },
-    Case {
-        help_rule: HelpRule::Usual,
-        ..case("retention_race", retention_race)
-    },
-    Case {
-        help_rule: HelpRule::AnyLength,
-        known_failures: &[Oracle::Help],
-        ..case("back_from_zero", back_from_zero)
-    },
-    case("hot_key_on_slow_machine", hot_key_on_slow_machine),
-    Case {
-        seeds: 2,
-        known_failures: &[Oracle::OthersFlow],
-        ..case("costly_hot_key", |seed| {
-            costly_hot_key(seed, 3, 2 + (seed % 2) as i32)
-        })
-    },
-    Case {
-        help_rule: HelpRule::AnyLength,
-        ..case("standing_librdkafka", standing::first_backlog)
-    },
-    Case {
-        help_rule: HelpRule::AnyLength,
-        ..case("standing_java", |seed| java(standing::first_backlog(seed)))
-    },
-    Case {
-        measure: Some(standing::last_waits),
-        seeds: 2,
-        known_failures: &[Oracle::OthersFlow],
-        ..case("standing_slow_machine", standing::slow_machine)
-    },
-    Case {
-        measure: Some(quiet::measure),
-        seeds: quiet::VARIANTS,
-        ..case("quiet_partitions", quiet::application)
-    },
-    Case {
-        seeds: outage::VARIANTS,
-        ..case("store_outage", outage::application)
-    },
-];
 
 /// Returns librdkafka consumers with default settings. Each burst is an incident; without bursts, each stream is.
 pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Stream>) -> Application {
@@ -140,6 +49,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         protocol: Protocol::Eager("range"),
         commit: Commit::Timer(5.0),
         poll_records_max: 1,
+        channel_records: None,
         round_trip_s: 0.001,
         members,
         scaling: Scaling::Fixed,

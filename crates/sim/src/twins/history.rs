@@ -56,6 +56,12 @@ pub(super) struct History {
     pub(super) desired_members: Vec<u64>,
     /// The slots of each member of a standing split at the end, as the broker describes them.
     pub(super) final_slots: Vec<usize>,
+    /// The machines of the keepers, as the broker names them, from each of these times on.
+    keepers: Vec<(Micros, BTreeSet<usize>)>,
+    /// The ids of the records that keepers have processed.
+    pub(super) kept: BTreeSet<u32>,
+    /// The responses with records of a backlog's slice for a member that held a quiet partition.
+    pub(super) mixed_responses: usize,
     pub(super) ended: Micros,
     pub(super) group_log: GroupLog,
 }
@@ -79,6 +85,9 @@ impl History {
             heartbeat_interval: 0,
             desired_members: Vec::new(),
             final_slots: Vec::new(),
+            keepers: Vec::new(),
+            kept: BTreeSet::new(),
+            mixed_responses: 0,
             ended: ORIGIN,
             group_log: GroupLog::default(),
         }
@@ -126,6 +135,32 @@ impl History {
         {
             self.first_slice = Some(now);
         }
+    }
+
+    pub(super) fn note_keepers(&mut self, now: Micros, machines: BTreeSet<usize>) {
+        if self.keepers.last().is_none_or(|(_, before)| *before != machines) {
+            self.keepers.push((now, machines));
+        }
+    }
+
+    pub(super) fn is_keeper(&self, machine: usize, at: Micros) -> bool {
+        let earlier = &self.keepers[..self.keepers.partition_point(|(from, _)| *from <= at)];
+        earlier
+            .last()
+            .is_some_and(|(_, machines)| machines.contains(&machine))
+    }
+
+    pub(super) fn most_keepers(&self) -> usize {
+        self.keepers
+            .iter()
+            .map(|(_, machines)| machines.len())
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns whether a partition is assigned to several members now.
+    pub(super) fn is_shared(&self, partition: i32) -> bool {
+        self.holders[partition as usize] > 1
     }
 
     pub(super) fn note_assigned(&mut self, partition: i32) {

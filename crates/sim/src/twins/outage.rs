@@ -15,8 +15,8 @@ pub(super) const VARIANTS: u64 = 12;
 /// A time in which no record can be processed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Outage {
-    from_s: f64,
-    to_s: f64,
+    pub(super) from_s: f64,
+    pub(super) to_s: f64,
     /// The time between two retries.
     pub(super) backoff_s: f64,
 }
@@ -71,7 +71,7 @@ pub(super) fn application(seed: u64) -> Application {
             to_s: 130.0,
             backoff_s: 3.0,
         }),
-        // The ideal knows no outage.
+        // Only the oracles that forbid harm concern it.
         incidents: Vec::new(),
         ..application
     }

@@ -266,6 +266,12 @@ impl Run<'_> {
         world.broker.now = next_timer.min(next_action).max(world.now());
         if next_timer <= next_action {
             world.broker.on_timer()?;
+            let ids = world.broker.keepers();
+            let keepers = self
+                .members
+                .iter()
+                .filter_map(|member| member.machine_if_among(ids));
+            world.history.note_keepers(world.broker.now, keepers.collect());
         } else if let Some(action) = world.queue.pop() {
             match action {
                 Action::Produce => self.produce()?,
@@ -277,6 +283,8 @@ impl Run<'_> {
         let world = &mut self.world;
         world.broker.wake_fetches()?;
         while let Some((member, response)) = world.broker.responses.pop() {
+            let is_mixed = self.members[member].mixes(world, &response);
+            world.history.mixed_responses += usize::from(is_mixed);
             let arrives = world.now() + micros(world.application.round_trip_s);
             world.schedule(arrives, member, Event::Response(response));
         }

@@ -10,6 +10,7 @@ use super::application::Application;
 use super::run::Twin;
 
 const MERGE_DELAY: &str = "elastic.merge.delay.ms";
+pub(super) const QUIET_WAIT: &str = "elastic.quiet.wait.ms";
 pub(super) const STANDING: &str = "elastic.split.standing";
 
 /// A setting of the elastic twin's group. One that groups cannot have goes to the brokers of both twins.
@@ -55,6 +56,12 @@ impl Setting {
 }
 
 impl Application {
+    /// Returns whether the operator has asked that no member reads a backlog's slice beside a quiet partition.
+    pub(super) fn never_mixes(&self) -> bool {
+        let last = self.settings.iter().rfind(|setting| setting.key == QUIET_WAIT);
+        last.is_some_and(|setting| setting.value == "0")
+    }
+
     /// Returns whether the operator has asked for a standing split.
     pub(super) fn is_standing(&self) -> bool {
         let last = self.settings.iter().rfind(|setting| setting.key == STANDING);

@@ -63,6 +63,9 @@ pub(super) struct Summary {
     /// Those without the allowance, ascending: of all incidents, and of long backlogs.
     without_allowance: Vec<f64>,
     of_long_backlogs: Vec<f64>,
+    /// By how many seconds each elastic twin has delayed a healthy partition, ascending.
+    delays_s: Vec<f64>,
+    with_keepers: usize,
     exemptions: Exemptions,
     /// By [`Comparison::keeps_buffered_records`].
     with_buffers: Tally,
@@ -87,6 +90,10 @@ impl Summary {
         self.exemptions.joins_and_leaves += comparison.elastic.moves.exempt;
         self.exemptions.merges += comparison.settling.map_or(0, |settling| settling.exempt);
         self.exemptions.hot_keys += usize::from(comparison.drift == Drift::HotKey);
+        self.with_keepers += usize::from(comparison.elastic.most_keepers > 0);
+        if let Some(wait) = comparison.most_delayed {
+            insert_sorted(&mut self.delays_s, wait.elastic_s - wait.off_s);
+        }
         self.off_losses.add(comparison.off.expired);
         self.elastic_losses.add(comparison.elastic.expired);
         if let Some(is_met) = comparison.keeps_buffered_records() {
@@ -279,6 +286,13 @@ impl fmt::Display for Summary {
                 )?;
             }
         }
+        if let Some(longest_s) = self.delays_s.last() {
+            writeln!(
+                out,
+                "healthy partitions wait up to {longest_s:.0} s longer; {} seeds have keepers",
+                self.with_keepers
+            )?;
+        }
         let Exemptions {
             joins_and_leaves,
             merges,
@@ -307,7 +321,7 @@ impl fmt::Display for Summary {
             if *seeds == 0 {
                 writeln!(
                     out,
-                    "FAILED: {case} no longer violates \"{oracle}\"; remove that from its known failures in cases.rs"
+                    "FAILED: {case} no longer violates \"{oracle}\"; remove that from its known failures in cases/list.rs"
                 )?;
             } else {
                 writeln!(out, "known to fail: {case}: {oracle}, in {seeds} of its seeds")?;

@@ -110,6 +110,9 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     snapshot.paused = false;
     snapshot.settings.is_standing = false;
     snapshot.unrevocable.clear();
+    if !snapshot.memory.lanes.never_mixes {
+        snapshot.memory.lanes.keepers.clear();
+    }
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;
     };

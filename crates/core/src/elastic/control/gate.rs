@@ -3,7 +3,7 @@
 //! It uses no estimate. A decision passes only if both rules allow it for every member that it interrupts:
 //!
 //! - The *cooldown* spreads the moves out. It doubles with each one. A calm shortens it, and a join or leave
-//!   ends it. A merge has a delay of its own instead.
+//!   ends it. A merge has a delay of its own instead, and a move between lanes cannot wait.
 //! - The [`BUDGETS`] are the guarantee. They count what the member was seen to revoke, so a move that takes two
 //!   revocations costs two. Only its first revocation after a join or leave is free, as Kafka has that too.
 //!
@@ -69,6 +69,7 @@ struct MemberMoves {
     free_until_ms: u64,
     /// The revocation of an admitted move that has not happened yet.
     expected: Option<Charge>,
+    charged_ms: u64,
     revoked_ms: Option<u64>,
 }
 
@@ -95,6 +96,11 @@ impl MemberMoves {
         end_ms
             .saturating_sub(now_ms)
             .max(self.budget_wait_ms(now_ms, |budget| budget.reserved))
+    }
+
+    /// Returns the milliseconds until a move between lanes, in which a member may revoke once to give and once to take.
+    fn lane_wait_ms(&self, now_ms: u64) -> u64 {
+        self.budget_wait_ms(now_ms, |_| 1)
     }
 
     /// Returns whether the revocation for a move has been outstanding for long.
@@ -188,7 +194,11 @@ impl Gate {
     pub(super) fn describe(&mut self, snapshot: &mut Snapshot, has_splits: bool) {
         let now_ms = snapshot.now.mono_ms;
         self.set_members(now_ms, snapshot.members.keys(), has_splits);
-        for (moves, member) in self.members.values().zip(snapshot.members.values_mut()) {
+        let is_gated = snapshot
+            .topics
+            .values()
+            .any(|topic| topic.settings.adaptive.cooldown);
+        for (moves, (id, member)) in self.members.values().zip(&mut snapshot.members) {
             let recent = moves
                 .counted_ms
                 .iter()
@@ -196,6 +206,9 @@ impl Gate {
             member.progress.revocations_in_hour = recent.count() as u64;
             if member.state != MemberState::Idle {
                 member.progress.cooldown_ms = moves.wait_ms(now_ms);
+                if is_gated && moves.lane_wait_ms(now_ms) > 0 {
+                    snapshot.memory.out_of_budget.insert(id.clone());
+                }
             }
         }
     }
@@ -206,10 +219,13 @@ impl Gate {
         // A member may have to revoke once to give and once to take, and again if slots reach it at different times.
         let moves: usize = decisions.iter().map(|decision| decision.change.moves.len()).sum();
         let further = moves.saturating_sub(1).min(FURTHER_MAX);
-        decisions.retain(|Decision { change, .. }| {
+        decisions.retain(|decision| {
+            let change = &decision.change;
             let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
             members.all(|moves| {
-                if is_merge(change) {
+                if decision.changes_lanes() && !snapshot.memory.lanes.keepers.is_empty() {
+                    moves.lane_wait_ms(now_ms) == 0
+                } else if is_merge(change) || decision.changes_lanes() {
                     moves.budget_wait_ms(now_ms, |_| further) == 0
                 } else {
                     moves.wait_ms(now_ms) == 0
@@ -217,14 +233,22 @@ impl Gate {
             })
         });
         let mut moved: BTreeMap<&MemberId, bool> = BTreeMap::new();
-        for Decision { change, .. } in &decisions {
+        for decision in &decisions {
+            let change = &decision.change;
             for id in interrupted(snapshot, change) {
-                *moved.entry(id).or_default() |= !is_merge(change);
+                *moved.entry(id).or_default() |= !is_merge(change) && !decision.changes_lanes();
             }
         }
         for (id, has_cooldown) in moved {
             let moves = self.members.entry(id.clone()).or_default();
-            moves.expected = Some(moves.charge(now_ms));
+            // A member that has not revoked yet does so once for both moves.
+            if moves.expected.is_none()
+                || has_cooldown
+                || now_ms.saturating_sub(moves.charged_ms) > MOVE_COOLDOWN_MS_MIN
+            {
+                moves.expected = Some(moves.charge(now_ms));
+                moves.charged_ms = now_ms;
+            }
             if has_cooldown {
                 moves.start_cooldown(now_ms);
             }

@@ -6,6 +6,7 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
 //! - `hot_keys`: hot keys that must not move again.
+//! - `lanes`: which members are kept for the partitions without a backlog.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a split is faster than its former owner alone.
@@ -22,6 +23,7 @@ mod deferred;
 mod gains;
 mod gate;
 mod hot_keys;
+mod lanes;
 mod planted;
 mod price;
 mod revocations;
@@ -39,6 +41,7 @@ use anabranch_wire::slot::SlotRule;
 pub use admin::{Order, Ordered};
 pub(crate) use deferred::DeferredPlan;
 pub(crate) use gains::is_idle_beside_backlog;
+pub use lanes::{Separation, SeparationCause};
 pub use snapshot::Counts;
 
 use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode};
@@ -96,6 +99,7 @@ struct GroupPlanning {
     gate: gate::Gate,
     moved_keys: hot_keys::MovedKeys,
     standing: standing::Standing,
+    lanes: lanes::GroupLanes,
     prices: price::Prices,
     revocations: Revocations,
     split_check: Option<SplitCheck>,
@@ -265,6 +269,7 @@ impl Control {
         state.prices.decided(snapshot, &admitted);
         state.moved_keys.decided(snapshot, &admitted);
         state.standing.decided(snapshot, &admitted);
+        state.lanes.decided(&admitted);
         if state.split_check.is_none() {
             state.split_check = admitted
                 .iter()
@@ -287,6 +292,9 @@ impl Control {
     pub(crate) fn exempt(&mut self, group: &str, change: &Change) {
         let state = self.group_mut(group);
         state.gate.exempt(change);
+        if matches!(change.kind, Kind::Split | Kind::Steal) {
+            state.lanes.overridden();
+        }
         state.split_check = None;
     }
 

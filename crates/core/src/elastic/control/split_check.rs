@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::elastic::estimator::Period;
-use crate::elastic::{Decision, DividedView, How, MemberId, MemberView, PartitionView, Reading, Snapshot};
+use crate::elastic::{Decision, DividedView, How, MemberId, MemberView, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 
 /// The least time and the fewest records that show a speed.
@@ -65,21 +65,22 @@ fn per_s(period: Period) -> f64 {
     period.records as f64 * 1e3 / period.ms.max(1) as f64
 }
 
-fn partition(snapshot: &Snapshot, tp: TopicPartition) -> Option<&PartitionView> {
-    snapshot.topics.get(&tp.0)?.partitions.get(&tp.1)
-}
-
 impl SplitCheck {
     /// Starts a check if a decision splits a partition that one member has read at a known speed.
     pub(super) fn start(snapshot: &Snapshot, decision: &Decision) -> Option<Self> {
         let first = decision.change.moves.first()?;
         let tp = (first.of.topic, first.of.partition);
-        let is_first = match &partition(snapshot, tp)?.reading {
+        let is_first = match &snapshot.partition(tp)?.reading {
             Reading::Plain(_) => first.how == How::Divide,
             Reading::Divided(split) => split.shares.len() == 1 && first.how == How::Regrant,
         };
         let adaptive = snapshot.topics.get(&tp.0)?.settings.adaptive;
-        if !is_first || !adaptive.split_records || !adaptive.cooldown || snapshot.settings.is_standing {
+        if !is_first
+            || decision.changes_lanes()
+            || !adaptive.split_records
+            || !adaptive.cooldown
+            || snapshot.settings.is_standing
+        {
             return None;
         }
         let (owner, member) = snapshot.members.get_key_value(first.from.as_ref()?)?;
@@ -112,7 +113,7 @@ impl SplitCheck {
 
     /// Notes a planning round. Returns `None` if the check has ended.
     pub(super) fn observe(mut self, snapshot: &Snapshot) -> Option<Self> {
-        let view = partition(snapshot, self.tp)?;
+        let view = snapshot.partition(self.tp)?;
         let all = snapshot
             .topics
             .values()

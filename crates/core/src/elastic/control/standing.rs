@@ -54,9 +54,7 @@ impl Standing {
         self.is_starting &= now_ms < self.changed_ms.saturating_add(STANDING_START_MS);
         self.is_starting |= self.shared.is_empty();
         if self.note_shape(snapshot) {
-            self.changed_ms = now_ms;
-            self.waiting_since_ms.get_or_insert(now_ms);
-            self.attempts.clear();
+            self.spread_again(now_ms);
         }
         let since_ms = self.waiting_since_ms.filter(|_| !self.is_starting);
         let due_ms = since_ms.map_or(0, |since_ms| {
@@ -71,6 +69,13 @@ impl Standing {
         snapshot.memory.evened = done.map(|(tp, _)| *tp).collect();
         snapshot.memory.spread_in_ms = due_ms.saturating_sub(now_ms);
         snapshot.memory.partitions = self.topics.values().map(|(partitions, _)| partitions).sum();
+    }
+
+    /// Makes all partitions due again, as after a change of members.
+    pub(super) fn spread_again(&mut self, now_ms: u64) {
+        self.changed_ms = now_ms;
+        self.waiting_since_ms.get_or_insert(now_ms);
+        self.attempts.clear();
     }
 
     /// Notes which partitions a planning round finds even, and which it spreads.

@@ -8,7 +8,7 @@
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
-//! - `queue_limit`: members that read more than one partition from one queue; `client_queue` has the rules.
+//! - `queue_limit`: members that read slices beside a quiet partition; `client_queue` has the rules.
 //! - `slow_start`: responses that a member gets through soon, so that it can revoke; `ramp` has their sizes.
 //! - `draining`: members whose commits have to catch up before they revoke.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
@@ -49,6 +49,7 @@ pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 pub(super) use flow_window::Flow;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
+pub(super) use queue_limit::LaneLimits;
 pub(crate) use ramp::{Ramp, RampPart};
 pub(crate) use rate_limit::may_be_paced;
 pub(crate) use verdict::Restriction;
@@ -302,7 +303,8 @@ impl Delivery {
         ownership: &mut Ownership,
     ) -> Rebalance {
         let id = group.id;
-        self.gaps.check(group, ownership, |member_id| {
+        let step_ms = self.estimators.longest_wait_ms(id);
+        self.gaps.check(group, ownership, step_ms, |member_id| {
             self.estimators.pace(id, member_id).interval_ms
         })
     }

@@ -1,19 +1,16 @@
-//! Keeps the backlog of a slice from delaying the member's other partitions.
+//! Keeps the backlog of a slice from delaying the member's quiet partitions: those without a backlog.
 //!
 //! librdkafka has one queue for all its partitions, so a new record waits for all that were delivered before it. A
-//! member that holds more than one partition therefore gets its slices only as fast as it works; `client_queue` has
-//! the rules. Records of unsplit partitions are never held back.
+//! member that holds a quiet partition therefore gets its slices only as fast as it works; `client_queue` has
+//! the rules. Once `control::lanes` has separated its group, it gets none of a backlog. Records of unsplit
+//! partitions are never held back.
 //!
-//! These members are not limited:
+//! In a group that mixes, these members are not limited although they hold a quiet partition:
 //!
-//! - One that holds nothing else. It may be a sink that collects large batches. A cooperative member is limited all the
-//!   same while the group has quiet partitions, since it would keep its queue if it got one of them.
-//! - A Java consumer with the default `fetch.min.bytes`, unless it holds a quiet partition. It has at most three
-//!   responses, which `slow_start` keeps short.
+//! - A Java consumer with the default `fetch.min.bytes`, while no records arrive in quiet partitions. It has at most
+//!   three responses, which `slow_start` keeps short.
 //! - One that retention is about to overtake, since it keeps only what it has fetched.
 //! - One in a group of unknown speed, while no records arrive for it. The limit would be a guess that helps no record.
-//!
-//! A *quiet partition* is an unsplit one without a backlog, in a group that has recently got records in such a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,24 +19,19 @@ use anabranch_wire::slot::SLOTS;
 use super::client_queue::{ClientQueue, Expectation, SliceDemand};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch};
 use crate::cursor::SliceOffset;
+use crate::elastic::Snapshot;
 use crate::elastic::clients::Family;
 use crate::elastic::estimator::{Estimator, Estimators, Speed};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{Reading, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{MemberState, partitions_of};
 use crate::group::step::Step;
 use crate::ids::Offset;
-use crate::limits::{
-    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START, QUEUED_AHEAD_MS,
-};
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, QUEUED_AHEAD_MS};
 
 /// A Fetch that finds the queue full looks again after so many milliseconds.
 const RETRY_MS: u64 = QUEUED_AHEAD_MS / 6;
-
-/// A record in a partition without a backlog lets others be expected for so many milliseconds.
-const ARRIVALS_EXPECTED_MS: u64 = 300_000;
 
 /// The queue of a classic Java consumer is longer by so many times the cost of a poll, which is then a small part.
 const POLLS_AHEAD: u64 = 6;
@@ -58,8 +50,46 @@ struct GroupQueues {
     members: BTreeMap<String, ClientQueue>,
     /// The partitions in which records arrive steadily, as of the latest planning round.
     streams: BTreeSet<TopicPartition>,
-    /// When records last arrived in an unsplit partition without a backlog, in monotonic milliseconds.
-    quiet_arrival_ms: Option<u64>,
+    lanes: LaneLimits,
+    /// The members that have got no records of a slice since then, because the group is separated.
+    withheld: BTreeSet<String>,
+}
+
+/// What the latest planning round has found of a group's lanes.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct LaneLimits {
+    pub(in crate::elastic) backlogs: BTreeSet<TopicPartition>,
+    /// Whether records have recently arrived in another partition.
+    pub(in crate::elastic) has_quiet_arrivals: bool,
+    /// Until when no member gets a backlog's slice beside a quiet partition, in monotonic milliseconds. Each round
+    /// prolongs it, since only the planner can end such a member's wait.
+    pub(in crate::elastic) separated_until_ms: Option<u64>,
+    /// The members for which that does not hold.
+    pub(in crate::elastic) mixing: BTreeSet<String>,
+    /// The members that read a backlog alone, as on Kafka, because all others are keepers. No limit helps them.
+    pub(in crate::elastic) unaided: BTreeSet<String>,
+}
+
+impl LaneLimits {
+    /// Iterates over the quiet partitions that a member holds beside another partition.
+    fn quiet_of<'a>(&'a self, state: &'a MemberState) -> impl Iterator<Item = TopicPartition> + 'a {
+        let held = || partitions_of(&state.current.assigned).chain(partitions_of(&state.current.revoking));
+        let has_several = held().nth(1).is_some() && !self.unaided.contains(&state.member.member_id);
+        held().filter(move |tp| has_several && !self.backlogs.contains(tp))
+    }
+
+    /// Returns whether a member gets no records of its slice. One with all keys of the partition reads it as on Kafka.
+    fn withholds(&self, now_ms: u64, group: GroupView<'_>, state: &MemberState, tp: TopicPartition) -> bool {
+        let member_id = &state.member.member_id;
+        Some(now_ms) < self.separated_until_ms
+            && self.backlogs.contains(&tp)
+            && !self.mixing.contains(member_id)
+            && !group.is_returning()
+            && self.quiet_of(state).next().is_some()
+            && group
+                .held_chain(tp, member_id)
+                .is_some_and(|(_, chain)| !chain.slots().is_all())
+    }
 }
 
 /// One slice of a Fetch.
@@ -74,36 +104,27 @@ impl ClientQueues {
         let queues = self.groups.entry(group.to_owned()).or_default();
         let streams = snapshot.traffic.iter().filter(|(_, it)| it.steady_per_min > 0);
         queues.streams = streams.map(|(tp, _)| *tp).collect();
-        let has_quiet_arrival = snapshot.traffic.iter().any(|((topic, partition), traffic)| {
-            let view = snapshot
-                .topics
-                .get(topic)
-                .and_then(|it| it.partitions.get(partition));
-            traffic.latest_per_min > 0
-                && view.is_some_and(|view| {
-                    matches!(view.reading, Reading::Plain(_)) && view.remaining() < HANDED_OUT_RECORDS_START
-                })
-        });
-        if has_quiet_arrival {
-            queues.quiet_arrival_ms = Some(snapshot.now.mono_ms);
-        }
         queues.members.retain(|id, _| snapshot.members.contains_key(id));
     }
 
-    fn has_quiet_partitions(&self, now_ms: u64, group: &str) -> bool {
-        let arrival_ms = self.groups.get(group).and_then(|queues| queues.quiet_arrival_ms);
-        arrival_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < ARRIVALS_EXPECTED_MS)
+    fn lanes(&self, group: &str) -> Option<&LaneLimits> {
+        Some(&self.groups.get(group)?.lanes)
     }
 
-    /// Returns whether a member holds an unsplit partition in a group that has quiet ones.
-    pub(super) fn holds_quiet_partition(
-        &self,
-        now_ms: u64,
-        group: GroupView<'_>,
-        state: &MemberState,
-    ) -> bool {
-        self.has_quiet_partitions(now_ms, group.id)
-            && partitions_of(&state.current.assigned).any(|tp| !group.is_split(tp))
+    /// Returns whether a member holds a quiet partition in which records may arrive. The slices of a standing split
+    /// count once a backlog is known, since any of them could be it.
+    pub(super) fn expects_quiet_records(&self, group: GroupView<'_>, state: &MemberState) -> bool {
+        self.lanes(group.id).is_some_and(|lanes| {
+            lanes.has_quiet_arrivals
+                && lanes
+                    .quiet_of(state)
+                    .any(|tp| !lanes.backlogs.is_empty() || !group.is_split(tp))
+        })
+    }
+
+    pub(super) fn is_unaided(&self, group: &str, member_id: &str) -> bool {
+        self.lanes(group)
+            .is_some_and(|lanes| lanes.unaided.contains(member_id))
     }
 
     pub(super) fn get_mut(&mut self, group: &str, member_id: &str) -> Option<&mut ClientQueue> {
@@ -181,6 +202,18 @@ fn demand_of<'a>(
 }
 
 impl Delivery {
+    pub(in crate::elastic) fn set_lanes(&mut self, group: &str, lanes: LaneLimits) {
+        self.queues.groups.entry(group.to_owned()).or_default().lanes = lanes;
+    }
+
+    /// Returns the members whose slices were withheld for their quiet partitions since the last call.
+    pub(in crate::elastic) fn take_withheld(&mut self, group: &str) -> BTreeSet<String> {
+        let queues = self.queues.groups.get_mut(group);
+        queues
+            .map(|queues| std::mem::take(&mut queues.withheld))
+            .unwrap_or_default()
+    }
+
     /// Lowers the verdicts on the slices of one Fetch to the room in their members' queues. `may_expire_soon` says
     /// whether retention is about to pass an offset that a group reads.
     pub(crate) fn limit_queues(
@@ -199,12 +232,33 @@ impl Delivery {
                 requests.push(SliceRequest { verdict, demand });
             }
         }
-        for ((group, _), (state, requests)) in by_member {
-            if !self.has_queue_limit(step.now.mono_ms, model.view(group), state, fetch) {
+        let now_ms = step.now.mono_ms;
+        for ((group, member_id), (state, mut requests)) in by_member {
+            let lanes = self.queues.lanes(group);
+            let is_withheld =
+                |tp| lanes.is_some_and(|lanes| lanes.withholds(now_ms, model.view(group), state, tp));
+            let mut is_separating = false;
+            for SliceRequest { verdict, .. } in
+                requests.extract_if(.., |request| is_withheld(request.demand.tp))
+            {
+                verdict.withhold(fetch.caller, Limiter::Separation);
+                verdict.fills_queue = true;
+                verdict.retry_ms = Some(fetch.real_ms.saturating_add(RETRY_MS));
+                self.estimators
+                    .get_or_start(now_ms, group, member_id)
+                    .withheld(now_ms);
+                is_separating = true;
+            }
+            if is_separating || !self.has_queue_limit(model.view(group), state, fetch) {
+                if let Some(queues) = self.queues.groups.get_mut(group) {
+                    queues.members.remove(member_id);
+                    queues
+                        .withheld
+                        .extend(is_separating.then(|| member_id.to_owned()));
+                }
                 continue;
             }
-            let Some(queue) = self.fetched_queue(step.now.mono_ms, model.view(group), state, &requests)
-            else {
+            let Some(queue) = self.fetched_queue(now_ms, model.view(group), state, &requests) else {
                 continue;
             };
             for SliceRequest { verdict, demand } in requests {
@@ -225,25 +279,18 @@ impl Delivery {
         }
     }
 
-    /// Returns whether a member's slices could delay its other partitions.
-    fn has_queue_limit(
-        &self,
-        now_ms: u64,
-        group: GroupView<'_>,
-        state: &MemberState,
-        fetch: FetchAttempt<'_>,
-    ) -> bool {
-        let member = &state.member;
-        let has_others = partitions_of(&state.current.assigned).nth(1).is_some();
-        match member.habits().family {
-            Family::JavaClassic | Family::JavaConsumer if fetch.wants_large_responses => has_others,
-            Family::JavaClassic | Family::JavaConsumer => {
-                self.queues.holds_quiet_partition(now_ms, group, state)
-            }
-            _ => {
-                has_others || (member.is_cooperative() && self.queues.has_quiet_partitions(now_ms, group.id))
-            }
+    /// Returns whether a member's slices could delay a quiet partition.
+    fn has_queue_limit(&self, group: GroupView<'_>, state: &MemberState, fetch: FetchAttempt<'_>) -> bool {
+        let is_java = matches!(
+            state.member.habits().family,
+            Family::JavaClassic | Family::JavaConsumer
+        );
+        if is_java && !fetch.wants_large_responses {
+            return self.queues.expects_quiet_records(group, state);
         }
+        self.queues
+            .lanes(group.id)
+            .is_some_and(|lanes| lanes.quiet_of(state).next().is_some())
     }
 
     /// Notes a member's Fetch in its queue. Returns `None` while it is not limited.
@@ -258,12 +305,14 @@ impl Delivery {
         let expected =
             |has_unsplit_load| expectation(&self.estimators, group.id, member_id, has_unsplit_load);
         let extra_ms = extra_ms(state, self.estimators.get(group.id, member_id));
-        let has_quiet_partitions = self.queues.has_quiet_partitions(now_ms, group.id);
         let queues = self.queues.groups.entry(group.id.to_owned()).or_default();
         let held = || partitions_of(&state.current.assigned);
         if !queues.members.contains_key(member_id) {
             let first = expected(held().any(|tp| !group.is_split(tp)));
-            if first.is_guess && !has_quiet_partitions && !held().any(|tp| queues.streams.contains(&tp)) {
+            if first.is_guess
+                && !queues.lanes.has_quiet_arrivals
+                && !held().any(|tp| queues.streams.contains(&tp))
+            {
                 return None;
             }
             queues

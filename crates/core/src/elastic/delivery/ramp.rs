@@ -5,6 +5,7 @@
 //! a second, or enough to make the cost of a poll a small part. [`PollTimer`] does the measuring.
 //!
 //! A Java consumer reads no other partition while it works on a response. If it has a quiet one, a slice gives way to that.
+//! If it has none, a long backlog comes in full responses, whatever was measured.
 
 use crate::cursor::SliceOffset;
 use crate::elastic::estimator::{AVAILABLE_MIN, POLL_COST_FACTOR, Period, PollTimer, Stage, Timed};
@@ -14,7 +15,7 @@ const LIMIT_MAX: u64 = 4_096;
 
 /// A large backlog in an unsplit partition begins with so many responses whose records take twice the cost of a poll.
 /// Their commits show the member's speed, and a split need not wait for a long poll.
-const OPENING_RESPONSES: u64 = 3;
+const OPENING_RESPONSES: u64 = 8;
 
 /// A response has at most so many times the records of the largest one that was timed. One slow record can make
 /// all others seem free.
@@ -22,6 +23,9 @@ const GROWTH_MAX: u64 = 10;
 
 /// The most milliseconds of work in a response of a slice beside a quiet partition, however much a poll costs.
 const BESIDE_QUIET_MS: u64 = 3_000;
+
+/// A member that reads only backlogs gets its part in no fewer responses, unless a poll is known to be costly.
+const RESPONSES_MIN: u64 = 20;
 
 /// A client has up to so many responses in work or waiting, so the time of so many fetches depends on each.
 const RESPONSES_AHEAD: u8 = 3;
@@ -35,6 +39,8 @@ pub(super) struct Fetch {
     pub(super) wait_ms: u64,
     /// The records of the log from there on.
     pub(super) available: u64,
+    /// The most members that share them.
+    pub(super) readers: u64,
     /// In a slice: the records of the response before it.
     pub(super) delivered: Option<u64>,
     /// Whether the client sends requests only when its application polls.
@@ -82,6 +88,8 @@ pub(crate) struct Ramp {
     short_responses: u64,
     /// The coming requests whose time the broker has set.
     paced_requests: u8,
+    /// The time before the latest request, if the client was busy in it.
+    gap: Option<Period>,
 }
 
 impl Ramp {
@@ -143,19 +151,27 @@ impl Ramp {
             Stage::Known(_) => self.short_responses.saturating_add(1),
             Stage::Unknown | Stage::OneSize(_) => self.short_responses,
         };
-        let poll = Period {
+        let mut poll = Period {
             records: done.records,
             ms: arrived_ms
                 .saturating_sub(std::mem::replace(&mut self.arrived_ms, arrived_ms))
                 .max(1),
         };
-        let is_paced = self.paced_requests > 0 && fetch.is_in_poll;
+        // The first two sizes are always timed. Otherwise a short queue would keep the responses at them for good.
+        let is_paced = self.paced_requests > 0 && fetch.is_in_poll && !matches!(done.trial, Some(1..=3));
         self.paced_requests = self.paced_requests.saturating_sub(1);
+        let earlier = self.gap.take().filter(|_| done.trial.is_none());
         if poll.records == 0 || is_paced {
             return None;
         }
         let was_busy = arrived_ms.saturating_sub(self.answered_ms) >= poll.ms / 8;
         self.has_waited = !was_busy;
+        self.gap = was_busy.then_some(poll);
+        // One short gap is no measurement: a client may send two fetches at once, or skip a few duplicates.
+        if let Some(earlier) = earlier {
+            let earlier_ms = earlier.ms.saturating_mul(poll.records.min(earlier.records)) / earlier.records;
+            poll.ms = poll.ms.max(poll.ms.midpoint(earlier_ms));
+        }
         if was_busy {
             self.timer.time(poll, done.limited > 0);
         } else {
@@ -167,7 +183,10 @@ impl Ramp {
             was_busy,
             has_waited: !was_busy && fetch.is_in_poll,
             is_full: was_busy && done.limited > 0,
+            is_confirmed: fetch.is_in_poll && earlier.is_some(),
             is_trial: done.trial.is_some(),
+            costs: (fetch.is_in_poll && matches!(self.timer.stage(), Stage::Known(1..)))
+                .then(|| self.timer.costs()),
             poll_cost_ms: self.timer.poll_cost_ms(),
         })
     }
@@ -183,7 +202,7 @@ impl Ramp {
         let is_opening = fetch.at.slice().is_none()
             && !self.timer.costs().is_warm_up
             && self.short_responses < OPENING_RESPONSES
-            && fetch.available / 4 >= least;
+            && fetch.available >= least;
         let least = match is_opening {
             true => least / (POLL_COST_FACTOR / 2),
             false => least,
@@ -192,8 +211,15 @@ impl Ramp {
             // With KIP-848 a new record waits for three responses.
             Some(_) if fetch.is_in_poll && fetch.holds_quiet_partition => (
                 self.timer.records().saturating_mul(2).div_ceil(3),
-                least.min(self.timer.costs().records_in(BESIDE_QUIET_MS)),
+                least.min(self.timer.records_in(BESIDE_QUIET_MS)),
             ),
+            Some(_) if fetch.is_in_poll => {
+                let full = self
+                    .timer
+                    .full_records()
+                    .min(fetch.available / fetch.readers.max(1) / RESPONSES_MIN);
+                (self.timer.records().max(full), least)
+            }
             _ => (self.timer.records(), least),
         };
         let most = self.timer.largest().saturating_mul(GROWTH_MAX);

@@ -14,6 +14,7 @@ fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) ->
                 arrived_ms: now_ms,
                 wait_ms: 500,
                 available: 100_000,
+                readers: 1,
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition: false,
@@ -99,9 +100,9 @@ fn one_slow_record_does_not_make_polls_long_for_good() {
 
 #[test]
 fn a_large_backlog_begins_with_short_polls_although_each_has_a_cost() {
-    let all = polls(1, 8, |_, records| 2_000 + records * 100);
+    let all = polls(1, 13, |_, records| 2_000 + records * 100);
     assert_eq!(all[..4], [1, 3, 30, 40]);
-    assert_eq!(all[6..], [280, 280]);
+    assert_eq!(all[11..], [280, 280]);
 }
 
 #[test]
@@ -125,6 +126,7 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
                 arrived_ms: now_ms,
                 wait_ms,
                 available: 100_000,
+                readers: 1,
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition: false,
@@ -161,6 +163,7 @@ fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_
                 arrived_ms: now_ms,
                 wait_ms: 500,
                 available: 100_000,
+                readers: 1,
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition,
@@ -190,6 +193,7 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
             arrived_ms: second * 1_000,
             wait_ms: 1_000,
             available: 100_000,
+            readers: 1,
             delivered: None,
             is_in_poll: true,
             holds_quiet_partition: true,
@@ -203,4 +207,65 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
         timed.is_some()
     }));
     assert_eq!(timed[4..9], [true, false, false, false, true]);
+}
+
+/// Runs a Java consumer on a slice. Returns the records of each poll, and what its fetches have shown.
+fn slice_polls(count: usize, mut poll_ms: impl FnMut(usize, u64) -> u64) -> (Vec<u64>, Vec<Timed>) {
+    let mut ramp = Ramp::default();
+    let mut part = RampPart::default();
+    let mut now_ms = 1;
+    let mut busy_ms = 0;
+    let mut polls = Vec::new();
+    let mut shown = Vec::new();
+    while polls.len() < count {
+        let fetch = Fetch {
+            at: SliceOffset::new(SliceId::new(1), polls.iter().sum::<u64>() as i64).unwrap(),
+            arrived_ms: now_ms,
+            wait_ms: 500,
+            available: 100_000,
+            readers: 4,
+            delivered: None,
+            is_in_poll: true,
+            holds_quiet_partition: false,
+            is_exempt: false,
+        };
+        let (records, timed) = ramp.limit(&mut part, fetch, now_ms);
+        shown.extend(timed);
+        now_ms += std::mem::take(&mut busy_ms).max(1);
+        if let records @ 1.. = records.unwrap() {
+            busy_ms = poll_ms(polls.len(), records);
+            polls.push(records);
+        }
+    }
+    (polls, shown)
+}
+
+#[test]
+fn one_fast_poll_at_most_doubles_the_speed_and_two_show_a_recovery() {
+    let fastest_us = |cheap: &[usize]| {
+        let (_, shown) = slice_polls(
+            20,
+            |nth, records| if cheap.contains(&nth) { 5 } else { records * 50 },
+        );
+        shown
+            .iter()
+            .map(|timed| timed.poll.speed().unwrap().record_us())
+            .min()
+            .unwrap()
+    };
+    assert!(fastest_us(&[15]) >= 25_000);
+    assert!(fastest_us(&[15, 16]) < 1_000);
+}
+
+#[test]
+fn a_backlog_comes_in_full_polls_although_slow_records_hide_their_cost() {
+    // A poll costs 2 s and a record 1 s, but each trial of three has a slow one.
+    let (polls, _) = slice_polls(60, |_, records| {
+        if records == 3 {
+            9_000
+        } else {
+            2_000 + records * 1_000
+        }
+    });
+    assert!(polls.iter().sum::<u64>() >= 60 * 8, "{polls:?}");
 }

@@ -130,13 +130,24 @@ impl Delivery {
             arrived_ms: request.arrived_ms,
             wait_ms: request.until_ms.saturating_sub(request.arrived_ms),
             available: topics.records_from(tp.0, tp.1, at.offset()),
+            readers: group
+                .split_cursor(tp)
+                .map_or(1, |_| group.members().count() as u64),
             delivered: flow
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
-            holds_quiet_partition: self.queues.holds_quiet_partition(now_ms, group, state),
-            is_exempt: catches_up_alone || may_expire_soon(group.id, tp, at.offset()),
+            holds_quiet_partition: self.queues.expects_quiet_records(group, state),
+            is_exempt: catches_up_alone
+                || self.queues.is_unaided(group.id, member_id)
+                || may_expire_soon(group.id, tp, at.offset()),
         };
+        if fetch.is_in_poll {
+            self.estimators
+                .get_or_start(now_ms, group.id, member_id)
+                .poll_gaps
+                .fetched(now_ms);
+        }
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
         if let Some(timed) = timed {
             self.estimators.polled(now_ms, group.id, member_id, timed);

@@ -74,6 +74,9 @@ pub enum Limiter {
     /// The group is suspended, and a node has yet to take it from Kafka.
     #[doc(hidden)]
     Suspension,
+    /// The member reads no slice of a backlog until its quiet partitions, or the slice, have moved.
+    #[doc(hidden)]
+    Separation,
 }
 
 impl Limiter {
@@ -94,6 +97,7 @@ impl Limiter {
             Self::Prefetch => "prefetch-limit",
             Self::Quota => "quota",
             Self::Suspension => "suspension",
+            Self::Separation => "separation",
         }
     }
 
@@ -118,6 +122,7 @@ impl Limiter {
             }
             Self::Quota => "a quota delays the fetches",
             Self::Suspension => "the group is being suspended",
+            Self::Separation => "a backlog and quiet partitions have to go to different members first",
         }
     }
 }

@@ -183,6 +183,11 @@ impl CommitHistory {
             .filter(|_| self.seen > 0)
     }
 
+    /// Returns the longest of the commit interval and the waits for the latest two commits.
+    pub(super) fn longest_wait_ms(&self) -> Option<u64> {
+        self.waits_ms.into_iter().max().flatten().max(self.interval_ms)
+    }
+
     /// Returns the most records of any commit.
     pub(super) fn most_records(&self) -> u64 {
         self.most_records

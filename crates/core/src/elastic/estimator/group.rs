@@ -1,7 +1,7 @@
 //! The estimators of all members, and what is expected of one member by the others of its group.
 //!
 //! Members of a group run the same application. So one that is not measured yet counts as a usual one, and
-//! the recovery of one counts for all that were as slow.
+//! a recovery that the commits of one show counts for all that were as slow.
 
 use std::collections::BTreeMap;
 
@@ -74,8 +74,18 @@ impl Estimators {
 
     /// Notes that a member's client has got through a response.
     pub(in crate::elastic) fn polled(&mut self, now_ms: u64, group: &str, member_id: &str, timed: Timed) {
-        let recovery = self.get_or_start(now_ms, group, member_id).polled(now_ms, timed);
-        self.recover(now_ms, group, recovery);
+        let estimator = self.get_or_start(now_ms, group, member_id);
+        if let Some(recovery) = estimator.polled(now_ms, timed) {
+            estimator.recover(now_ms, recovery);
+            for other in self
+                .groups
+                .get_mut(group)
+                .into_iter()
+                .flat_map(BTreeMap::values_mut)
+            {
+                other.doubt(now_ms, recovery);
+            }
+        }
     }
 
     /// Notes what a planning round sees of a member, and returns its estimator.
@@ -160,6 +170,21 @@ impl Estimators {
         self.get(group, member_id)?
             .commits
             .stalled_ms(now_ms, interval_ms)
+    }
+
+    /// Returns the known costs of the member whose cost of a poll is the median.
+    pub(in crate::elastic) fn costs(&self, group: &str) -> Option<super::Costs> {
+        median_by(self.of_group(group).filter_map(|member| member.costs), |costs| {
+            std::cmp::Reverse(costs.poll_us)
+        })
+    }
+
+    /// Returns the longest recent wait for a commit of any member, in milliseconds.
+    pub(in crate::elastic) fn longest_wait_ms(&self, group: &str) -> u64 {
+        self.of_group(group)
+            .filter_map(|member| member.commits.longest_wait_ms())
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the median of the microseconds that a record takes the measured members of a group.

@@ -15,6 +15,8 @@
 //! - A librdkafka application that takes hundreds of slow records in one call shows nothing. It is *overdue*,
 //!   and so behind, once records have piled up for long.
 
+use std::cmp::Ordering;
+
 use super::Work;
 use super::commits::{Commit, CommitHistory};
 use super::polls::Timed;
@@ -25,7 +27,7 @@ use crate::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 /// A backlog may wait for so many polls that were not full: one in work, and two short ones of a slow start.
 const SHORT_POLLS: u64 = 3;
 
-/// A member has recovered if it becomes so many times as fast. A single response must show twice as much.
+/// A member has recovered if it becomes so many times as fast. Its fetches must show twice as much.
 /// Java shows it first by its fetches, librdkafka only by its commits.
 const RECOVERY_FACTOR: u64 = 4;
 
@@ -120,6 +122,8 @@ pub(super) struct Lag {
     /// [`Work::oldest_ms`] in the latest round.
     oldest_ms: Option<u64>,
     was_observed: bool,
+    /// In which direction the latest sample of commits was far from the speed, so that it waits for a second.
+    outlier: Option<Ordering>,
 }
 
 impl Lag {
@@ -164,7 +168,11 @@ impl Lag {
             ..timed.poll
         };
         let recovery = Recovery::between(speed.smoothed(), least.speed(), 2 * RECOVERY_FACTOR);
-        if recovery.is_some() && self.by_fetches.is_working && least.records >= RECOVERY_RECORDS_MIN {
+        if recovery.is_some()
+            && timed.is_confirmed
+            && self.by_fetches.is_working
+            && least.records >= RECOVERY_RECORDS_MIN
+        {
             return recovery;
         }
         if timed.is_trial && timed.poll_cost_ms > timed.poll.ms / 2 {
@@ -252,7 +260,7 @@ impl Lag {
         let Some(work) = work.filter(|_| has_lag) else {
             return speed.kept_up(period);
         };
-        if start_ms < self.recovered_ms {
+        if start_ms < self.recovered_ms || self.is_outlier(period, speed) {
             return;
         }
         // A forecast leaves room for the timer of a batch. Records that have waited so long need none.
@@ -274,6 +282,17 @@ impl Lag {
             }
             speed.measured(self.by_commits.average, self.by_commits.is_exact);
         }
+    }
+
+    /// Returns whether a period of a backlog is far faster or slower than those before it, and the first to be so.
+    /// The application may have skipped some duplicates, or waited for its store.
+    fn is_outlier(&mut self, period: Period, speed: &SpeedMeter) -> bool {
+        let known = speed.smoothed().filter(|_| self.by_commits.is_exact);
+        let direction = known.zip(period.speed()).and_then(|(known, shown)| {
+            let ratio = shown.per_second() / known.per_second();
+            (ratio.max(ratio.recip()) > RECOVERY_FACTOR as f64).then(|| ratio.total_cmp(&1.0))
+        });
+        std::mem::replace(&mut self.outlier, direction) != direction && direction.is_some()
     }
 
     /// Returns whether records of this age are more than those that have arrived during a poll, at a commit

@@ -18,6 +18,7 @@
 mod commits;
 mod group;
 mod lag;
+mod poll_gaps;
 mod polls;
 mod speed;
 #[cfg(test)]
@@ -25,7 +26,7 @@ mod tests;
 
 pub(super) use commits::stall_after_ms;
 pub(super) use group::{Estimators, Pace};
-pub(super) use polls::{AVAILABLE_MIN, POLL_COST_FACTOR, PollTimer, Stage, Timed};
+pub(super) use polls::{AVAILABLE_MIN, Costs, POLL_COST_FACTOR, PollTimer, Stage, Timed};
 pub(super) use speed::{Period, Speed};
 
 use super::{Commits, MemberState, Progress};
@@ -67,6 +68,9 @@ pub(super) struct Estimator {
     speed: SpeedMeter,
     /// How long its latest response took it; 0 if it waited for records.
     poll_ms: u64,
+    /// What a poll and a record cost it, as last measured.
+    costs: Option<Costs>,
+    pub(super) poll_gaps: poll_gaps::PollGaps,
     /// When it got its first assignment.
     assigned_ms: Option<u64>,
     /// See [`Self::unprocessed_max`].
@@ -85,6 +89,8 @@ impl Estimator {
             lag: Lag::default(),
             speed: SpeedMeter::default(),
             poll_ms: 0,
+            costs: None,
+            poll_gaps: poll_gaps::PollGaps::default(),
             assigned_ms: None,
             unprocessed_max: 0,
             held_back_ms: None,
@@ -139,6 +145,7 @@ impl Estimator {
             self.speed.committed(Period { ms, records });
         }
         self.commits.committed(now_ms, records);
+        self.poll_gaps.committed(now_ms);
         self.lag.committed();
     }
 
@@ -170,6 +177,7 @@ impl Estimator {
     /// Notes that the member's client has got through a response. Returns its recovery if that shows one.
     fn polled(&mut self, now_ms: u64, timed: Timed) -> Option<Recovery> {
         self.poll_ms = if timed.was_busy { timed.poll.ms } else { 0 };
+        self.costs = timed.costs.or(self.costs);
         self.speed.polled(timed);
         self.lag.polled(now_ms, timed, &self.speed)
     }
@@ -183,6 +191,15 @@ impl Estimator {
         self.commits.observe(now_ms, state, work);
         let work = (state == MemberState::Busy).then_some(work);
         self.lag.observe(now_ms, work, &self.commits, &mut self.speed)
+    }
+
+    /// Notes a recovery that only another member's fetches show. If this one was as slow, it keeps its speed, but has
+    /// to show again that it is behind. Otherwise the first member to recover would get the records of all.
+    fn doubt(&mut self, now_ms: u64, recovery: Recovery) {
+        if self.speed.was_as_slow(recovery) {
+            self.lag.group_recovered(now_ms);
+            self.lag.restart(now_ms);
+        }
     }
 
     /// Notes the recovery of any member of the group.

@@ -27,6 +27,11 @@ const MEASURE_AFTER: u64 = 16;
 /// A measurement must agree with so many responses before it.
 const RECENT_POLLS: usize = 10;
 
+/// If the cost of a poll is only suspected, a full response takes so many times as long as a small one, and at most
+/// so many milliseconds.
+const FULL_FACTOR: u64 = 8;
+const FULL_MS_MAX: u64 = 20_000;
+
 /// What a new Fetch shows of the client's work.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::elastic) struct Timed {
@@ -40,17 +45,22 @@ pub(in crate::elastic) struct Timed {
     pub(in crate::elastic) has_waited: bool,
     /// Whether that left records behind, and was as large as the application needs.
     pub(in crate::elastic) is_full: bool,
+    /// Whether the time is the application's, and is that of two responses in a row. A client that fetches in the
+    /// background takes any number of responses at once while its buffer has room.
+    pub(in crate::elastic) is_confirmed: bool,
     /// Whether it was short only to measure the costs.
     pub(in crate::elastic) is_trial: bool,
     /// The milliseconds that a poll may cost beyond its records.
     pub(in crate::elastic) poll_cost_ms: u64,
+    /// The costs, if they are those of the application, and need no second look.
+    pub(in crate::elastic) costs: Option<Costs>,
 }
 
 /// What a poll costs beyond its records, and what a record costs, in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::elastic) struct Costs {
-    poll_us: u64,
-    record_us: u64,
+    pub(in crate::elastic) poll_us: u64,
+    pub(in crate::elastic) record_us: u64,
     /// The larger response was the faster one, so a record may cost nothing.
     pub(in crate::elastic) is_warm_up: bool,
 }
@@ -140,6 +150,40 @@ impl PollTimer {
     /// Returns the records that the client gets through in [`HANDED_OUT_AHEAD_MS`].
     pub(in crate::elastic) fn records(&self) -> u64 {
         self.records
+    }
+
+    /// Returns the sum of the latest three responses, and their number.
+    fn latest(&self) -> (Period, u64) {
+        let latest = self.recent.iter().rev().take(3);
+        (
+            latest.clone().copied().fold(Period::default(), Period::plus),
+            latest.len() as u64,
+        )
+    }
+
+    /// Returns the records that take so many milliseconds, by the costs and by the latest responses.
+    pub(in crate::elastic) fn records_in(&self, ms: u64) -> u64 {
+        let (latest, polls) = self.latest();
+        let records_us = latest
+            .ms
+            .saturating_mul(1_000)
+            .saturating_sub(self.costs.poll_us.saturating_mul(polls));
+        let record_us = self.costs.record_us.max(records_us / latest.records.max(1));
+        Costs {
+            record_us,
+            ..self.costs
+        }
+        .records_in(ms)
+    }
+
+    /// Returns the records of a response in which the cost of a poll is a small part, whatever it is. Two polls cannot
+    /// tell it from slow records that vary, but it is no more than the time of the smaller one.
+    pub(in crate::elastic) fn full_records(&self) -> u64 {
+        let ms = self.small.map_or(0, |small| small.ms.saturating_mul(FULL_FACTOR));
+        self.latest()
+            .0
+            .speed()
+            .map_or(0, |speed| speed.records_in(ms.min(FULL_MS_MAX)))
     }
 
     /// Returns the most records in a response that the client has got through.

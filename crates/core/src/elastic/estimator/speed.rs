@@ -228,12 +228,17 @@ impl SpeedMeter {
         }
     }
 
+    /// Returns whether this member is about as slow as one was before its recovery.
+    pub(super) fn was_as_slow(&self, recovery: Recovery) -> bool {
+        let before_us = recovery.before.record_us();
+        let alike = before_us / 2..=before_us.saturating_mul(2);
+        self.smoothed.is_some_and(|own| alike.contains(&own.record_us()))
+    }
+
     /// Takes the speed of a member that has recovered if this one was about as slow, since the cause was
     /// probably the same. Returns whether it did.
     pub(super) fn recover(&mut self, recovery: Recovery) -> bool {
-        let before_us = recovery.before.record_us();
-        let alike = before_us / 2..=before_us.saturating_mul(2);
-        let was_as_slow = self.smoothed.is_some_and(|own| alike.contains(&own.record_us()));
+        let was_as_slow = self.was_as_slow(recovery);
         if was_as_slow {
             self.smoothed = Some(recovery.after);
             self.sustained = Average::default();

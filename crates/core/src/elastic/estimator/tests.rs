@@ -172,8 +172,10 @@ fn a_short_response_after_a_long_one_is_no_recovery() {
         was_busy: true,
         has_waited: false,
         is_full: true,
+        is_confirmed: true,
         is_trial: false,
         poll_cost_ms: 0,
+        costs: None,
     };
     let poll = Period {
         ms: 2_000,
@@ -306,4 +308,46 @@ fn the_planner_sees_a_stall_after_two_intervals_or_two_polls() {
         assert!(!member.progress(due_ms - 1, backlog()).is_stalled);
         assert!(member.progress(due_ms, backlog()).is_stalled);
     }
+}
+
+#[test]
+fn one_commit_of_skipped_records_changes_no_speed_and_two_do() {
+    let record_us = |fast_s: u64| {
+        let done = |second: u64| (second - 1) * 20 + second.saturating_sub(20).min(fast_s) * 5_000;
+        run(22, 1, burst(100_000), done).1.record_us().unwrap()
+    };
+    assert_eq!(record_us(1), 50_000);
+    assert!(record_us(2) < 5_000);
+}
+
+/// Returns the microseconds for a record of two equal members, after the first has got through a response at once.
+fn speeds_after_a_fast_response(is_confirmed: bool) -> [u64; 2] {
+    let timed = |ms| Timed {
+        poll: Period { ms, records: 40 },
+        least_records: 40,
+        was_busy: true,
+        has_waited: false,
+        is_full: true,
+        is_confirmed,
+        is_trial: false,
+        poll_cost_ms: 0,
+        costs: None,
+    };
+    let mut group = Estimators::default();
+    for id in ["a", "b"] {
+        group.polled(2_000, "g", id, timed(2_000));
+        group.observe(2_000, "g", id, MemberState::Busy, backlog());
+    }
+    group.polled(2_004, "g", "a", timed(4));
+    ["a", "b"].map(|id| group.get("g", id).unwrap().record_us().unwrap())
+}
+
+#[test]
+fn fetches_change_the_speed_of_no_other_member() {
+    assert_eq!(speeds_after_a_fast_response(true), [100, 50_000]);
+}
+
+#[test]
+fn a_client_that_fills_its_buffer_has_not_recovered() {
+    assert_eq!(speeds_after_a_fast_response(false), [50_000, 50_000]);
 }

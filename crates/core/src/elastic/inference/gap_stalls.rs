@@ -119,6 +119,8 @@ struct Waiting {
     is_java: bool,
     for_ms: u64,
     interval_ms: u64,
+    /// The longest recent wait for a commit of any member. A backlog can make this member's calls as long.
+    step_ms: u64,
     watchdog_ms: u64,
 }
 
@@ -138,7 +140,7 @@ impl Waiting {
             && self.for_ms
                 >= limit_ms
                     .max(GAP_STALL_MS_MIN)
-                    .max(stall_after_ms(Some(self.interval_ms)))
+                    .max(stall_after_ms(Some(self.interval_ms.max(self.step_ms))))
     }
 }
 
@@ -375,6 +377,7 @@ impl GapStalls {
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
+        step_ms: u64,
         interval_ms: impl Fn(&str) -> Option<u64>,
     ) -> Rebalance {
         if group.view().never_split().is_some() || self.groups.contains_key(group.id) {
@@ -446,6 +449,7 @@ impl GapStalls {
                     }),
                     for_ms: now_ms.saturating_sub(state.waiting_since_ms),
                     interval_ms: interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS),
+                    step_ms,
                     watchdog_ms: group.topics().elastic(view.id, tp.0).watchdog_commit_ms,
                 };
                 if matches!(limit, Some((_, 0))) && state.relax(&one) {

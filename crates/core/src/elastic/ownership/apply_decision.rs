@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Ownership;
 use super::sharers::{are_targets_stale, may_have_old_position, shared};
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
-use crate::elastic::{Change, Handover, How, Move};
+use crate::elastic::{Change, Handover, How, Move, Why};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
@@ -20,6 +20,12 @@ impl Ownership {
     ) -> Rebalance {
         let mut rebalance = Rebalance::NotNeeded;
         for (tp, moves) in self.moves_in_siblings(group, change) {
+            for whole in moves.iter().filter(|moved| moved.how == How::Assign) {
+                match &whole.from {
+                    Some(from) if change.why == Why::Quiet => self.placements.leaves_home(group.id, tp, from),
+                    _ => self.placements.forget_home(group.id, tp),
+                }
+            }
             self.release_slots(group, tp, &moves);
             rebalance |= self.return_slots(group, tp, &moves);
             rebalance |= self.add_receivers(group, tp, &moves);

@@ -155,6 +155,11 @@ impl Ownership {
         self.placements.has_group(group)
     }
 
+    /// Returns the member to which a partition returns that was moved to a keeper.
+    pub(super) fn home(&self, group: &str, tp: TopicPartition) -> Option<&String> {
+        self.placements.home(group, tp)
+    }
+
     /// Iterates over both halves of the group's split cursors.
     pub(super) fn splits<'a>(
         &'a self,

@@ -5,7 +5,8 @@
 //! member leaves, unsubscribes or shares the partition, or when the topic goes to queue mode. Placements are
 //! volatile: after a restart the next epoch balances by number again, and the planner decides again.
 //!
-//! Groups whose assignor keeps partitions together (range) or fixes their order are left alone.
+//! Groups whose assignor keeps partitions together (range) or fixes their order are left alone, except that quiet
+//! partitions go to keepers while another is split. Such a placement remembers the member to which it returns.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +20,28 @@ use crate::ids::TopicId;
 #[derive(Debug, Default)]
 pub(super) struct Placements {
     members: PartitionMap<String>,
+    /// The member that would have each partition that was moved to a keeper.
+    homes: PartitionMap<String>,
 }
 
 impl Placements {
     pub(super) fn place(&mut self, group: &str, tp: TopicPartition, member_id: &str) {
         member_id.clone_into(self.members.get_or_default(group, tp));
+    }
+
+    /// Notes whom a partition leaves for a keeper, unless it comes from another keeper.
+    pub(super) fn leaves_home(&mut self, group: &str, tp: TopicPartition, member_id: &str) {
+        if self.home(group, tp).is_none() {
+            member_id.clone_into(self.homes.get_or_default(group, tp));
+        }
+    }
+
+    pub(super) fn forget_home(&mut self, group: &str, tp: TopicPartition) {
+        self.homes.remove(group, tp);
+    }
+
+    pub(super) fn home(&self, group: &str, tp: TopicPartition) -> Option<&String> {
+        self.homes.get(group, tp)
     }
 
     pub(super) fn has_group(&self, group: &str) -> bool {
@@ -40,6 +58,7 @@ impl Placements {
             return;
         }
         let by_load = places_by_load(group);
+        let has_split = super::sharers::shared(group).next().is_some();
         let mut moves = Vec::new();
         let queued = problem.topics.iter().filter(|topic| topic.is_queued);
         let queued: BTreeSet<TopicId> = queued.map(|topic| topic.id).collect();
@@ -50,12 +69,21 @@ impl Placements {
                 .iter()
                 .find(|(_, assigned)| has(assigned, (topic, partition)));
             let chosen = chosen.map(|(id, _)| id.clone()).filter(|id| id != member_id);
-            let is_kept =
-                by_load && subscribes && !queued.contains(&topic) && take_out(assignment, (topic, partition));
+            let tp = (topic, partition);
+            // One that is on its way home stays placed, so that its handover can be followed.
+            let is_away = self.homes.get(group.id, tp).is_some()
+                || (chosen.is_none() && !group.is_owner(tp, member_id));
+            let may_place = by_load || (has_split && is_away);
+            let is_kept = may_place && subscribes && !queued.contains(&topic) && take_out(assignment, tp);
+            if !is_kept || (!by_load && chosen.is_none()) {
+                self.homes.remove(group.id, tp);
+            } else if let Some(chosen) = chosen.as_ref().filter(|_| !by_load) {
+                chosen.clone_into(self.homes.get_or_default(group.id, tp));
+            }
             if is_kept {
                 let assigned = assignment.entry(member_id.clone()).or_default();
                 assigned.entry(topic).or_default().insert(partition);
-                moves.extend(chosen.map(|from| (from, member_id.clone())));
+                moves.extend(chosen.filter(|_| by_load).map(|from| (from, member_id.clone())));
             }
             is_kept
         });
@@ -87,6 +115,7 @@ impl Placements {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.members.remove_group(group);
+        self.homes.remove_group(group);
     }
 }
 

@@ -131,7 +131,7 @@ impl Siblings {
     }
 
     /// Returns the partition that the planner sees for this one and its siblings.
-    pub(in crate::elastic) fn first(&self, group: &str, tp: TopicPartition) -> TopicPartition {
+    pub(crate) fn first(&self, group: &str, tp: TopicPartition) -> TopicPartition {
         let first = self.set(group, tp.0).and_then(|set| set.first());
         first.map_or(tp, |topic| (*topic, tp.1))
     }

@@ -21,7 +21,9 @@ pub(super) fn decide(inputs: &BalanceInputs) -> Outcome {
         why: None,
     };
     world.give_out();
-    if !inputs.paused {
+    if inputs.changes_lanes() {
+        world.give_all();
+    } else if !inputs.paused {
         while world.even_out_once() {}
     }
     let moves = world.moves();
@@ -100,6 +102,18 @@ impl World<'_> {
                 self.why = Some(Why::NoHolder);
             }
         }
+    }
+
+    /// Gives all partitions to the member that takes. A keeper counts as one without work.
+    fn give_all(&mut self) {
+        let inputs = self.inputs;
+        let Some((taker, to)) = inputs.members.iter().zip(0..).find(|(member, _)| member.takes) else {
+            return;
+        };
+        for (at, item) in inputs.items.iter().enumerate() {
+            self.assign(at, item, to);
+        }
+        self.why = Some(if taker.needy { Why::Quiet } else { Why::Uneven });
     }
 
     /// Makes the best single move, if one is good enough.

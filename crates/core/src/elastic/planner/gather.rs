@@ -27,6 +27,7 @@ mod deal;
 mod drift;
 pub(super) mod even;
 mod in_flight;
+mod lanes;
 mod merges;
 mod slow;
 mod standing;
@@ -184,7 +185,7 @@ impl<'a> Gather<'a> {
             .members
             .iter()
             .filter(|(id, member)| member.is_needy() && self.load(id).0 == 0 && !self.served.contains(*id))
-            .filter(|(_, member)| !self.is_in_a_move(member))
+            .filter(|(id, member)| !self.is_in_a_move(member) && !self.is_keeper(id))
             .map(|(id, member)| IdleMember {
                 id: id.clone(),
                 drained: member.state == MemberState::Drained,
@@ -242,6 +243,7 @@ impl<'a> Gather<'a> {
                 slots: divided.shares.get(id).map_or(0, |share| share.slots.len() as u32),
             })
             .collect();
+        receivers.retain(|receiver| !self.is_in_other_lane(&receiver.id, (topic, partition)));
         receivers.sort_by(|a, b| (a.load, a.slots, &a.id).cmp(&(b.load, b.slots, &b.id)));
         let slices_max = self.slices_allowed((topic, partition), view);
         let has_room = sharers(divided) < slices_max;
@@ -279,7 +281,7 @@ impl<'a> Gather<'a> {
         if needy.is_empty() {
             return None;
         }
-        let all = self.holdings(|of| !self.held.contains(&of));
+        let all = self.holdings(|of| !self.held.contains(&of) && !self.is_kept(of));
         // A group that has read everything, each member its part, is not asked why nobody has work.
         if needy.iter().all(|needy| needy.drained) && all.first().is_none_or(|largest| largest.remaining == 0)
         {

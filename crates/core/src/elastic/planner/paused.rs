@@ -14,13 +14,17 @@ fn is_pause(reason: &str) -> bool {
 
 impl Snapshot {
     /// Returns whether revoking a partition from a member could cancel a pause.
-    pub(super) fn may_have_paused(&self, member_id: &MemberId, (topic, partition): (TopicId, i32)) -> bool {
+    pub(in crate::elastic) fn may_have_paused(
+        &self,
+        member_id: &MemberId,
+        (topic, partition): (TopicId, i32),
+    ) -> bool {
         let reason = self.unrevocable.get(&(member_id.clone(), topic, partition));
         reason.is_some_and(|reason| is_pause(reason))
     }
 
     /// Returns whether a member may have paused any of its partitions.
-    pub(super) fn may_have_paused_any(&self, member_id: &MemberId) -> bool {
+    pub(in crate::elastic) fn may_have_paused_any(&self, member_id: &MemberId) -> bool {
         self.unrevocable
             .range((member_id.clone(), TopicId::default(), i32::MIN)..)
             .take_while(|((holder, ..), _)| holder == member_id)

@@ -52,6 +52,9 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.give_away(snapshot);
     planning.merge_excess(snapshot);
     planning.isolate(snapshot);
+    for place in &snapshot.memory.lanes.backlogs {
+        planning.ask_all(planning.gather.relieve_keepers(*place));
+    }
     planning.place(snapshot);
     planning.cut(planning.gather.deal_by_capacity());
     planning.divide(snapshot);
@@ -60,6 +63,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
         planning.keep_together(snapshot);
     }
     planning.calm_down(snapshot);
+    planning.ask_all(planning.gather.move_quiet(&planning.plan.decisions));
     planning.plan
 }
 
@@ -83,6 +87,12 @@ impl<'a> Planning<'a> {
             });
         }
         outcome
+    }
+
+    fn ask_all(&mut self, questions: Vec<Inputs>) {
+        for inputs in questions {
+            self.ask(inputs);
+        }
     }
 
     fn refuse(&mut self, outcome: Outcome, inputs: Inputs) {
@@ -140,9 +150,7 @@ impl<'a> Planning<'a> {
     fn merge_excess(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, split) in self.decidable(snapshot) {
             if !self.gather.is_held((topic, partition)) {
-                for inputs in self.gather.excess_merges((topic, partition), view, split) {
-                    self.ask(inputs);
-                }
+                self.ask_all(self.gather.excess_merges((topic, partition), view, split));
             }
         }
     }

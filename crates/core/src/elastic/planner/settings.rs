@@ -200,6 +200,11 @@ impl<'a> ElasticKeys<'a> {
         }
     }
 
+    /// Returns `elastic.quiet.wait.ms`.
+    pub(crate) fn quiet_wait_ms(&self) -> u64 {
+        self.count("elastic.quiet.wait.ms")
+    }
+
     /// Returns those that the planner goes by.
     pub fn all(&self) -> ElasticSettings {
         ElasticSettings {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::slot::Slot;
 
 use super::counts::SlotCounts;
+use super::lanes::Lanes;
 use super::load::PartitionTraffic;
 use super::settings::{ElasticSettings, GroupElasticSettings};
 use crate::ids::{Now, Offset, TopicId};
@@ -72,6 +73,9 @@ pub struct Memory {
     pub(in crate::elastic) held_back: BTreeSet<MemberId>,
     /// The members of a standing split whose backlog has stayed high.
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
+    /// The members whose budgets allow no further revocation now.
+    pub(in crate::elastic) out_of_budget: BTreeSet<MemberId>,
+    pub(in crate::elastic) lanes: Lanes,
 }
 
 /// What a member is doing.
@@ -371,6 +375,12 @@ pub struct SetAside {
     pub record: SlowRecord,
     /// In so many milliseconds any member will do.
     pub wait_left_ms: u64,
+}
+
+impl Snapshot {
+    pub(in crate::elastic) fn partition(&self, (topic, partition): (TopicId, i32)) -> Option<&PartitionView> {
+        self.topics.get(&topic)?.partitions.get(&partition)
+    }
 }
 
 impl DividedView {

@@ -55,6 +55,23 @@ impl Decision {
                 means(change, &owner),
             ),
             Kind::Merge => format!("{} {} of {of} that had no owner", takers(change), slots(change)),
+            Kind::Balance if self.changes_lanes() => {
+                let partitions = list(&change.moves, |moved| moved.of.to_string());
+                if change.why == Why::Quiet {
+                    format!(
+                        "moved {partitions} from {owner} to {to}, which reads only partitions without a backlog"
+                    )
+                } else {
+                    format!(
+                        "moved {partitions} from {owner} back to {to}, because the group has no keepers any more"
+                    )
+                }
+            }
+            Kind::Fold if self.changes_lanes() => format!(
+                "moved {} of {of} from {} to {to}, so that no member reads both a backlog and quiet partitions",
+                slots(change),
+                list(&change.moves, |moved| moved.from.clone().unwrap_or_default()),
+            ),
             Kind::Balance => balance(change),
             Kind::Return => format!(
                 "returned {} of {of} to {to}, which did not commit their delivered records in time",

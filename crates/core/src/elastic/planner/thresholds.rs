@@ -64,7 +64,7 @@ impl Thresholds {
 }
 
 /// Returns whether the number of an owner's records decides about a split, and not its speed.
-pub(super) fn goes_by_number(settings: &ElasticSettings, owner: &MemberView) -> bool {
+pub(in crate::elastic) fn goes_by_number(settings: &ElasticSettings, owner: &MemberView) -> bool {
     !settings.adaptive.split_records
         || owner
             .progress

@@ -10,6 +10,7 @@ mod diagnosis;
 mod failing_records;
 mod fetch_limits;
 mod hot_keys;
+mod keepers;
 mod ordering;
 mod retention;
 mod share_groups;
@@ -160,7 +161,12 @@ pub(super) async fn take(
         hot.key.take_if(|_| !may_read(&hot.topic));
     }
     let limiter = facts.limiter;
+    let keepers = broker.with(|core| {
+        let separation = core.node().groups().separation(&facts.group)?;
+        Some(keepers::describe(separation, &facts.client_ids))
+    });
     let mut health = facts.into_health();
+    health.keepers = keepers;
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
     ordering::describe(&mut health, &broker, &visible).await;
@@ -341,10 +347,12 @@ fn add_backlog(
             })
         })
         .collect();
+    let separation = node.groups().separation(&group);
     facts.idle = snapshot
         .members
-        .values()
-        .filter(|one| matches!(one.state, MemberState::Idle | MemberState::Drained))
+        .iter()
+        .filter(|(id, _)| separation.is_none_or(|separation| !separation.keepers.contains(id)))
+        .filter(|(_, member)| matches!(member.state, MemberState::Idle | MemberState::Drained))
         .count();
     facts.downstream_limit = node.groups().downstream_limit(&group);
     facts.is_behind = snapshot.members.values().any(|member| member.progress.is_behind);

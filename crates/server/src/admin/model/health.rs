@@ -29,6 +29,10 @@ pub struct Health {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_items: Vec<crate::admin::outlook::CheckedItem>,
+    /// The members that read only partitions without a backlog, and get no slice of one; absent if there are none.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keepers: Option<crate::admin::outlook::Keepers>,
     /// Records that are not yet processed.
     pub unread: u64,
     /// When the lag will be gone; absent without a backlog, and until that is measured.

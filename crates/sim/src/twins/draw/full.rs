@@ -31,6 +31,9 @@ const BUSY_EXTRA_S: f64 = 240.0;
 /// So many seeds in a hundred have a backlog in one partition beside others that keep up.
 const ONE_BACKLOG_PERCENT: u64 = 10;
 
+/// So many seeds in a hundred have each of the incidents of `changes`.
+const CHANGE_PERCENT: u64 = 3;
+
 /// Draws the application of a seed.
 pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut draw = Draw::new(seed);
@@ -41,8 +44,12 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     // With dice of its own, so that the other seeds keep the applications that lists of failures name.
     let mut kind = Rng::new(seed.rotate_left(16));
     let has_one_backlog = kind.percent(ONE_BACKLOG_PERCENT);
+    let change = Rng::new(seed.rotate_left(8)).below(100) / CHANGE_PERCENT;
+    let has_outage = change == 2;
     match draw.rng.below(100) {
-        _ if has_one_backlog => draw.one_backlog(),
+        _ if change == 0 => draw.swinging_costs(),
+        _ if change == 1 => draw.recovery(),
+        _ if has_one_backlog || has_outage => draw.one_backlog(),
         0..60 => {
             draw.short_incident();
             draw.late_start();
@@ -61,6 +68,9 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut application = draw.finish(seed);
     application.is_busy = is_busy;
     application.has_second_topic = has_one_backlog && kind.percent(40);
+    if has_outage {
+        draw.outage(&mut application);
+    }
     if has_retention {
         draw.retention(&mut application);
     }
@@ -142,7 +152,7 @@ impl Draw {
     }
 
     /// Draws the ordinary incident: each member has a light stream, and one partition gets a backlog.
-    fn one_backlog(&mut self) {
+    pub(super) fn one_backlog(&mut self) {
         self.members = self.rng.between(2, 8) as usize;
         self.partitions = self.members as i32 * self.pick(&[1, 1, 2]) + self.pick(&[0, 1]);
         let from_s = self.between(10.0, 40.0).round();

@@ -6,6 +6,7 @@
 //! This file has the basic draws, and `full` adds to them. CI runs basic seeds that once failed, so a basic seed
 //! must keep its application.
 
+mod changes;
 mod full;
 
 pub(super) use full::application;
@@ -369,6 +370,7 @@ impl Draw {
             protocol: self.protocol(library),
             commit,
             poll_records_max,
+            channel_records: None,
             round_trip_s: self.pick(&[0.000_5, 0.001, 0.001, 0.002, 0.01]),
             members: self.members,
             scaling: self.scaling,

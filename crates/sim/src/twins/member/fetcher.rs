@@ -155,6 +155,11 @@ impl Fetcher {
             self.back_off(world, QUEUE_BACKOFF);
             return Ok(());
         }
+        if let Some(most) = world.application.channel_records
+            && self.partitions.values().any(|state| state.buffered > most)
+        {
+            return Ok(());
+        }
         let mut offsets = Vec::new();
         for (&partition, state) in &self.partitions {
             if library == Library::Librdkafka || state.buffered == 0 {
@@ -289,6 +294,11 @@ impl Fetcher {
     /// Hands up to `count` records to the application. With auto-commit that stores their offsets.
     pub(super) fn take(&mut self, application: &Application, count: usize, into: &mut Vec<Buffered>) {
         let is_auto = matches!(application.commit, Commit::Timer(_));
+        if application.channel_records.is_some() {
+            let waiting =
+                |record: &Buffered| self.partitions.get(&record.partition).map(|state| state.buffered);
+            self.buffer.make_contiguous().sort_by_key(waiting);
+        }
         for record in self.buffer.drain(..count.min(self.buffer.len())) {
             into.push(record);
             let state = self.partitions.entry(record.partition).or_default();

@@ -127,6 +127,29 @@ impl Member {
         }
     }
 
+    /// Returns its machine if it runs, and has one of these member ids.
+    pub(super) fn machine_if_among(&self, ids: &[String]) -> Option<usize> {
+        (self.thread != Thread::Stopped && ids.contains(&self.membership.id)).then_some(self.machine)
+    }
+
+    /// Returns whether a response has records of a backlog's slice, although the member holds a quiet partition.
+    pub(super) fn mixes(&self, world: &World<'_>, response: &Response) -> bool {
+        let Response::Fetch(partitions) = response else {
+            return false;
+        };
+        let has_slice = partitions.iter().any(|fetched| {
+            world.history.is_shared(fetched.partition)
+                && world.broker.has_backlog(fetched.partition)
+                && fetched.has_records()
+        });
+        has_slice
+            && !self
+                .fetcher
+                .assigned()
+                .iter()
+                .all(|held| world.broker.has_backlog(*held))
+    }
+
     pub(super) fn handle(&mut self, world: &mut World<'_>, event: Event) -> Result<()> {
         let is_librdkafka = world.application.library == Library::Librdkafka;
         match event {
@@ -399,6 +422,9 @@ impl Member {
         world
             .history
             .note_processing(buffered.id, world.records, processing);
+        if world.history.is_keeper(self.machine, world.now()) {
+            world.history.kept.insert(buffered.id);
+        }
         self.uncommitted += 1;
         match world.application.commit {
             Commit::Timer(_) => {}

@@ -10,7 +10,19 @@ pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) ->
         slowdown.member.is_none()
             && incidents.any(|it| it.from_s == slowdown.from_s && it.to_s == slowdown.to_s)
     });
+    // Its ideal leaves the database to the fastest member, but members that take turns there commit equally fast.
+    let has_unequal_speeds = application
+        .slowdowns
+        .iter()
+        .any(|slowdown| slowdown.member.is_some())
+        || (1..application.members)
+            .any(|member| application.slowness_at(member, 0.0) != application.slowness_at(0, 0.0));
     let kinds = [
+        (
+            Oracle::Help,
+            "shared database, unequal speeds",
+            application.cost.connections.is_some() && has_unequal_speeds,
+        ),
         (
             Oracle::NeverSlower,
             "shared database",

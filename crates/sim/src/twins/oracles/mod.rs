@@ -11,7 +11,7 @@ use std::fmt;
 
 use super::application::{Application, Commit, Scaling};
 use super::history::{History, percentile};
-use super::ideal::ideal_s;
+use super::ideal::{ideal_s, ideal_without_keepers_s};
 use super::input::{Record, arrived_by};
 use super::time::seconds;
 pub(super) use apart::kinds_apart;
@@ -54,6 +54,8 @@ pub(super) enum Oracle {
     Untouched,
     NeverSlower,
     OthersFlow,
+    NoLongWait,
+    NeverMixes,
     Help,
     Ends,
     Settles,
@@ -106,6 +108,9 @@ pub(super) struct Figures {
     /// The last time at which a partition was assigned to several members.
     pub(super) shared_until_s: Option<f64>,
     pub(super) merge_deadline_s: f64,
+    pub(super) most_keepers: usize,
+    /// `None` unless the operator has forbidden them.
+    pub(super) mixed_responses: Option<usize>,
 }
 
 /// The length and the ideal time of an incident.
@@ -114,6 +119,8 @@ pub(super) struct Ideal {
     pub(super) length_s: f64,
     /// From the start of the incident.
     pub(super) drained_s: f64,
+    /// How much longer that takes without the elastic twin's keepers.
+    pub(super) keepers_cost_s: f64,
 }
 
 /// Both twins of a seed, and what they are checked against.
@@ -164,10 +171,12 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Untouched,
         Self::NeverSlower,
         Self::OthersFlow,
+        Self::NoLongWait,
+        Self::NeverMixes,
         Self::Help,
         Self::Ends,
         Self::Settles,
@@ -185,6 +194,8 @@ impl Oracle {
             Self::Untouched => "healthy stays untouched",
             Self::NeverSlower => "never slower",
             Self::OthersFlow => "others keep flowing",
+            Self::NoLongWait => "no long wait",
+            Self::NeverMixes => "never mixes",
             Self::Help => "help",
             Self::Ends => "it ends",
             Self::Settles => "it settles",
@@ -202,8 +213,15 @@ impl Oracle {
     pub(super) fn required_percent(self) -> usize {
         match self {
             Self::Untouched | Self::NeverSlower | Self::OthersFlow | Self::Settles | Self::Retention => 99,
+            Self::NoLongWait => 98,
             Self::Help | Self::Together => 95,
-            Self::Ends | Self::FewMoves | Self::Even | Self::Outage | Self::NoLoss | Self::KeyOrder => 100,
+            Self::NeverMixes
+            | Self::Ends
+            | Self::FewMoves
+            | Self::Even
+            | Self::Outage
+            | Self::NoLoss
+            | Self::KeyOrder => 100,
         }
     }
 }
@@ -232,6 +250,8 @@ impl Figures {
             first_slice_s: history.first_slice.map(seconds),
             shared_until_s: history.shared_until().map(seconds),
             merge_deadline_s: merge_deadline_s(application, records, history),
+            most_keepers: history.most_keepers(),
+            mixed_responses: application.never_mixes().then_some(history.mixed_responses),
         }
     }
 }
@@ -250,6 +270,9 @@ impl fmt::Display for Figures {
                 self.moves.in_five_minutes
             )?;
         }
+        if self.most_keepers > 0 {
+            write!(out, ", up to {} keepers", self.most_keepers)?;
+        }
         if self.expired > 0 {
             write!(out, ", {} records lost to retention", self.expired)?;
         }
@@ -267,9 +290,14 @@ impl Comparison {
         off: &History,
         elastic: &History,
     ) -> Self {
-        let ideals = application.incidents.iter().map(|incident| Ideal {
-            length_s: incident.to_s - incident.from_s,
-            drained_s: ideal_s(application, records, *incident),
+        let ideals = application.incidents.iter().map(|incident| {
+            let drained_s = ideal_s(application, records, *incident);
+            let without_keepers_s = ideal_without_keepers_s(application, records, *incident, elastic);
+            Ideal {
+                length_s: incident.to_s - incident.from_s,
+                drained_s,
+                keepers_cost_s: (without_keepers_s - drained_s).max(0.0),
+            }
         });
         let cost_s = seconds(records.iter().map(|record| record.cost).sum());
         let is_killed = matches!(application.scaling, Scaling::Kill { .. });
@@ -318,7 +346,8 @@ impl Comparison {
             Oracle::Untouched | Oracle::Ends if self.standing.is_some() => false,
             Oracle::Even if self.standing.is_none() => false,
             Oracle::Untouched | Oracle::Even => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
-            Oracle::OthersFlow => self.most_delayed.is_some(),
+            Oracle::OthersFlow | Oracle::NoLongWait => self.most_delayed.is_some(),
+            Oracle::NeverMixes => self.elastic.mixed_responses.is_some(),
             Oracle::Help => self.efficiency().is_some(),
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
@@ -342,6 +371,13 @@ impl Comparison {
                 Some(format!("the efficiency is {efficiency:.2}"))
             }
             Oracle::OthersFlow => self.most_delayed?.violation(self.handover_s),
+            Oracle::NoLongWait => self.most_delayed?.long_wait(),
+            Oracle::NeverMixes => {
+                let responses = elastic.mixed_responses.filter(|count| *count > 0)?;
+                Some(format!(
+                    "members get {responses} responses of a backlog's slice beside a quiet partition"
+                ))
+            }
             Oracle::Ends => self.late_merge(),
             Oracle::Settles => self.settling?.violation(),
             Oracle::FewMoves => elastic.moves.violation(),
@@ -422,7 +458,8 @@ impl Comparison {
         let efficiencies = incidents.filter_map(|((ideal, off_s), elastic_s)| {
             let is_long = ideal.drained_s >= IDEAL_MIN_S || self.help_rule == HelpRule::AnyLength;
             let has_spare_capacity = ideal.drained_s / (ideal.length_s + off_s) < EFFICIENCY_MIN;
-            let efficiency = (ideal.drained_s + allowance_s) / (ideal.length_s + elastic_s);
+            let efficiency =
+                (ideal.drained_s + ideal.keepers_cost_s + allowance_s) / (ideal.length_s + elastic_s);
             (is_long && has_spare_capacity).then_some(efficiency.min(1.0))
         });
         efficiencies.reduce(f64::min)

@@ -7,6 +7,9 @@ use crate::twins::time::seconds;
 /// Its records may wait so many seconds longer, beyond one handover.
 const EXTRA_WAIT_S: f64 = 3.0;
 
+/// A wait is long if it is so many seconds longer, whatever a handover takes.
+const LONG_WAIT_S: f64 = 35.0;
+
 /// The longest wait of one partition in both twins, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::twins) struct PartitionWait {
@@ -54,7 +57,14 @@ impl PartitionWait {
     }
 
     pub(super) fn violation(self, handover_s: f64) -> Option<String> {
-        let limit_s = self.off_s + handover_s + EXTRA_WAIT_S;
+        self.exceeds(self.off_s + handover_s + EXTRA_WAIT_S)
+    }
+
+    pub(super) fn long_wait(self) -> Option<String> {
+        self.exceeds(self.off_s + LONG_WAIT_S)
+    }
+
+    fn exceeds(self, limit_s: f64) -> Option<String> {
         (self.elastic_s > limit_s).then(|| {
             format!(
                 "partition {} waits {:.1} s from {:.0} s on, against {:.1} s; the limit is {limit_s:.1} s",

@@ -1,4 +1,5 @@
 mod contention;
+mod keepers;
 mod long_runs;
 mod members;
 mod rate_limit;
@@ -46,6 +47,7 @@ fn healthy() -> Comparison {
         ideals: vec![Ideal {
             length_s: 0.0,
             drained_s: 1.0,
+            keepers_cost_s: 0.0,
         }],
         batch_time_s: 0.0,
         handover_s: 7.0,

@@ -109,7 +109,9 @@ impl<'a> Gather<'a> {
             };
             choose(&inputs).is_ok()
         };
-        let holdings = self.holdings(|of| !self.held.contains(&of)).into_iter();
+        let holdings = self
+            .holdings(|of| !self.held.contains(&of) && !self.is_kept(of))
+            .into_iter();
         let uncounted = holdings.filter(may_be_divided).map(|holding| Uncounted {
             topic: holding.topic,
             partition: holding.partition,
@@ -354,7 +356,9 @@ impl<'a> Gather<'a> {
                     Some((_, member)) if matches!(member.state, MemberState::Away | MemberState::Leaving) => {
                         continue;
                     }
-                    Some((id, _)) if self.snapshot.may_have_paused(id, place) => continue,
+                    Some((id, _)) if self.snapshot.may_have_paused(id, place) || self.is_kept(place) => {
+                        continue;
+                    }
                     // It will be split, and moving it first would only delay that.
                     Some((_, member))
                         if self.will_be_split(*topic, view, member) && reading.remaining / 5 * 4 > even =>
@@ -433,7 +437,7 @@ impl<'a> Gather<'a> {
                 },
                 items: self.load(id).1.min(items_max),
                 needy: needy.contains(id),
-                takes: member.takes() && !self.snapshot.may_have_paused_any(id),
+                takes: member.takes() && !self.snapshot.may_have_paused_any(id) && !self.is_keeper(id),
             })
             .collect();
         all.sort_by(|a, b| (a.records, a.items, &a.id).cmp(&(b.records, b.items, &b.id)));

@@ -87,6 +87,7 @@ impl Gather<'_> {
             .is_some_and(|limit| !member.progress.is_behind && working() >= limit);
         member.could_take_work()
             && !is_in_vain
+            && !self.is_keeper(id)
             && self.takes_in_ms(id) <= MOVE_COOLDOWN_MS_MIN
             && !is_unresponsive(snapshot, id)
             && (member.is_needy() || snapshot.unrevocable.keys().all(|(holder, _, _)| holder != id))
@@ -151,7 +152,7 @@ impl<'g, 'a> Deal<'g, 'a> {
             seat.time_s = seat.capacity.backlog_s().max(start_s) + seat.capacity.busy() * horizon_s;
         }
         let others_busy = deal.others_busy();
-        for holding in gather.holdings(|place| !gather.is_held(place)) {
+        for holding in gather.holdings(|place| !gather.is_held(place) && !gather.is_kept(place)) {
             // Another member would be held back just as much.
             if !snapshot.memory.held_back.contains(holding.owner) {
                 deal.add_holding(holding, horizon_s, others_busy);

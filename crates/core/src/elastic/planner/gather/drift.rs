@@ -105,7 +105,12 @@ impl<'a> Gather<'a> {
     ) -> Cuts {
         // Under a threshold that is set, a member takes more only when it is done.
         let is_adaptive = view.settings.adaptive.split_records && view.settings.adaptive.steal_records;
-        if split.shares.len() < 2 || split.has_loose() || !is_adaptive || self.is_held(place) {
+        if split.shares.len() < 2
+            || split.has_loose()
+            || !is_adaptive
+            || self.is_held(place)
+            || self.is_kept(place)
+        {
             return Cuts::default();
         }
         let readers = self.readers(place, view, split);
@@ -187,6 +192,7 @@ impl<'a> Gather<'a> {
         let is_revocable =
             self.load(id).1 == 1 || self.snapshot.unrevocable.keys().all(|(holder, ..)| holder != id);
         is_revocable
+            && !self.is_keeper(id)
             && self.takes_in_ms(id) == 0
             && member.progress.revocations_in_hour < REVOCATIONS_MAX
             && !is_unresponsive(self.snapshot, id)

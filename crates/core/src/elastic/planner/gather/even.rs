@@ -50,7 +50,10 @@ impl Gather<'_> {
         };
         let receivers = self.snapshot.members.iter().filter(|(id, member)| {
             let is_wanted = *id != widest.owner && (source.is_some() || !holders.contains(id));
-            is_wanted && member.takes() && member.topics.contains(&place.0)
+            is_wanted
+                && self.snapshot.memory.lanes.allows(id, place)
+                && member.takes()
+                && member.topics.contains(&place.0)
         });
         let needy = Vec::from_iter(receivers.take(NEEDY_MAX).map(|(id, _)| IdleMember {
             id: id.clone(),

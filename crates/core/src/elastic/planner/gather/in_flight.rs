@@ -139,7 +139,11 @@ impl<'a> Gather<'a> {
     /// Returns whether loose slots are about to go to a member by an earlier decision.
     pub(crate) fn is_promised(&self, (topic, partition): Place, loose: &Loose) -> bool {
         let members = &self.snapshot.members;
-        let Some(to) = loose.promised.as_ref() else {
+        let Some(to) = loose
+            .promised
+            .as_ref()
+            .filter(|to| !self.is_in_other_lane(to, (topic, partition)))
+        else {
             return false;
         };
         let is_better = |(id, member): (&MemberId, &MemberView)| {
@@ -239,6 +243,7 @@ impl<'a> Gather<'a> {
             let member = member.filter(|member| member.state == MemberState::Busy && is_free(member));
             **id != victim.owner
                 && !self.served.contains(*id)
+                && !self.is_keeper(id)
                 && topic.is_some_and(|topic| self.cooldown_ms(id, &topic.settings) == 0)
                 && inputs.needy.iter().all(|listed| listed.id != **id)
                 && member.is_some_and(|member| is_finishing(self.snapshot, member, self.load(id).0))

@@ -136,10 +136,12 @@ impl<'a> Gather<'a> {
     }
 
     fn has_backlog(&self) -> bool {
-        self.snapshot
-            .members
-            .values()
-            .any(|member| member.progress.is_behind)
+        !self.snapshot.memory.lanes.keepers.is_empty()
+            || self
+                .snapshot
+                .members
+                .values()
+                .any(|member| member.progress.is_behind)
     }
 
     /// Lays out all partitions that may be split, and returns those that are not known to be even.

@@ -1,0 +1,78 @@
+//! Members that are given a quiet partition while their client has a long queue of a backlog.
+//!
+//! A member without a quiet partition has no limit on its queue. A cooperative one keeps that queue through a
+//! rebalance, so it revokes its slices, and gets them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Round;
+use crate::elastic::{Handover, MemberId};
+use crate::group::model::{GroupView, TopicPartition};
+use crate::limits::{HANDED_OUT_RECORDS_MIN, SPLIT_WORK_MS};
+
+#[derive(Debug, Default)]
+pub(super) struct LongQueues {
+    /// The partitions of each member that has had only backlogs.
+    unlimited: BTreeMap<MemberId, BTreeSet<TopicPartition>>,
+}
+
+impl LongQueues {
+    /// Returns the slices to revoke now.
+    pub(super) fn observe(
+        &mut self,
+        group: GroupView<'_>,
+        round: &Round<'_>,
+    ) -> Vec<(TopicPartition, MemberId)> {
+        let snapshot = round.snapshot;
+        let before = std::mem::take(&mut self.unlimited);
+        for held in round.backlogs().filter(|held| held.slice.is_some()) {
+            self.unlimited
+                .entry(held.owner.clone())
+                .or_default()
+                .insert(held.tp);
+        }
+        let mut receivers = BTreeMap::new();
+        for quiet in round.quiet() {
+            self.unlimited.remove(quiet.owner);
+            if let Some(earlier) = before
+                .get(quiet.owner)
+                .filter(|earlier| !earlier.contains(&quiet.tp))
+            {
+                receivers.insert(quiet.owner, earlier);
+            }
+        }
+        let mut due = Vec::new();
+        for held in round.backlogs() {
+            let Some((earlier, slice)) = receivers.get(held.owner).zip(held.slice) else {
+                continue;
+            };
+            let progress = &held.member.progress;
+            let is_long =
+                snapshot
+                    .usual_record_s()
+                    .map_or(slice.handed_out > HANDED_OUT_RECORDS_MIN, |record_s| {
+                        slice.handed_out as f64 * record_s * 1e3
+                            > progress.unseen_ms.saturating_add(SPLIT_WORK_MS) as f64
+                    });
+            let keeps_queue = group
+                .member(held.owner)
+                .is_some_and(|state| state.member.is_cooperative());
+            if !is_long || !keeps_queue || held.topic.settings.handover != Handover::Revoke {
+                continue;
+            }
+            let must_wait = snapshot.paused
+                || progress.revoking_since_ms.is_some()
+                || held.partition.excluded.is_some()
+                || snapshot.memory.out_of_budget.contains(held.owner)
+                || snapshot
+                    .unrevocable
+                    .contains_key(&(held.owner.clone(), held.tp.0, held.tp.1));
+            if must_wait {
+                self.unlimited.insert(held.owner.clone(), (*earlier).clone());
+            } else {
+                due.push((held.tp, held.owner.clone()));
+            }
+        }
+        due
+    }
+}

@@ -1,0 +1,87 @@
+//! What the planner knows of a group's two *lanes*: the partitions with a backlog, and the quiet ones.
+//!
+//! In a group that has separated them, a *keeper* reads only quiet partitions, and a *helper* only backlogs.
+//! `control::lanes` decides that, and `gather::lanes` makes the moves.
+//!
+//! Stored decisions have no kind for those moves, and older releases must be able to read them. So they are a balance
+//! or a merge with inputs that no other step produces.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::decision::Decision;
+use super::inputs::{BalanceInputs, FoldInputs, Inputs};
+use super::settings::Mode;
+use super::snapshot::MemberId;
+use crate::group::model::TopicPartition;
+
+/// A keeper gets quiet partitions for at most this part of its time.
+#[doc(hidden)]
+pub const KEEPER_BUSY_MAX: f64 = 0.6;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::elastic) struct Lanes {
+    pub(in crate::elastic) backlogs: BTreeSet<TopicPartition>,
+    /// Empty while the group mixes.
+    pub(in crate::elastic) keepers: BTreeSet<MemberId>,
+    /// Whether `elastic.quiet.wait.ms` is 0.
+    pub(in crate::elastic) never_mixes: bool,
+    pub(in crate::elastic) to_keepers: Vec<Transfer>,
+    /// The moves that undo those, once there are no keepers.
+    pub(in crate::elastic) returns: Vec<Transfer>,
+}
+
+/// A quiet partition, or a member's slice of one, that is to move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::elastic) struct Transfer {
+    pub(in crate::elastic) tp: TopicPartition,
+    pub(in crate::elastic) from: MemberId,
+    pub(in crate::elastic) to: MemberId,
+    /// Otherwise it waits for a move that interrupts its members anyway: a slice for its owner, or a merge.
+    pub(in crate::elastic) is_due: bool,
+}
+
+impl Lanes {
+    /// Returns whether a partition is in a member's lane. In a group that mixes, all are.
+    pub(super) fn allows(&self, member_id: &str, tp: TopicPartition) -> bool {
+        self.keepers.is_empty() || self.keepers.contains(member_id) != self.backlogs.contains(&tp)
+    }
+}
+
+/// Groups transfers by a key.
+pub(super) fn grouped<'t, K: Ord>(
+    transfers: &[&'t Transfer],
+    key: impl Fn(&'t Transfer) -> K,
+) -> BTreeMap<K, Vec<&'t Transfer>> {
+    let mut groups = BTreeMap::<K, Vec<&Transfer>>::new();
+    for transfer in transfers {
+        groups.entry(key(transfer)).or_default().push(transfer);
+    }
+    groups
+}
+
+impl BalanceInputs {
+    /// Returns whether all items change lanes. `elastic.split.min.remaining` is never 0.
+    pub(super) fn changes_lanes(&self) -> bool {
+        self.min_remaining == 0 && self.members.iter().any(|member| !member.takes)
+    }
+}
+
+impl FoldInputs {
+    /// Returns whether the slices leave members of the other lane. After a delay all members take, and a merge
+    /// that cannot wait has the mode off.
+    pub(super) fn changes_lanes(&self) -> bool {
+        self.mode == Mode::Slices && self.shares.iter().any(|slice| !slice.takes)
+    }
+}
+
+impl Decision {
+    /// Returns whether it separates quiet partitions from a backlog, or undoes that.
+    #[doc(hidden)]
+    pub fn changes_lanes(&self) -> bool {
+        match &self.inputs {
+            Inputs::Balance(inputs) => inputs.changes_lanes(),
+            Inputs::Fold(inputs) => inputs.changes_lanes(),
+            _ => false,
+        }
+    }
+}

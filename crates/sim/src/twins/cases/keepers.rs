@@ -1,0 +1,67 @@
+//! Applications for which no estimate of a member's speed lasts.
+
+use super::{burst, database_recovers, group, steady};
+use crate::twins::application::{Application, Commit, Protocol, Scaling, Slowdown};
+
+/// Three members have a partition with two records a second each, and one gets a backlog.
+fn one_backlog(seed: u64, records: usize, record_s: f64) -> Application {
+    let streams = vec![steady(3, 300.0, 6.0, record_s), burst(30.0, records, record_s)];
+    Application {
+        is_declared: true,
+        merge_delay_s: Some(60.0),
+        ..group(seed, 3, 3, streams)
+    }
+}
+
+/// librdkafka's `consume(500)` at 40 ms a record, with automatic commits or with one after each call.
+pub(in crate::twins) fn many_records_a_call(seed: u64) -> Application {
+    let mut application = one_backlog(seed, 12_000, 0.04);
+    application.poll_records_max = 500;
+    if seed.is_multiple_of(2) {
+        application.commit = Commit::EachPoll;
+    }
+    application
+}
+
+/// One record at a time. During the split, records become ten times as costly.
+pub(in crate::twins) fn records_get_costlier(seed: u64) -> Application {
+    let mut application = one_backlog(seed, 30_000, 0.004);
+    application.slowdowns.push(Slowdown {
+        member: None,
+        from_s: 55.0,
+        to_s: f64::INFINITY,
+        factor: 10.0,
+    });
+    application
+}
+
+/// All three partitions fall behind, and two more members start. Then the database recovers.
+pub(super) fn all_partitions_recover(seed: u64) -> Application {
+    Application {
+        members: 5,
+        partitions: 3,
+        scaling: Scaling::Joins { early: 3, at_s: 20.0 },
+        protocol: if seed.is_multiple_of(2) {
+            Protocol::Cooperative
+        } else {
+            Protocol::Consumer("uniform")
+        },
+        streams: vec![steady(3, 150.0, 180.0, 0.000_3)],
+        merge_delay_s: Some(60.0),
+        ..database_recovers(seed)
+    }
+}
+
+/// Members that fetch as sarama does, on twelve partitions of which one gets a backlog. The first is alone for a while,
+/// so its full channel sets the pace of its fetches. After a rebalance that channel takes several responses at once.
+pub(in crate::twins) fn channels(seed: u64) -> Application {
+    let streams = vec![steady(12, 150.0, 6.0, 0.02), burst(30.0, 15_000, 0.02)];
+    let mut application = group(seed, 3, 12, streams);
+    application.is_declared = true;
+    application.merge_delay_s = Some(60.0);
+    application.commit = Commit::Timer(1.0);
+    application.channel_records = Some(256);
+    application.cost.varies = true;
+    application.scaling = Scaling::Joins { early: 1, at_s: 45.0 };
+    application
+}

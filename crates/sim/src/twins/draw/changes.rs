@@ -1,0 +1,72 @@
+//! Incidents in which the members' speeds change while the broker is helping.
+
+use super::Draw;
+use crate::twins::application::{Application, Commit, Incident, Library, Scaling, Slowdown};
+use crate::twins::outage::Outage;
+
+impl Draw {
+    /// Returns when the first load begins, and the seconds that all members together need for it.
+    fn first_load(&self) -> (f64, f64) {
+        let load = &self.loads[0];
+        (load.from_s, load.work_s / self.members as f64)
+    }
+
+    /// Draws one backlog beside quiet partitions. During the split, work is dear and cheap by turns.
+    pub(super) fn swinging_costs(&mut self) {
+        self.one_backlog();
+        let (starts_s, length_s) = self.first_load();
+        let factor = self.between(3.0, 8.0);
+        // Without a split, the other members keep up at the higher cost too.
+        self.loads[1].work_s *= 2.0 / factor;
+        let mut from_s = starts_s + self.between(0.2, 0.5) * length_s;
+        for _ in 0..2 {
+            let to_s = from_s + self.between(0.2, 0.5) * length_s;
+            self.slowdowns.push(Slowdown {
+                member: None,
+                from_s,
+                to_s,
+                factor,
+            });
+            from_s = to_s + self.between(0.1, 0.3) * length_s;
+        }
+    }
+
+    /// Draws a slow database that puts several partitions behind, so that more members are started. Then it recovers.
+    pub(super) fn recovery(&mut self) {
+        let early = self.rng.between(2, 4) as usize;
+        self.members = early;
+        self.partitions = early as i32 * self.pick(&[1, 1, 2]);
+        let busy = self.magnitude(0.01, 0.05);
+        let from_s = self.between(10.0, 40.0).round();
+        let to_s = from_s + self.between(40.0, 90.0).round();
+        self.even_load(to_s + 60.0, busy);
+        self.members += self.rng.between(1, 4) as usize;
+        self.scaling = Scaling::Joins {
+            early,
+            at_s: from_s + 10.0,
+        };
+        let factor = self.between(4.0, 16.0) / busy;
+        self.slowdowns.push(Slowdown {
+            member: None,
+            from_s,
+            to_s,
+            factor,
+        });
+        self.incidents.push(Incident { from_s, to_s });
+    }
+
+    /// Makes the members batch listeners, whose store is down for a time in the middle of their backlog.
+    pub(super) fn outage(&mut self, application: &mut Application) {
+        let (starts_s, length_s) = self.first_load();
+        let from_s = (starts_s + self.between(0.4, 0.7) * length_s).round();
+        application.library = Library::Java4;
+        application.commit = Commit::EachPoll;
+        application.cost.poll_s = 0.0;
+        application.poll_records_max = application.poll_records_max.max(10);
+        application.outage = Some(Outage {
+            from_s,
+            to_s: from_s + self.between(20.0, 120.0).round(),
+            backoff_s: 3.0,
+        });
+    }
+}
