@@ -15,8 +15,6 @@
 //! - A librdkafka application that takes hundreds of slow records in one call shows nothing. It is *overdue*,
 //!   and so behind, once records have piled up for long.
 
-use std::cmp::Ordering;
-
 use super::Work;
 use super::commits::{Commit, CommitHistory};
 use super::polls::Timed;
@@ -122,8 +120,8 @@ pub(super) struct Lag {
     /// [`Work::oldest_ms`] in the latest round.
     oldest_ms: Option<u64>,
     was_observed: bool,
-    /// In which direction the latest sample of commits was far from the speed, so that it waits for a second.
-    outlier: Option<Ordering>,
+    /// Whether the latest sample of commits was far faster than the speed.
+    was_far_faster: bool,
 }
 
 impl Lag {
@@ -284,15 +282,15 @@ impl Lag {
         }
     }
 
-    /// Returns whether a period of a backlog is far faster or slower than those before it, and the first to be so.
-    /// The application may have skipped some duplicates, or waited for its store.
+    /// Returns whether a period of a backlog is far faster than those before it, and the first to be so. The
+    /// application may have skipped some duplicates.
+    ///
+    /// A slow period always counts. A member that is not measured yet could not leave out an outage, and would then
+    /// look far slower than those that did.
     fn is_outlier(&mut self, period: Period, speed: &SpeedMeter) -> bool {
         let known = speed.smoothed().filter(|_| self.by_commits.is_exact);
-        let direction = known.zip(period.speed()).and_then(|(known, shown)| {
-            let ratio = shown.per_second() / known.per_second();
-            (ratio.max(ratio.recip()) > RECOVERY_FACTOR as f64).then(|| ratio.total_cmp(&1.0))
-        });
-        std::mem::replace(&mut self.outlier, direction) != direction && direction.is_some()
+        let is_far_faster = Recovery::between(known, period.speed(), RECOVERY_FACTOR).is_some();
+        !std::mem::replace(&mut self.was_far_faster, is_far_faster) && is_far_faster
     }
 
     /// Returns whether records of this age are more than those that have arrived during a poll, at a commit

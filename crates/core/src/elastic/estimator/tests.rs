@@ -351,3 +351,12 @@ fn fetches_change_the_speed_of_no_other_member() {
 fn a_client_that_fills_its_buffer_has_not_recovered() {
     assert_eq!(speeds_after_a_fast_response(false), [50_000, 50_000]);
 }
+
+#[test]
+fn an_outage_slows_a_measured_member_as_it_does_a_new_one() {
+    let record_us = |down_s: u64| {
+        let done = |second: u64| (second.min(down_s) - 1 + second.saturating_sub(down_s + 30)) * 20;
+        run(down_s + 31, 1, burst(100_000), done).1.record_us().unwrap()
+    };
+    assert!(record_us(1) > 500_000 && record_us(4) > 500_000);
+}
