@@ -202,7 +202,7 @@ impl Ramp {
         let is_opening = fetch.at.slice().is_none()
             && !self.timer.costs().is_warm_up
             && self.short_responses < OPENING_RESPONSES
-            && fetch.available >= least;
+            && fetch.available / 4 >= least;
         let least = match is_opening {
             true => least / (POLL_COST_FACTOR / 2),
             false => least,
