@@ -47,6 +47,8 @@ pub(super) struct Fetch {
     pub(super) is_in_poll: bool,
     /// Whether its member also holds a partition without a backlog in which records may arrive.
     pub(super) holds_quiet_partition: bool,
+    /// Whether its group has a rate limit, under which long responses would only come in bursts.
+    pub(super) has_rate_limit: bool,
     /// Whether it is only timed, and gets no limit.
     pub(super) is_exempt: bool,
 }
@@ -213,7 +215,7 @@ impl Ramp {
                 self.timer.records().saturating_mul(2).div_ceil(3),
                 least.min(self.timer.records_in(BESIDE_QUIET_MS)),
             ),
-            Some(_) if fetch.is_in_poll => {
+            Some(_) if fetch.is_in_poll && !fetch.has_rate_limit => {
                 let full = self
                     .timer
                     .full_records()

@@ -18,6 +18,7 @@ fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) ->
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition: false,
+                has_rate_limit: false,
                 is_exempt: false,
             };
             let limit = ramp.limit(part, fetch, now_ms).0.unwrap_or(100_000);
@@ -130,6 +131,7 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition: false,
+                has_rate_limit: false,
                 is_exempt: false,
             };
             let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap_or(100_000);
@@ -167,6 +169,7 @@ fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_
                 delivered: None,
                 is_in_poll: true,
                 holds_quiet_partition,
+                has_rate_limit: false,
                 is_exempt: false,
             };
             let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap();
@@ -197,6 +200,7 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
             delivered: None,
             is_in_poll: true,
             holds_quiet_partition: true,
+            has_rate_limit: false,
             is_exempt: false,
         };
         let (records, timed) = ramp.limit(&mut part, fetch, fetch.arrived_ms);
@@ -227,6 +231,7 @@ fn slice_polls(count: usize, mut poll_ms: impl FnMut(usize, u64) -> u64) -> (Vec
             delivered: None,
             is_in_poll: true,
             holds_quiet_partition: false,
+            has_rate_limit: false,
             is_exempt: false,
         };
         let (records, timed) = ramp.limit(&mut part, fetch, now_ms);

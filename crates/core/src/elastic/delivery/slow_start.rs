@@ -138,6 +138,7 @@ impl Delivery {
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
             holds_quiet_partition: self.queues.expects_quiet_records(group, state),
+            has_rate_limit: self.pacer(group.id).is_some(),
             is_exempt: catches_up_alone
                 || self.queues.is_unaided(group.id, member_id)
                 || may_expire_soon(group.id, tp, at.offset()),

@@ -28,6 +28,14 @@ pub(super) struct Holding<'a> {
     pub(super) has_arrival: bool,
 }
 
+impl Holding<'_> {
+    /// Returns whether it is a single slot with most of its partition's records.
+    pub(super) fn is_hot_key(&self) -> bool {
+        self.slice.is_some_and(|slice| slice.slots.len() == 1)
+            && self.remaining > self.partition.remaining() / 4 * 3
+    }
+}
+
 pub(super) fn holdings<'a>(
     group: &GroupEdit<'_, '_>,
     ownership: &'a Ownership,

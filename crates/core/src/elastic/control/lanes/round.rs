@@ -105,14 +105,22 @@ impl<'a> Round<'a> {
     /// Returns whether a member's part of the backlogs can take twice the allowed wait. No quiet record waits for
     /// more than that part, and a move takes time too.
     pub(super) fn has_long_backlog(&self) -> bool {
+        // The other slices beside a hot key have no backlog. Keepers would give them back to that key's member.
+        let hot_keys = Vec::from_iter(self.backlogs().filter(|held| held.is_hot_key()));
+        let is_shared = |held: &&Holding<'_>| {
+            hot_keys
+                .iter()
+                .all(|hot| hot.tp != held.tp && hot.owner != held.owner)
+        };
+        let backlogs = || self.backlogs().filter(is_shared);
         let long_ms = self.wait_ms.saturating_mul(2);
-        let owners = BTreeMap::from_iter(self.backlogs().map(|held| (held.owner, &held.member.progress)));
+        let owners = BTreeMap::from_iter(backlogs().map(|held| (held.owner, &held.member.progress)));
         let behind = || owners.iter().filter(|(_, progress)| progress.is_behind);
         let total_ms = behind()
             .map(|(_, progress)| progress.backlog_ms)
             .fold(0, u64::saturating_add);
         // The speed of a member that owes a commit, or has hardly committed, is not known.
-        let is_unknown = self.backlogs().any(|held| {
+        let is_unknown = backlogs().any(|held| {
             let progress = &held.member.progress;
             (progress.is_overdue || progress.is_stalled || held.member.commits.interval_ms.is_none())
                 && held.partition.remaining() >= HANDED_OUT_RECORDS_START
@@ -121,8 +129,7 @@ impl<'a> Round<'a> {
             .iter()
             .filter(|(id, _)| total_ms > 0 && self.slice_readers.contains(**id));
         let even_ms = total_ms / self.snapshot.members.len().max(1) as u64;
-        let most_records = self
-            .backlogs()
+        let most_records = backlogs()
             .map(|held| held.partition.remaining())
             .max()
             .unwrap_or(0);
