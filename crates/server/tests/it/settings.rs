@@ -14,6 +14,10 @@ use crate::common::*;
 /// Settings that change no typed value, and what reads each of them.
 const READ_ELSEWHERE: &[(&str, &str)] = &[
     (
+        "elastic.quiet.wait.ms",
+        "the coordinator, when it chooses keepers",
+    ),
+    (
         "elastic.connector",
         "the coordinator, when it admits members to slices",
     ),

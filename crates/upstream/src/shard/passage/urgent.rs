@@ -95,10 +95,13 @@ pub fn awaited_by_takeover(shard: &Shard<impl Host>, group: &str) -> Option<Stri
     shard.read(|node| {
         let consumer = consumer_of(node, group)?;
         let first = Vec::from_iter(passage.urgent.owners(consumer));
+        // While an owner has to revoke, the others go on working, verified or not.
+        let mut owners = first.iter().filter_map(|id| consumer.members.get(*id));
+        let awaits_owner = owners.any(|state| !state.member.is_classic());
         let awaited = consumer.members.iter().filter(|(id, state)| {
             let must_revoke = first.contains(id)
                 || (first.is_empty() && consumer.owners.values().any(|owners| owners.contains(*id)));
-            !passage.verified.contains(*id) || (must_revoke && !state.member.is_classic())
+            (!awaits_owner && !passage.verified.contains(*id)) || (must_revoke && !state.member.is_classic())
         });
         node.groups()
             .awaited_members(group, awaited.map(|(id, _)| id.as_str()))
