@@ -43,7 +43,8 @@ impl Coordinator {
         group: &str,
         counts: &dyn Counts,
     ) -> BTreeSet<CountWanted> {
-        let (view, elastic) = (self.model().view(group), self.elastic());
+        let view = self.model().view(group);
+        let elastic = self.elastic();
         let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
         let snapshot = is_idle.then(|| self.snapshot(step, group, counts)).flatten();
         let gain = snapshot.as_ref().and_then(Snapshot::gain);
