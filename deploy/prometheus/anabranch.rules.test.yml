@@ -5,6 +5,62 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
+  - name: certificates that expire, and files that do not match, also at the port of a second shard
+    interval: 1m
+    input_series:
+      - series: 'anabranch_tls_certificate_expiry_timestamp_seconds{job="anabranch",instance="a:9099",listener="upstream"}'
+        values: "518400x20"
+      - series: 'anabranch_tls_certificate_expiry_timestamp_seconds{job="anabranch",instance="a:9099",listener="upstream-ca"}'
+        values: "691200x20"
+      - series: 'anabranch_tls_certificate_expiry_timestamp_seconds{job="anabranch",instance="a:9099",listener="0.0.0.0:9093"}'
+        values: "0x20"
+      - series: 'anabranch_tls_certificate_expiry_timestamp_seconds{job="anabranch",instance="a:9099",listener="schema-registry"}'
+        values: "518400x9 7776000x10"
+      - series: 'anabranch_tls_certificate_expiry_timestamp_seconds{job="anabranch",instance="a:9100",listener="upstream"}'
+        values: "518400x20"
+      - series: 'anabranch_tls_reload_failed{job="anabranch",instance="a:9099",listener="upstream"}'
+        values: "1x20"
+      - series: 'anabranch_tls_reload_failed{job="anabranch",instance="a:9099",listener="0.0.0.0:9093"}'
+        values: "0x12 1x7"
+      - series: 'anabranch_tls_reload_failed{job="anabranch",instance="a:9100",listener="upstream"}'
+        values: "1x20"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9100",name="default",shard="1"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: AnabranchCertificateExpires
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              listener: upstream
+            exp_annotations:
+              summary: "The certificate that a:9099 has for upstream must be renewed"
+              description: "It expires in less than 7 days, or has expired. Replace its files, which are read again without a restart."
+              runbook_url: docs/operate/alerts.md
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              listener: 0.0.0.0:9093
+            exp_annotations:
+              summary: "The certificate that a:9099 has for 0.0.0.0:9093 must be renewed"
+              description: "It expires in less than 7 days, or has expired. Replace its files, which are read again without a restart."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 15m
+        alertname: AnabranchTlsReloadFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              listener: upstream
+            exp_annotations:
+              summary: "a:9099 cannot load its TLS files for upstream"
+              description: "The old ones stay in use until they expire, and a restart would fail. The log names the file."
+              runbook_url: docs/operate/alerts.md
+
   - name: a broker that is gone, and one that is there
     interval: 1m
     input_series:

@@ -85,6 +85,28 @@ groups:
           description: "One of its limits is reached (docs/reference/limits.md). The log of the broker says which."
           runbook_url: docs/operate/alerts.md
 
+      # The label listener is an address, or a service that the broker connects to, such as upstream or upstream-ca.
+      - alert: AnabranchCertificateExpires
+        expr: anabranch_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400 unless on (job, instance) anabranch_upstream_info{shard!="0"}
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate that {{ $labels.instance }} has for {{ $labels.listener }} must be renewed"
+          description: "It expires in less than 7 days, or has expired. Replace its files, which are read again without a restart."
+          runbook_url: docs/operate/alerts.md
+
+      # Files that are replaced one after the other do not match for a moment.
+      - alert: AnabranchTlsReloadFails
+        expr: anabranch_tls_reload_failed == 1 unless on (job, instance) anabranch_upstream_info{shard!="0"}
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its TLS files for {{ $labels.listener }}"
+          description: "The old ones stay in use until they expire, and a restart would fail. The log names the file."
+          runbook_url: docs/operate/alerts.md
+
   - name: anabranch-groups
     rules:
       - alert: AnabranchGroupStuck

@@ -98,9 +98,11 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
-    let has_tls =
-        config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
-    let hangup = has_tls.then(|| signal(SignalKind::hangup())).transpose();
+    let may_have_tls = config.security.listeners.values().any(|one| one.tls.is_some())
+        || config.security.http_tls.is_some()
+        || config.schema_registry_config.is_some()
+        || settings.upstream.properties.is_some();
+    let hangup = may_have_tls.then(|| signal(SignalKind::hangup())).transpose();
     let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
     let running = tokio::select! {
         running = Running::start_with(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,

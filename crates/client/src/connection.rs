@@ -12,6 +12,7 @@ use anabranch_wire::frame::{decode_response, encode_request};
 use anabranch_wire::msg::{ApiVersionsRequest, ApiVersionsResponse};
 use anabranch_wire::prim::{Message, Request};
 use bytes::Bytes;
+use rustls::ProtocolVersion;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::error::reason;
+use crate::handshakes::Handshakes;
 use crate::overlap::first_success;
 use crate::sasl::{self, Login, Step};
 use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, mute, probe};
@@ -79,8 +81,32 @@ impl Connection {
     /// # Errors
     /// [`ErrorKind`]
     pub async fn open_without_login(address: &Address, config: &Arc<Config>) -> Result<Self, ErrorKind> {
+        let Some(handshakes) = config.tls.as_ref().and_then(|tls| tls.handshakes.as_ref()) else {
+            return Self::establish(address, config)
+                .await
+                .map_err(SetupError::into_kind);
+        };
+        handshakes.admit(address, Instant::now())?;
+        match Self::establish(address, config).await {
+            Ok(connection) => {
+                handshakes.note_success(address);
+                Ok(connection)
+            }
+            Err(SetupError::Handshake(kind)) => {
+                let kind = handshakes.note_failure(kind.at(address), Instant::now()).await;
+                for broker in handshakes.take_brokers_to_try() {
+                    tokio::spawn(try_handshake(broker, Arc::clone(config), Arc::clone(handshakes)));
+                }
+                Err(kind)
+            }
+            Err(SetupError::Other(kind)) => Err(kind),
+        }
+    }
+
+    async fn establish(address: &Address, config: &Arc<Config>) -> Result<Self, SetupError> {
+        let secured = secure(dial(address, config).await?, address, config).await?;
         let mut connection = Self {
-            stream: secure(dial(address, config).await?, address, config).await?,
+            stream: secured.stream,
             address: address.clone(),
             config: Arc::clone(config),
             login_due: None,
@@ -93,9 +119,14 @@ impl Connection {
         match connection.negotiate().await {
             Ok(()) => Ok(connection),
             Err(ErrorKind::Closed(_)) if config.tls.is_none() && probe::speaks_tls(address, config).await => {
-                Err(ErrorKind::Foreign(Foreign::Tls))
+                Err(ErrorKind::Foreign(Foreign::Tls).into())
             }
-            Err(kind) => Err(kind),
+            Err(ErrorKind::Closed(reason)) if secured.awaits_verdict => {
+                Err(SetupError::Handshake(ErrorKind::Closed(format!(
+                    "{reason} right after the TLS handshake: the listener rejects the client's certificate, or the broker is down"
+                ))))
+            }
+            Err(kind) => Err(kind.into()),
         }
     }
 
@@ -259,6 +290,37 @@ impl Connection {
     }
 }
 
+/// Why a connection was not established.
+enum SetupError {
+    /// One side has rejected the other's certificate, or may have.
+    Handshake(ErrorKind),
+    Other(ErrorKind),
+}
+
+impl SetupError {
+    fn into_kind(self) -> ErrorKind {
+        match self {
+            Self::Handshake(kind) | Self::Other(kind) => kind,
+        }
+    }
+}
+
+impl From<ErrorKind> for SetupError {
+    fn from(kind: ErrorKind) -> Self {
+        match kind {
+            ErrorKind::Tls(_) => Self::Handshake(kind),
+            _ => Self::Other(kind),
+        }
+    }
+}
+
+/// Finds out whether a handshake with `broker` succeeds, while those with other brokers fail.
+async fn try_handshake(broker: Address, config: Arc<Config>, handshakes: Arc<Handshakes>) {
+    if let Ok(Ok(_)) = timeout(config.timeout, Connection::establish(&broker, &config)).await {
+        handshakes.note_success(&broker);
+    }
+}
+
 /// Waits for one read or write, without a limit if `time` is `None`.
 async fn within<T>(
     time: Option<Duration>,
@@ -293,14 +355,31 @@ pub(crate) async fn dial(address: &Address, config: &Config) -> Result<TcpStream
     Ok(stream)
 }
 
-async fn secure(stream: TcpStream, address: &Address, config: &Config) -> Result<Box<dyn Stream>, ErrorKind> {
+/// A stream that is ready for the first request.
+struct Secured {
+    stream: Box<dyn Stream>,
+    /// Whether the listener may still reject the client's certificate. In TLS 1.3 it does so after the client's
+    /// part of the handshake, with an alert or only by closing the connection.
+    awaits_verdict: bool,
+}
+
+async fn secure(stream: TcpStream, address: &Address, config: &Config) -> Result<Secured, ErrorKind> {
     let Some(tls) = &config.tls else {
-        return Ok(Box::new(stream));
+        return Ok(Secured {
+            stream: Box::new(stream),
+            awaits_verdict: false,
+        });
     };
     let name = ServerName::try_from(address.host.clone())
         .map_err(|_| ErrorKind::Tls("the host is no name that a certificate can have".to_owned()))?;
-    match TlsConnector::from(tls.rustls()).connect(name, stream).await {
-        Ok(stream) => Ok(Box::new(stream)),
+    let rustls = tls.rustls();
+    let has_certificate = rustls.client_auth_cert_resolver.has_certs();
+    match TlsConnector::from(rustls).connect(name, stream).await {
+        Ok(stream) => Ok(Secured {
+            awaits_verdict: has_certificate
+                && stream.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_3),
+            stream: Box::new(stream),
+        }),
         Err(error) => Err(match probe::without_tls(&error, address, config).await {
             Some(foreign) => ErrorKind::Foreign(foreign),
             None => error.into(),

@@ -40,7 +40,7 @@ pub enum ErrorKind {
     /// The SASL login failed.
     #[error("{0}")]
     Login(String),
-    /// The login of a [`ServiceLogin`](crate::ServiceLogin) failed, although an earlier one had succeeded.
+    /// The login of a [`ServiceLogin`](crate::ServiceLogin) or a node's TLS handshake failed, although an earlier one had succeeded.
     #[error("{0}")]
     LoginInterrupted(String),
     /// The broker and the caller have no version of the API in common.

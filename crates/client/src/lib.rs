@@ -14,9 +14,11 @@ mod client;
 mod config;
 mod connection;
 mod error;
+mod handshakes;
 mod jaas;
 mod mute;
 mod offsets;
+mod outage;
 mod overlap;
 mod probe;
 mod relay;
@@ -37,6 +39,8 @@ pub use offsets::Partition;
 pub use scram::Scram;
 pub use service_login::ServiceLogin;
 pub use settings::{Effect, Settings};
+#[doc(hidden)]
+pub use tls::TlsSettings;
 pub use tls::{Tls, explain_tls_error};
 pub use tokens::TokenEndpoint;
 

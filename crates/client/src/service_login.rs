@@ -2,24 +2,14 @@
 //! may limit the rate of logins, a token endpoint may be down, and a password may have been rotated.
 
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::outage::Outage;
 use crate::{Credentials, ErrorKind};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
-
-/// Failures that are further apart than this are not one outage.
-const OUTAGE_GAP: Duration = Duration::from_secs(10);
-
-/// An outage is reported after this time.
-const OUTAGE_MIN: Duration = Duration::from_secs(30);
-
-type Reload = Box<dyn Fn() -> Option<Credentials> + Send + Sync>;
+type Reload = Box<dyn Fn(&str) -> Option<Credentials> + Send + Sync>;
 
 /// The credentials of all connections of one account, and the pace of its logins while they fail.
 pub struct ServiceLogin {
@@ -33,27 +23,20 @@ struct State {
     outage: Option<Outage>,
 }
 
-/// The failures since the last success.
-struct Outage {
-    began_at: Instant,
-    failed_at: Instant,
-    reason: String,
-    backoff: Duration,
-    next_attempt_at: Instant,
-}
-
-impl Outage {
-    fn postpone(&mut self, now: Instant) {
-        let jitter = (RandomState::new().hash_one(now) % 1_000) as f64 / 2_000.0;
-        self.next_attempt_at = now + self.backoff.mul_f64(0.5 + jitter);
-    }
-}
-
 impl ServiceLogin {
     /// Creates a login. `reload` is called after each failure, may block, and returns the credentials if they have changed.
     pub fn new(
         credentials: Credentials,
         reload: impl Fn() -> Option<Credentials> + Send + Sync + 'static,
+    ) -> Self {
+        Self::with_reasons(credentials, move |_| reload())
+    }
+
+    /// Creates a login as [`Self::new`] does, whose `reload` gets the reason of the failure.
+    #[doc(hidden)]
+    pub fn with_reasons(
+        credentials: Credentials,
+        reload: impl Fn(&str) -> Option<Credentials> + Send + Sync + 'static,
     ) -> Self {
         let state = State {
             credentials,
@@ -72,10 +55,8 @@ impl ServiceLogin {
 
     /// Returns whether all logins have failed for 30 s up to `now`.
     pub fn is_locked_out(&self, now: Instant) -> bool {
-        let is_lasting = |outage: &Outage| {
-            outage.failed_at >= outage.began_at + OUTAGE_MIN && now < outage.failed_at + OUTAGE_GAP
-        };
-        self.state().outage.as_ref().is_some_and(is_lasting)
+        let state = self.state();
+        state.outage.as_ref().is_some_and(|outage| outage.is_lasting(now))
     }
 
     pub(crate) fn credentials(&self) -> Credentials {
@@ -84,17 +65,8 @@ impl ServiceLogin {
 
     /// Allows a new connection. During an outage it allows one after each pause, and gives the others the last failure.
     pub(crate) fn admit(&self, now: Instant) -> Result<(), ErrorKind> {
-        match &mut self.state().outage {
-            Some(outage) if now < outage.next_attempt_at => {
-                Err(ErrorKind::LoginInterrupted(outage.reason.clone()))
-            }
-            Some(outage) => {
-                outage.backoff = (2 * outage.backoff).min(BACKOFF_MAX);
-                outage.postpone(now);
-                Ok(())
-            }
-            None => Ok(()),
-        }
+        let mut state = self.state();
+        state.outage.as_mut().map_or(Ok(()), |outage| outage.admit(now))
     }
 
     pub(crate) fn note_success(&self) {
@@ -110,22 +82,12 @@ impl ServiceLogin {
             if !state.has_succeeded {
                 return ErrorKind::Login(reason);
             }
-            let ongoing = state
-                .outage
-                .take()
-                .filter(|outage| now < outage.failed_at + OUTAGE_GAP);
-            let outage = state.outage.insert(Outage {
-                began_at: ongoing.as_ref().map_or(now, |outage| outage.began_at),
-                failed_at: now,
-                reason: reason.clone(),
-                backoff: ongoing.map_or(BACKOFF_MIN, |outage| outage.backoff),
-                next_attempt_at: now,
-            });
-            outage.postpone(now);
+            state.outage = Some(Outage::after_failure(state.outage.take(), &reason, now));
         }
         let login = Arc::clone(self);
+        let cause = reason.clone();
         let reload = move || {
-            if let Some(credentials) = (login.reload)() {
+            if let Some(credentials) = (login.reload)(&cause) {
                 login.state().credentials = credentials;
             }
         };

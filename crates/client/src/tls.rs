@@ -2,30 +2,97 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_tls::{
-    KeyError, Keystore, ServerVerifier, StoreError, Truststore, certified_key, decrypt_key,
-    explain_certificate_error, pem_sections, provider,
+    KeyError, Keystore, ServerVerifier, StoreError, Truststore, certified_key, decrypt_key, expires_s,
+    explain_certificate_error, pem_sections, provider, reloading_https_agent,
 };
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{AlertDescription, CertificateError, ClientConfig, SupportedProtocolVersion};
+use tokio::time::Instant;
 
 use crate::config::read_file;
-use crate::{Secret, printable};
+use crate::handshakes::Handshakes;
+use crate::{Error, Secret, printable};
 
 /// Loaded TLS settings.
 #[derive(Clone)]
-pub struct Tls(Arc<ClientConfig>);
+pub struct Tls {
+    /// Shared with all clones, so that a reload reaches each of them.
+    current: Arc<Mutex<Arc<Loaded>>>,
+    pub(crate) handshakes: Option<Arc<Handshakes>>,
+}
 
 impl Tls {
     /// Returns rustls's configuration, for another protocol with the same certificates.
     pub fn rustls(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.current().config)
+    }
+
+    fn current(&self) -> MutexGuard<'_, Arc<Loaded>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns an HTTP client whose new connections follow each reload.
+    pub(crate) fn https_agent(&self, config: ureq::config::Config) -> ureq::Agent {
+        let tls = self.clone();
+        reloading_https_agent(config, move || tls.rustls())
+    }
+
+    /// Returns the settings that are in use.
+    #[doc(hidden)]
+    pub fn settings(&self) -> TlsSettings {
+        self.current().files.settings.clone()
+    }
+
+    /// Reads the files of `settings` for all new connections, and returns whether anything has changed. Blocks.
+    ///
+    /// # Errors
+    /// A file cannot be used. The old ones then stay in use.
+    #[doc(hidden)]
+    pub fn reload(&self, settings: &TlsSettings) -> Result<bool, String> {
+        let files = Files::read(settings)?;
+        if files == self.current().files {
+            return Ok(false);
+        }
+        // A new configuration resumes no session, which would go on under the old certificate.
+        let loaded = Arc::new(Loaded::build(files)?);
+        *self.current() = loaded;
+        Ok(true)
+    }
+
+    /// Returns when the client's certificate expires, in seconds since 1970; `None` if there is none.
+    #[doc(hidden)]
+    pub fn expires_s(&self) -> Option<u64> {
+        self.current().expires_s
+    }
+
+    /// Returns when the last of the trusted certificates expires, in seconds since 1970; `None` for the system's.
+    #[doc(hidden)]
+    pub fn ca_expires_s(&self) -> Option<u64> {
+        self.current().ca_expires_s
+    }
+
+    /// Returns these certificates for a program that must outlast failed handshakes. After the first success,
+    /// each failure counts as an interrupted login, and calls `on_failure`, which may block.
+    #[doc(hidden)]
+    pub fn for_service(&self, on_failure: impl Fn(&Error) + Send + Sync + 'static) -> Self {
+        Self {
+            current: Arc::clone(&self.current),
+            handshakes: Some(Arc::new(Handshakes::new(Box::new(on_failure)))),
+        }
+    }
+
+    /// Returns whether all handshakes of a [service](Self::for_service) have failed for 30 s up to `now`.
+    #[doc(hidden)]
+    pub fn is_locked_out(&self, now: Instant) -> bool {
+        let handshakes = self.handshakes.as_ref();
+        handshakes.is_some_and(|handshakes| handshakes.is_locked_out(now))
     }
 }
 
@@ -36,16 +103,16 @@ impl std::fmt::Debug for Tls {
 }
 
 /// PEM text or a store, with the name of the property that gave it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Pem {
     File(String, PathBuf),
     Inline(String, Secret),
 }
 
 impl Pem {
-    fn read(&self) -> Result<Vec<u8>, String> {
-        match self {
-            Self::File(name, path) => read_file(path).map_err(|reason| format!("{name}: {reason}")),
+    fn read(&self) -> Result<Content, String> {
+        let bytes = match self {
+            Self::File(name, path) => read_file(path).map_err(|reason| format!("{name}: {reason}"))?,
             // A properties file joins the lines of a value.
             Self::Inline(_, text) => {
                 let parts = text
@@ -56,9 +123,13 @@ impl Pem {
                         0 => part.replace("\\n", "").split_whitespace().collect(),
                         _ => format!("\n-----{part}-----\n"),
                     });
-                Ok(parts.collect::<String>().into_bytes())
+                parts.collect::<String>().into_bytes()
             }
-        }
+        };
+        Ok(Content {
+            source: self.clone(),
+            bytes,
+        })
     }
 
     fn wrong(&self, reason: &str) -> String {
@@ -67,10 +138,23 @@ impl Pem {
             Self::Inline(name, _) => format!("{name} {reason}"),
         }
     }
+}
+
+/// The bytes of a [`Pem`] at one moment.
+#[derive(PartialEq)]
+struct Content {
+    source: Pem,
+    bytes: Vec<u8>,
+}
+
+impl Content {
+    fn wrong(&self, reason: &str) -> String {
+        self.source.wrong(reason)
+    }
 
     /// Returns all PEM sections of one kind, at least one.
     fn sections<T: PemObject>(&self, kind: &str) -> Result<Vec<T>, String> {
-        let sections = pem_sections(&self.read()?).map_err(|reason| self.wrong(&reason))?;
+        let sections = pem_sections(&self.bytes).map_err(|reason| self.wrong(&reason))?;
         if sections.is_empty() {
             return Err(self.wrong(&format!("has no {kind}: expected PEM, PKCS#12 or JKS")));
         }
@@ -79,7 +163,7 @@ impl Pem {
 
     /// Returns the store that the file is, if it is one. `property` names its password.
     fn store(&self, password: Option<&Secret>, property: &str) -> Result<Option<Keystore>, String> {
-        Keystore::read(&self.read()?, password.map(|password| password.0.as_str()))
+        Keystore::read(&self.bytes, password.map(|password| password.0.as_str()))
             .map_err(|error| self.unreadable(&error, property))
     }
 
@@ -93,7 +177,7 @@ impl Pem {
     }
 
     fn private_key(&self, password: &str) -> Result<PrivateKeyDer<'static>, String> {
-        let text = String::from_utf8_lossy(&self.read()?).into_owned();
+        let text = String::from_utf8_lossy(&self.bytes);
         let encrypted = text
             .split("-----")
             .skip_while(|part| *part != "BEGIN ENCRYPTED PRIVATE KEY")
@@ -110,8 +194,9 @@ impl Pem {
 }
 
 /// TLS settings whose files are not read yet.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct TlsSettings {
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TlsSettings {
     /// `None` trusts the system's CAs.
     pub(crate) ca: Option<Pem>,
     pub(crate) certificate: Option<Pem>,
@@ -127,14 +212,136 @@ pub(crate) struct TlsSettings {
 
 impl TlsSettings {
     pub(crate) fn load(&self) -> Result<Tls, String> {
-        let verifier = if self.skips_verification {
-            ServerVerifier::Insecure
-        } else if self.skips_host_name {
-            ServerVerifier::AnyHost(self.truststore()?)
-        } else {
-            ServerVerifier::Full(self.truststore()?)
+        let loaded = Loaded::build(Files::read(self)?)?;
+        Ok(Tls {
+            current: Arc::new(Mutex::new(Arc::new(loaded))),
+            handshakes: None,
+        })
+    }
+
+    /// Checks that a running program can change to the settings `new`.
+    ///
+    /// # Errors
+    /// The change would give the program an identity or take it away, or would make it trust the system's CAs.
+    /// A file of properties that is only half written looks like that too.
+    pub fn check_change(&self, new: &Self) -> Result<(), String> {
+        if self.certificate.is_some() != new.certificate.is_some() {
+            return Err("adding or removing the client certificate needs a restart".to_owned());
+        }
+        if self.ca.is_some() && new.ca.is_none() {
+            return Err("changing to the system's CAs needs a restart".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// One reading of the files.
+#[derive(PartialEq)]
+struct Files {
+    settings: TlsSettings,
+    trust: Trust,
+    certificate: Option<Content>,
+    key: Option<Content>,
+}
+
+#[derive(PartialEq)]
+enum Trust {
+    /// The server's certificate is not verified.
+    Unverified,
+    /// The certificates of the system, or those in a directory.
+    Collected(Vec<CertificateDer<'static>>),
+    File(Content),
+}
+
+impl Files {
+    fn read(settings: &TlsSettings) -> Result<Self, String> {
+        let trust = match &settings.ca {
+            _ if settings.skips_verification => Trust::Unverified,
+            None => Trust::Collected(rustls_native_certs::load_native_certs().certs),
+            Some(Pem::File(_, path)) if path.is_dir() => {
+                Trust::Collected(rustls_native_certs::load_certs_from_paths(None, Some(path)).certs)
+            }
+            Some(pem) => Trust::File(pem.read()?),
         };
-        let versions = match &self.versions[..] {
+        if let (None, Some(key)) = (&settings.certificate, &settings.key) {
+            return Err(key.wrong("needs a certificate: set ssl.certificate.location"));
+        }
+        Ok(Self {
+            settings: settings.clone(),
+            trust,
+            certificate: settings.certificate.as_ref().map(Pem::read).transpose()?,
+            key: settings.key.as_ref().map(Pem::read).transpose()?,
+        })
+    }
+
+    /// Returns the client's certificate with its key; `None` if there is none.
+    fn identity(&self) -> Result<Option<CertifiedKey>, String> {
+        let Some(certificate) = &self.certificate else {
+            return Ok(None);
+        };
+        // The key may be in the certificate's file.
+        let key = self.key.as_ref().unwrap_or(certificate);
+        let store_password = self.settings.keystore_password.as_ref();
+        let password = self.settings.key_password.as_ref().or(store_password);
+        let password = password.map_or("", |password| &password.0);
+        let (chain, private_key) = match certificate.store(store_password, "ssl.keystore.password")? {
+            Some(_) if self.key.is_some() => {
+                return Err(key.wrong("cannot be combined with a keystore, which has its own key"));
+            }
+            Some(store) => store
+                .into_identity(password)
+                .map_err(|error| certificate.unreadable(&error, "ssl.key.password"))?,
+            None => (certificate.sections("certificate")?, key.private_key(password)?),
+        };
+        let certified = certified_key(chain, &private_key).map_err(|error| match error {
+            KeyError::Mismatch => certificate.wrong("does not belong to the key"),
+            KeyError::Unsupported(why) => key.wrong(&format!("cannot be used: {why}")),
+        })?;
+        Ok(Some(certified))
+    }
+
+    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let password = self.settings.truststore_password.as_ref();
+        match &self.trust {
+            Trust::Unverified => Ok(Vec::new()),
+            Trust::Collected(certificates) => Ok(certificates.clone()),
+            Trust::File(file) => match file.store(password, "ssl.truststore.password")? {
+                Some(store) => Ok(store.into_trusted()),
+                None => file.sections("certificate"),
+            },
+        }
+    }
+
+    fn verifier(&self, trusted: Vec<CertificateDer<'static>>) -> Result<ServerVerifier, String> {
+        if self.trust == Trust::Unverified {
+            return Ok(ServerVerifier::Insecure);
+        }
+        let truststore = Truststore::of_parsable(trusted).ok_or_else(|| match &self.settings.ca {
+            Some(pem) => pem.wrong("has no certificate that can be used"),
+            None => "this system has no CA certificates: set ssl.ca.location".to_owned(),
+        })?;
+        Ok(if self.settings.skips_host_name {
+            ServerVerifier::AnyHost(truststore)
+        } else {
+            ServerVerifier::Full(truststore)
+        })
+    }
+}
+
+/// Files that can be used together.
+struct Loaded {
+    files: Files,
+    config: Arc<ClientConfig>,
+    expires_s: Option<u64>,
+    ca_expires_s: Option<u64>,
+}
+
+impl Loaded {
+    fn build(files: Files) -> Result<Self, String> {
+        let trusted = files.trusted()?;
+        let configured = trusted.iter().filter(|_| files.settings.ca.is_some());
+        let ca_expires_s = configured.filter_map(|ca| expires_s(ca)).max();
+        let versions = match &files.settings.versions[..] {
             [] => rustls::ALL_VERSIONS,
             versions => versions,
         };
@@ -142,56 +349,20 @@ impl TlsSettings {
             .with_protocol_versions(versions)
             .map_err(|error| error.to_string())?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = match (&self.certificate, &self.key) {
-            (None, None) => builder.with_no_client_auth(),
-            (None, Some(key)) => return Err(key.wrong("needs a certificate: set ssl.certificate.location")),
-            // The key may be in the certificate's file.
-            (Some(certificate), key) => {
-                let key = key.as_ref().unwrap_or(certificate);
-                let (chain, private_key) = self.identity(certificate, key)?;
-                let certified = certified_key(chain, &private_key).map_err(|error| match error {
-                    KeyError::Mismatch => certificate.wrong("does not belong to the key"),
-                    KeyError::Unsupported(why) => key.wrong(&format!("cannot be used: {why}")),
-                })?;
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))
-            }
+            .with_custom_certificate_verifier(Arc::new(files.verifier(trusted)?));
+        let identity = files.identity()?;
+        let expires_s = identity
+            .as_ref()
+            .and_then(|identity| expires_s(&identity.cert[0]));
+        let config = match identity {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            None => builder.with_no_client_auth(),
         };
-        Ok(Tls(Arc::new(config)))
-    }
-
-    fn identity(
-        &self,
-        certificate: &Pem,
-        key: &Pem,
-    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
-        let password = self.key_password.as_ref().or(self.keystore_password.as_ref());
-        let password = password.map_or("", |password| &password.0);
-        match certificate.store(self.keystore_password.as_ref(), "ssl.keystore.password")? {
-            Some(_) if self.key.is_some() => {
-                Err(key.wrong("cannot be combined with a keystore, which has its own key"))
-            }
-            Some(store) => store
-                .into_identity(password)
-                .map_err(|error| certificate.unreadable(&error, "ssl.key.password")),
-            None => Ok((certificate.sections("certificate")?, key.private_key(password)?)),
-        }
-    }
-
-    fn truststore(&self) -> Result<Truststore, String> {
-        let certificates = match &self.ca {
-            None => rustls_native_certs::load_native_certs().certs,
-            Some(Pem::File(_, path)) if path.is_dir() => {
-                rustls_native_certs::load_certs_from_paths(None, Some(path)).certs
-            }
-            Some(pem) => match pem.store(self.truststore_password.as_ref(), "ssl.truststore.password")? {
-                Some(store) => store.into_trusted(),
-                None => pem.sections("certificate")?,
-            },
-        };
-        Truststore::of_parsable(certificates).ok_or_else(|| match &self.ca {
-            Some(pem) => pem.wrong("has no certificate that can be used"),
-            None => "this system has no CA certificates: set ssl.ca.location".to_owned(),
+        Ok(Self {
+            files,
+            config: Arc::new(config),
+            expires_s,
+            ca_expires_s,
         })
     }
 }

@@ -21,6 +21,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use anabranch_client::Tls;
 use cache::Cache;
 pub use field_path::FieldPath;
 use framing::Frame;
@@ -88,12 +89,18 @@ pub struct Decoded {
 /// A registry, with the schemas that were read from it.
 pub struct Registry {
     api: Api,
+    tls: Option<Tls>,
     cache: Mutex<Cache>,
     /// Held while a schema is parsed, so that the parser's memory and stack are needed only once.
     parser_turn: Mutex<()>,
 }
 
 impl Registry {
+    /// Returns the certificates of its connections, for reloading them; `None` without HTTPS.
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
     /// Decodes a key or value of a topic. `header` returns the value of the record's last header with a name.
     /// May block on the registry.
     ///

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use anabranch_client::Effect;
+use anabranch_client::{Effect, TlsSettings};
+use anabranch_tls::reloading_https_agent;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ureq::http::{HeaderMap, HeaderValue};
@@ -90,6 +91,14 @@ impl Settings {
         Ok(headers)
     }
 
+    /// Returns the TLS settings without reading their files.
+    ///
+    /// # Errors
+    /// A property cannot be honoured.
+    pub fn tls_settings(&self) -> Result<TlsSettings, String> {
+        self.tls.tls_settings()
+    }
+
     /// Returns a client of the registry. Nothing is sent yet.
     ///
     /// # Errors
@@ -98,6 +107,9 @@ impl Settings {
         if self.urls.is_empty() {
             return Err(format!("{URL_PROPERTY} is not set"));
         }
+        let has_tls = |url: &RegistryUrl| url.address.scheme_str() != Some("http");
+        let tls = self.urls.iter().any(has_tls).then(|| self.tls.tls()).transpose();
+        let tls = tls.map_err(|why| format!("the schema registry's TLS: {why}"))?;
         let server = |url: &RegistryUrl| {
             // A redirect could take the login elsewhere.
             let config = ureq::Agent::config_builder()
@@ -105,15 +117,9 @@ impl Settings {
                 .max_redirects(0)
                 .http_status_as_error(false)
                 .build();
-            let agent = match url.address.scheme_str() {
-                Some("http") => config.into(),
-                _ => anabranch_tls::https_agent(
-                    config,
-                    self.tls
-                        .tls()
-                        .map_err(|why| format!("the schema registry's TLS: {why}"))?
-                        .rustls(),
-                ),
+            let agent = match tls.clone() {
+                Some(tls) if has_tls(url) => reloading_https_agent(config, move || tls.rustls()),
+                _ => config.into(),
             };
             Ok(Server {
                 base: url.address.to_string().trim_end_matches('/').to_owned(),
@@ -124,6 +130,7 @@ impl Settings {
         let servers = self.urls.iter().map(server).collect::<Result<_, String>>()?;
         Ok(Registry {
             api: Api::new(servers),
+            tls,
             cache: Default::default(),
             parser_turn: Default::default(),
         })

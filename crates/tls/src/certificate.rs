@@ -5,6 +5,14 @@ use der::oid::AssociatedOid;
 use der::{Decode, Encode, Sequence};
 use x509_cert::Version;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, KeyUsages};
+use x509_cert::time::Validity;
+
+/// Returns when a certificate in DER expires, in seconds since 1970; `None` if it cannot be parsed.
+pub fn expires_s(certificate: &[u8]) -> Option<u64> {
+    let validity = Certificate::from_der(certificate).ok()?.content.validity;
+    let validity: Validity = Validity::from_der(&validity.to_der().ok()?).ok()?;
+    Some(validity.not_after.to_unix_duration().as_secs())
+}
 
 #[derive(Clone, Debug, Sequence)]
 pub(crate) struct Certificate {

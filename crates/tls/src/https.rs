@@ -13,13 +13,26 @@ use ureq::unversioned::transport::{
 
 /// Returns an HTTP client whose connections all use `tls`.
 pub fn https_agent(config: ureq::config::Config, tls: Arc<ClientConfig>) -> ureq::Agent {
-    let connector = ().chain(TcpConnector::default()).chain(Https(tls));
+    reloading_https_agent(config, move || Arc::clone(&tls))
+}
+
+/// Returns an HTTP client that asks `current` for the TLS configuration of each new connection.
+pub fn reloading_https_agent(
+    config: ureq::config::Config,
+    current: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
+) -> ureq::Agent {
+    let connector = ().chain(TcpConnector::default()).chain(Https(Box::new(current)));
     ureq::Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
 /// Wraps each connection in TLS.
-#[derive(Debug)]
-struct Https(Arc<ClientConfig>);
+struct Https(Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>);
+
+impl std::fmt::Debug for Https {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Https")
+    }
+}
 
 impl<In: Transport> Connector<In> for Https {
     type Out = Encrypted;
@@ -32,7 +45,7 @@ impl<In: Transport> Connector<In> for Https {
         let Some(tcp) = tcp else { return Ok(None) };
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| ureq::Error::HostNotFound)?;
-        let session = ClientConnection::new(Arc::clone(&self.0), name).map_err(std::io::Error::other)?;
+        let session = ClientConnection::new((self.0)(), name).map_err(std::io::Error::other)?;
         let config = details.config;
         Ok(Some(Encrypted {
             buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),

@@ -24,8 +24,9 @@ mod revocation;
 mod truststore;
 mod verifiers;
 
+pub use certificate::expires_s;
 pub use errors::explain_certificate_error;
-pub use https::https_agent;
+pub use https::{https_agent, reloading_https_agent};
 pub use keys::{KeyError, certified_key};
 pub use keystore::{Keystore, StoreError, decrypt_key};
 pub use leaf::verify_host;

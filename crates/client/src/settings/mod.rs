@@ -330,8 +330,23 @@ impl Settings {
     /// # Errors
     /// A file cannot be used, or a property cannot be honoured. The text names the property.
     pub fn tls(&self) -> Result<Tls, String> {
+        self.tls_settings()?.load()
+    }
+
+    /// Returns the TLS settings without reading their files, whatever the protocol is.
+    ///
+    /// # Errors
+    /// A property cannot be honoured. The text names it.
+    #[doc(hidden)]
+    pub fn tls_settings(&self) -> Result<TlsSettings, String> {
         self.check_supported(Effect::Tls)?;
-        self.tls.load()
+        Ok(self.tls.clone())
+    }
+
+    /// Returns the TLS settings of the OAuth token endpoint without reading their files.
+    #[doc(hidden)]
+    pub fn token_endpoint_tls_settings(&self) -> TlsSettings {
+        self.oauth.tls.clone()
     }
 
     /// Returns the login; `None` if the protocol has no SASL.

@@ -1,6 +1,7 @@
 //! The client against scripted brokers on loopback.
 
 mod aws;
+mod handshakes;
 mod login;
 mod mock;
 mod pool;

@@ -20,7 +20,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use crate::Secret;
+use crate::{Secret, Tls};
 
 /// Below the default timeout of a call, so that the error names the issuer and not the broker.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -57,6 +57,11 @@ fn is_busy(status: ureq::http::StatusCode) -> bool {
 trait Issuer: Send {
     /// Returns a new token and its lifetime. May block. The error names the issuer, and has no secret.
     fn issue(&self, demand: &Demand<'_>) -> Result<(Secret, Duration), String>;
+
+    /// Returns the certificates that its requests share; `None` if it keeps none.
+    fn tls(&self) -> Option<Tls> {
+        None
+    }
 }
 
 /// An issuer of tokens with its latest token, which all clones share.
@@ -92,6 +97,12 @@ impl TokenEndpoint {
             requester: Mutex::new(requester),
             token: Mutex::default(),
         }))
+    }
+
+    /// Returns the certificates of an HTTPS endpoint, for reloading them. Waits for a request that is under way.
+    #[doc(hidden)]
+    pub fn tls(&self) -> Option<Tls> {
+        lock(&self.0.requester).issuer.tls()
     }
 
     /// Returns a token that is valid at `now`. Blocks only if there is none, or if a broker has rejected it: an ageing one is

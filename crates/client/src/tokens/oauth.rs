@@ -11,7 +11,7 @@ use ureq::http::Uri;
 use super::{Demand, Issuer, RESPONSE_BYTES_MAX, TIMEOUT, TokenEndpoint, http_config, is_busy, lifetime};
 use crate::error::reason;
 use crate::tls::TlsSettings;
-use crate::{Secret, Token, explain_tls_error, printable};
+use crate::{Secret, Tls, Token, explain_tls_error, printable};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -41,6 +41,7 @@ pub(crate) struct OAuthSettings {
 
 struct Endpoint {
     agent: ureq::Agent,
+    tls: Option<Tls>,
     url: Uri,
     authorization: Option<String>,
     form: Vec<(&'static str, String)>,
@@ -79,12 +80,13 @@ impl OAuthSettings {
         let has_client_assertion = self.assertion.is_some() && !self.is_jwt_bearer;
         // A client must not authenticate in two ways. As in Kafka, the assertion goes first.
         let authorization = authorization.filter(|_| !has_client_assertion);
-        let agent = match url.scheme_str() {
-            Some("http") => http_config(TIMEOUT).into(),
-            _ => anabranch_tls::https_agent(
-                http_config(TIMEOUT),
-                self.tls.load().map_err(|why| format!("{URL}: {why}"))?.rustls(),
-            ),
+        let tls = match url.scheme_str() {
+            Some("http") => None,
+            _ => Some(self.tls.load().map_err(|why| format!("{URL}: {why}"))?),
+        };
+        let agent = match &tls {
+            Some(tls) => tls.https_agent(http_config(TIMEOUT)),
+            None => http_config(TIMEOUT).into(),
         };
         let form = [
             (
@@ -108,6 +110,7 @@ impl OAuthSettings {
         ];
         Ok(TokenEndpoint::new(Endpoint {
             agent,
+            tls,
             url,
             authorization,
             form: form
@@ -151,6 +154,10 @@ impl Issuer for Endpoint {
         let host = self.url.authority().map_or("", |authority| authority.as_str());
         self.request(&form, demand.busy_pauses_ms())
             .map_err(|why| format!("the token endpoint at {host} {why}"))
+    }
+
+    fn tls(&self) -> Option<Tls> {
+        self.tls.clone()
     }
 }
 

@@ -36,13 +36,18 @@ pub(super) struct Sockets {
 
 impl Sockets {
     /// Binds the Kafka ports, runs `open`, and binds the HTTP port: a health check must not hang during a long recovery.
+    /// `certificates` has the TLS files of the back end, which are reloaded with those of the listeners.
     pub(super) async fn bind<T>(
         config: Config,
         metrics: Arc<Metrics>,
+        mut certificates: Certificates,
         open: impl Future<Output = Result<T, StartError>>,
     ) -> Result<(Self, T), StartError> {
         let registry = crate::settings::registry::open(&config).map_err(StartError::Security)?;
-        let mut certificates = Certificates::default();
+        let tls_files = |registry| crate::settings::registry::tls_files(registry, &config);
+        if let Some(files) = registry.as_ref().and_then(tls_files) {
+            certificates.push(files);
+        }
         let kafka = listener::bind_all(&config, &mut certificates).await?;
         let opened = open.await?;
         let sockets = Self {

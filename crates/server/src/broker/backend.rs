@@ -293,6 +293,8 @@ pub(crate) struct Statistics {
     pub(crate) read_bytes: u64,
     pub(crate) cached_memory_bytes: usize,
     pub(crate) cached_disk_bytes: u64,
+    /// Logins and TLS handshakes at Kafka that failed.
+    pub(crate) login_failures: u64,
     /// Groups that are locked in Kafka, and those that wait for their lock.
     pub(crate) held_groups: usize,
     pub(crate) waiting_groups: usize,

@@ -13,6 +13,7 @@ rows! {
     HINDERED: Gauge "anabranch_upstream_hindered" ["cause"] "1 while this node gets no work because it is `drained`, `stopping`, `unfit`, `unreached` or `crashing`; else absent";
     TIED: Gauge "anabranch_upstream_tied_percent" ["consumergroup"] "The part of the deployment's traffic that this group and others tie to this node, while that is over one and a half times the node's part; else absent";
     READ: Counter "anabranch_upstream_read_bytes_total" [] "Bytes of records read from Kafka since this node became the owner. Their rate over that of `anabranch_fetched_bytes_total` is the read amplification";
+    LOGINS_FAILED: Counter "anabranch_upstream_login_failures_total" [] "Logins and TLS handshakes at Kafka that failed after the node's start. The SASL logins of relayed clients do not count";
     CACHE: Gauge "anabranch_upstream_cache_bytes" ["tier"] "Bytes of Kafka's batches that are cached, in `memory` and on `disk`";
     GROUPS: Gauge "anabranch_upstream_groups" ["state"] "Groups that are `passed` through to Kafka; `held`, which means locked in Kafka and served here; and those whose members are `waiting` because neither is possible";
     HELD: Gauge "anabranch_upstream_group_held" ["consumergroup"] "1 if the group is locked in Kafka, so that it needs `anabranch group release` before a roll-back; else 0";
@@ -47,6 +48,7 @@ pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -
                 .map(|id| labelled(id, level(knot.percent.into())))
         })),
         READ.alone(usage.read_bytes),
+        LOGINS_FAILED.alone(usage.login_failures),
         CACHE.with([
             labelled("memory", level(usage.cached_memory_bytes)),
             labelled("disk", level(usage.cached_disk_bytes as usize)),

@@ -8,7 +8,8 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `config` | what a listener is configured with |
-//! | `tls`, `certificates` | one listener's loaded files; reloading those of all listeners |
+//! | `tls`, `client_tls` | the loaded files of one listener; those of the broker's own connections to one service |
+//! | `certificates` | reloading all of them, and their expiry |
 //! | `certificate`, `principal_rules` | from a client certificate to a principal |
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
 //! | `oauth`, `jwks`, `key_set`, `jwt` | OAUTHBEARER: the keys in use; reading them; parsing them; checking a token |
@@ -18,6 +19,7 @@
 mod access;
 mod certificate;
 pub(crate) mod certificates;
+pub(crate) mod client_tls;
 mod config;
 mod decisions;
 pub(crate) mod first_users;
@@ -91,7 +93,7 @@ impl fmt::Display for Principal {
 pub fn check_tls(config: &TlsConfig, advertised: Option<&str>) -> Result<Vec<String>, String> {
     let tls = Tls::load(config)?;
     let warnings = [
-        certificates::expiry_warning(&tls),
+        tls.expiry().warning(),
         advertised.and_then(|host| host_warning(&tls, host)),
     ];
     Ok(warnings.into_iter().flatten().collect())

@@ -21,6 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::certificate::CertificateFacts;
+use super::certificates::{CertificateKind, Expiry, TlsFiles};
 use super::{ClientAuth, Principal, TlsConfig};
 
 const KEYSTORE: &str = "ssl.keystore.location";
@@ -67,24 +68,16 @@ impl Tls {
         })
     }
 
-    /// Reads the files again and returns whether they changed. After an error the old ones stay in use. Blocks.
-    pub(crate) fn reload(&self) -> Result<bool, String> {
-        let files = Files::read(&self.config)?;
-        if files == self.current().files {
-            return Ok(false);
-        }
-        let loaded = Arc::new(Loaded::build(&self.config, files)?);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
-        Ok(true)
-    }
-
     fn current(&self) -> Arc<Loaded> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns when the broker's certificate expires, in seconds since 1970.
-    pub(crate) fn expires_s(&self) -> u64 {
-        self.current().facts.expires_s
+    /// Returns when the broker's certificate expires.
+    pub(super) fn expiry(&self) -> Expiry {
+        Expiry {
+            kind: CertificateKind::Listener,
+            at_s: self.current().facts.expires_s,
+        }
     }
 
     /// Returns whether the broker's certificate is valid for `host`, a name or an address.
@@ -135,6 +128,22 @@ impl Tls {
                 "no rule of ssl.principal.mapping.rules matches {subject:?}"
             )),
         }
+    }
+}
+
+impl TlsFiles for Tls {
+    fn reload(&self) -> Result<bool, String> {
+        let files = Files::read(&self.config)?;
+        if files == self.current().files {
+            return Ok(false);
+        }
+        let loaded = Arc::new(Loaded::build(&self.config, files)?);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+        Ok(true)
+    }
+
+    fn expiries(&self) -> Vec<Expiry> {
+        vec![self.expiry()]
     }
 }
 

@@ -1,12 +1,15 @@
 //! The settings of the schema registry, and the client that they describe.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anabranch_registry::{Registry, Settings, URL_PROPERTY, hide_logins};
 
 use super::item::{Item, Kind};
 use super::security_items::{path, path_text, words};
 use crate::Config;
+use crate::security::certificates::Watched;
+use crate::security::client_tls::ClientTls;
 
 pub(super) const URL: Item = Item {
     name: URL_PROPERTY,
@@ -33,7 +36,8 @@ pub(super) const PROPERTIES: Item = Item {
     kind: Kind::Path,
     summary: "client properties with the schema registry's login and TLS",
     details: "In the names of Confluent's serializers, such as basic.auth.user.info. The file may also have the URL, and \
-              the properties of a Kafka client. It is read when the broker starts.",
+              the properties of a Kafka client. Its TLS settings and files are reloaded as those of \
+              listeners are; the rest is read when the broker starts.",
     set: |settings, item, texts| path(item, texts).map(|path| settings.server.schema_registry_config = path),
     get: |settings| path_text(settings.server.schema_registry_config.as_ref()),
     ..URL
@@ -43,8 +47,11 @@ pub(super) const PROPERTIES: Item = Item {
 pub(crate) fn open(config: &Config) -> Result<Option<Registry>, String> {
     let mut settings = Settings::default();
     match &config.schema_registry_config {
-        Some(path) => read(path, &mut settings)
-            .map_err(|why| format!("{} ({}): {why}", path.display(), PROPERTIES.name))?,
+        Some(path) => {
+            for name in read(path, &mut settings)? {
+                tracing::warn!("{name:?} in {} has no effect", PROPERTIES.name);
+            }
+        }
         None if config.schema_registry_url.is_none() => return Ok(None),
         None => {}
     }
@@ -54,12 +61,28 @@ pub(crate) fn open(config: &Config) -> Result<Option<Registry>, String> {
     settings.open().map(Some)
 }
 
-fn read(path: &Path, settings: &mut Settings) -> Result<(), String> {
-    for (name, value) in super::client_properties(path)? {
+/// Returns the TLS files of a registry that [`open`] has returned; `None` without HTTPS.
+pub(crate) fn tls_files(registry: &Registry, config: &Config) -> Option<Arc<Watched>> {
+    let path = config.schema_registry_config.clone();
+    let files = ClientTls::new(registry.tls()?.clone(), move || {
+        let mut settings = Settings::default();
+        if let Some(path) = &path {
+            read(path, &mut settings)?;
+        }
+        settings.tls_settings()
+    });
+    Some(Watched::new("schema-registry".to_owned(), Arc::new(files)))
+}
+
+/// Reads a file of properties, and returns the names of those that have no effect.
+fn read(path: &Path, settings: &mut Settings) -> Result<Vec<String>, String> {
+    let in_file = |why: String| format!("{} ({}): {why}", path.display(), PROPERTIES.name);
+    let mut unknown = Vec::new();
+    for (name, value) in super::client_properties(path).map_err(in_file)? {
         let is_known = settings.set(&name, value.trim(), path.parent().unwrap_or(Path::new("")));
-        if !is_known.map_err(|why| format!("{name}: {why}"))? && Settings::is_property(&name) {
-            tracing::warn!("{name:?} in {} has no effect", PROPERTIES.name);
+        if !is_known.map_err(|why| in_file(format!("{name}: {why}")))? && Settings::is_property(&name) {
+            unknown.push(name);
         }
     }
-    Ok(())
+    Ok(unknown)
 }

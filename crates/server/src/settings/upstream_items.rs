@@ -62,7 +62,8 @@ pub(super) const PROPERTIES: Item = Item {
     kind: Kind::Path,
     default: "none",
     summary: "client properties with which the node connects to Kafka: TLS, and the service account's login",
-    details: "In the names of the Java client or of librdkafka, as for --command-config.",
+    details: "In the names of the Java client or of librdkafka, as for --command-config. The TLS files are read again \
+              every 30 s and on SIGHUP, and the login after it has failed.",
     set: |settings, item, texts| path(item, texts).map(|path| settings.upstream.properties = path),
     get: |settings| path_text(settings.upstream.properties.as_ref()),
     ..NAME

@@ -105,7 +105,7 @@ impl Server {
             Ok((engine, store, is_restoring))
         };
         let (sockets, (engine, store, is_restoring)) =
-            Sockets::bind(config.clone(), metrics, opening).await?;
+            Sockets::bind(config.clone(), metrics, Default::default(), opening).await?;
         let shared = sockets.shared(Durable::new(store.committed()));
         let mut host = EngineHost::new(engine, shared, clock, &config.data_dir);
         host.lock().group_clock = GroupClock::starting_at(store.last());

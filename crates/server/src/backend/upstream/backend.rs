@@ -156,6 +156,7 @@ impl Backend for Shard {
         let (usage, (held_groups, waiting_groups)) = (self.logs.usage(), self.locks.counts());
         Statistics {
             read_bytes: usage.read_bytes,
+            login_failures: self.node.account.login_failures(),
             cached_memory_bytes: usage.memory_bytes,
             cached_disk_bytes: usage.disk_bytes,
             held_groups,
@@ -216,10 +217,10 @@ impl Backend for Shard {
     }
 
     fn outage(&self) -> Option<&'static str> {
-        match &self.node.login {
-            Some(login) if login.is_locked_out(Instant::now()) => Some("the node cannot log in to Kafka\n"),
-            _ => api::outage(self),
+        if self.node.account.is_locked_out(Instant::now()) {
+            return Some("the node cannot log in to Kafka\n");
         }
+        api::outage(self)
     }
 
     fn reject_http(&self, request: &Request) -> Option<Response> {

@@ -21,6 +21,7 @@ use super::commands::Commands;
 use super::{Auth, NodeOptions, UpstreamConfig};
 use crate::Config;
 use crate::security::SaslMechanism;
+use crate::security::certificates::Expiry;
 
 /// The remedy of a finding that [`Checked::Commands`] resolves.
 const SEE_COMMANDS: &str = "have an administrator of Kafka run the commands below";
@@ -55,10 +56,27 @@ pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
 
 /// Checks as [`check`] does, for a node with further options.
 pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &NodeOptions) -> Vec<Checked> {
-    let account = match upstream.client_config(server) {
+    let account = match upstream.account(server) {
         Ok(account) => account,
         Err(why) => return vec![Checked::Error(why, "see docs/upstream.md")],
     };
+    let mut found = Vec::new();
+    for files in &account.tls_files {
+        for warning in files.expiries().iter().filter_map(Expiry::warning) {
+            let text = format!("TLS for {}: {warning}", files.name());
+            found.push(Checked::Warning(text, "a new certificate needs no restart"));
+        }
+    }
+    found.extend(check_cluster(server, upstream, options, account.client).await);
+    found
+}
+
+async fn check_cluster(
+    server: &Config,
+    upstream: &UpstreamConfig,
+    options: &NodeOptions,
+    account: anabranch_client::Config,
+) -> Vec<Checked> {
     let cluster = Cluster::new(&upstream.bootstrap, account.clone(), 4);
     let all = MetadataRequest {
         topics: None,

@@ -1,16 +1,15 @@
-//! The service account, and the rules across the settings of upstream mode.
+//! The rules across the settings of upstream mode.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 
-use anabranch_client::{Address, Credentials, Effect, ServiceLogin, Settings};
+use anabranch_client::Address;
 
-use super::{Auth, UpstreamConfig, lock};
+use super::account::Account;
+use super::{Auth, UpstreamConfig};
 use crate::Config;
 use crate::settings::client_properties;
 
-const RACK: &str = "client.rack";
+pub(super) const RACK: &str = "client.rack";
 
 impl UpstreamConfig {
     /// Reads the files and applies the rules that the start of a node would, without connecting to Kafka.
@@ -21,15 +20,20 @@ impl UpstreamConfig {
         self.client_config(server).map(drop)
     }
 
-    /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
+    /// Returns the client of [`Self::account`], for a caller that reloads nothing.
     pub(super) fn client_config(&self, server: &Config) -> Result<anabranch_client::Config, String> {
-        let mut client = match &self.properties {
+        self.account(server).map(|account| account.client)
+    }
+
+    /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
+    pub(super) fn account(&self, server: &Config) -> Result<Account, String> {
+        let mut account = match &self.properties {
             Some(path) => {
-                read_properties(path).map_err(|why| format!("{} (upstream.config): {why}", path.display()))?
+                Account::read(path).map_err(|why| format!("{} (upstream.config): {why}", path.display()))?
             }
-            None => anabranch_client::Config::default(),
+            None => Account::default(),
         };
-        client.client_id.push_str(&format!("-{}", self.name));
+        account.client.client_id.push_str(&format!("-{}", self.name));
         if server
             .broker
             .get("elastic.mode")
@@ -37,8 +41,8 @@ impl UpstreamConfig {
         {
             return Err(super::api::NO_QUEUES.to_owned());
         }
-        self.check_listeners(server, &client)?;
-        Ok(client)
+        self.check_listeners(server, &account.client)?;
+        Ok(account)
     }
 
     /// Reads `client.rack` from the properties of the service account.
@@ -108,106 +112,10 @@ fn is_loopback(bind: &str) -> bool {
         .is_ok_and(|address| is_local(&address.host))
 }
 
-fn read_properties(path: &Path) -> Result<anabranch_client::Config, String> {
-    let pairs = client_properties(path)?;
-    let mut config = parse_properties(path, pairs.clone())?;
-    let file = AccountFile {
-        path: path.to_owned(),
-        pairs: Mutex::new(Ok(pairs)),
-    };
-    let login = config
-        .credentials
-        .clone()
-        .map(|first| ServiceLogin::new(first, move || file.changed_login()));
-    config.service_login = login.map(Arc::new);
-    Ok(config)
-}
-
-/// The file of the service account.
-struct AccountFile {
-    path: PathBuf,
-    /// The result of its last read.
-    pairs: Mutex<Result<Vec<(String, String)>, String>>,
-}
-
-impl AccountFile {
-    /// Returns the login if the file has changed. Otherwise the former one stays, with the token that it has cached.
-    fn changed_login(&self) -> Option<Credentials> {
-        let mut known = lock(&self.pairs);
-        let pairs = client_properties(&self.path);
-        if *known == pairs {
-            return None;
-        }
-        known.clone_from(&pairs);
-        let path = self.path.display();
-        let config = pairs.and_then(|pairs| parse_properties(&self.path, pairs));
-        match config.and_then(|config| config.credentials.ok_or("it has no login".to_owned())) {
-            Ok(credentials) => {
-                tracing::info!(
-                    "a login at Kafka has failed, and {path} has changed; the node uses the new login"
-                );
-                Some(credentials)
-            }
-            Err(why) => {
-                tracing::warn!(
-                    "{path} (upstream.config) has changed, and the node keeps the former login: {why}"
-                );
-                None
-            }
-        }
-    }
-}
-
-fn parse_properties(path: &Path, pairs: Vec<(String, String)>) -> Result<anabranch_client::Config, String> {
-    let (mut settings, mut effects) = (Settings::default(), Vec::new());
-    for (name, value) in pairs {
-        let effect = settings.set(&name, value.trim(), path.parent().unwrap_or(Path::new("")));
-        effects.push((effect.map_err(|why| format!("{name}: {why}"))?, name));
-    }
-    for (effect, name) in effects {
-        match effect {
-            Effect::Tls | Effect::Sasl if !settings.uses(effect) => {
-                return Err(format!("{name} has no effect with this security.protocol"));
-            }
-            Effect::Unknown if name != RACK => tracing::warn!("{name:?} in upstream.config has no effect"),
-            _ => {}
-        }
-    }
-    settings.config()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::security::{ListenerSecurity, SaslConfig};
-
-    #[test]
-    fn the_login_is_replaced_only_by_a_changed_and_valid_file() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let write = |password: &str| {
-            let login =
-                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=";
-            std::fs::write(&file, format!("{login}{password}")).unwrap();
-        };
-        write("first");
-        let account = AccountFile {
-            path: file.path().to_owned(),
-            pairs: Mutex::new(client_properties(file.path())),
-        };
-        for (written, expected) in [
-            ("first", None),
-            ("", None),
-            ("second", Some("second")),
-            ("second", None),
-        ] {
-            write(written);
-            let password = account.changed_login().map(|login| match login {
-                Credentials::Password { password, .. } => password.0,
-                other => panic!("{other:?}"),
-            });
-            assert_eq!(password.as_deref(), expected);
-        }
-    }
 
     #[test]
     fn a_listener_never_opens_what_kafka_protects() {

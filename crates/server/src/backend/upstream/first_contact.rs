@@ -1,5 +1,6 @@
 //! A node's first request to Kafka, and its wait for a Kafka that is down.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_upstream::cluster::{Cluster, metadata_request};
@@ -8,15 +9,21 @@ use tokio::time::Instant;
 
 use super::NodeError;
 use super::check::{self, Unusable};
+use crate::security::certificates::Certificates;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Describes the cluster. With `waits` it retries for as long as Kafka cannot be reached.
+/// Describes the cluster. With `waits` it retries for as long as Kafka cannot be reached, and reloads
+/// `certificates` before each retry: they may be renewed during the wait.
 ///
 /// # Errors
 /// [`NodeError::Upstream`] with the reason why the node cannot start.
-pub(super) async fn describe(cluster: &Cluster, waits: bool) -> Result<MetadataResponse, NodeError> {
+pub(super) async fn describe(
+    cluster: &Cluster,
+    waits: bool,
+    certificates: &Arc<Certificates>,
+) -> Result<MetadataResponse, NodeError> {
     let mut warn_at = Instant::now();
     loop {
         let unusable = match check::describe(cluster, &metadata_request(&[])).await {
@@ -37,5 +44,6 @@ pub(super) async fn describe(cluster: &Cluster, waits: bool) -> Result<MetadataR
             warn_at = Instant::now() + WARNING_INTERVAL;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
+        Arc::clone(certificates).reload_now().await;
     }
 }

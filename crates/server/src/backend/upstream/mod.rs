@@ -6,6 +6,7 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `config`, `check` | the settings, and whether they can work |
+//! | `account` | the service account: what is read again of its files, and its failed logins |
 //! | `commands` | what an administrator of Kafka must run |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `first_contact` | its wait for Kafka at the start |
@@ -21,6 +22,7 @@
 //! | `backend` | the shard as the broker sees it |
 //! | `api`, `http` | what is served, forwarded or rejected |
 
+mod account;
 mod api;
 mod backend;
 mod check;
@@ -60,8 +62,7 @@ pub(crate) struct Context {
     profile: Profile,
     /// Whether the service account has a login or a certificate.
     has_identity: bool,
-    /// The SASL login of the service account, if it has one.
-    login: Option<Arc<anabranch_client::ServiceLogin>>,
+    account: account::Account,
     shared_logins: shared_logins::SharedLogins,
     skipped_time: Arc<crate::support::clock::SkippedTime>,
     liveness: Arc<liveness::Liveness>,

@@ -101,8 +101,9 @@ impl Node {
         if !upstream.is_on() {
             return Err(NodeError::Upstream("no Kafka cluster is named".to_owned()));
         }
-        let client = upstream.client_config(&config).map_err(NodeError::Upstream)?;
-        let bind = |config| Sockets::bind(config, Arc::default(), async { Ok(()) });
+        let account = upstream.account(&config).map_err(NodeError::Upstream)?;
+        let certificates = account.certificates();
+        let bind = |config| Sockets::bind(config, Arc::default(), certificates.clone(), async { Ok(()) });
         let mut sockets = vec![bind(config.clone()).await?.0];
         let bound: Vec<SocketAddr> = sockets[0].addresses().chain(sockets[0].http_address()).collect();
         check_distances(&bound, upstream.shards).map_err(NodeError::Upstream)?;
@@ -110,20 +111,21 @@ impl Node {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
             sockets.push(bind(shifted).await?.0);
         }
-        let has_identity = super::config::has_identity(&client);
-        let login = client.service_login.clone();
+        let has_identity = super::config::has_identity(&account.client);
         let rack = options
             .rack
             .clone()
             .or(upstream.client_rack().map_err(NodeError::Upstream)?);
-        let cluster = Cluster::in_rack(&upstream.bootstrap, client, FORWARDS_MAX, rack);
+        let cluster = Cluster::in_rack(&upstream.bootstrap, account.client.clone(), FORWARDS_MAX, rack);
         let probes = Vec::from_iter(
             sockets
                 .iter()
                 .filter(|_| options.waits_for_kafka)
                 .filter_map(Sockets::serve_unready),
         );
-        let described = super::first_contact::describe(&cluster, options.waits_for_kafka).await?;
+        let described =
+            super::first_contact::describe(&cluster, options.waits_for_kafka, &sockets[0].certificates)
+                .await?;
         let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
         // Nodes that share a settings file with the default id get ids of their own.
         if config.node_id == Config::default().node_id
@@ -152,7 +154,7 @@ impl Node {
             config: upstream,
             options,
             has_identity,
-            login,
+            account,
             shared_logins: Default::default(),
             skipped_time: Arc::default(),
             liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
@@ -258,7 +260,7 @@ impl Node {
         self.context.skipped_time.add(time);
     }
 
-    /// Reads the TLS files of the listeners again now.
+    /// Reads the TLS files of the listeners and of the node's own connections again now.
     pub async fn reload_certificates(&self) {
         for certificates in &self.certificates {
             Arc::clone(certificates).reload_now().await;

@@ -9,6 +9,7 @@ mod oauth;
 mod pki;
 pub(crate) mod quotas;
 mod relayed;
+mod renewal;
 mod sasl;
 mod secured;
 mod slices;

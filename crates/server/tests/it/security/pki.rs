@@ -19,6 +19,11 @@ use tokio_rustls::client::TlsStream;
 
 use crate::common::{Client, soon};
 
+pub(super) struct Pair {
+    pub(super) certificate: String,
+    pub(super) key: String,
+}
+
 pub(super) struct Ca {
     issuer: CertifiedIssuer<'static, KeyPair>,
     directory: TempDir,
@@ -56,6 +61,23 @@ impl Ca {
         params.serial_number = Some(name.as_bytes().to_vec().into());
         let key = KeyPair::generate().unwrap();
         params.signed_by(&key, &self.issuer).unwrap().pem() + &key.serialize_pem()
+    }
+
+    /// Returns a client's certificate that expires at the start of `year`, and its key, as PEM.
+    pub(super) fn issue_until(&self, year: i32) -> Pair {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "node");
+        params.not_after = date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        Pair {
+            certificate: params.signed_by(&key, &self.issuer).unwrap().pem(),
+            key: key.serialize_pem(),
+        }
+    }
+
+    /// Returns the issuer's own certificate, as PEM.
+    pub(super) fn pem(&self) -> String {
+        self.issuer.pem()
     }
 
     /// Returns a list that revokes the certificates of `names`, as PEM.
