@@ -160,6 +160,48 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
     }
 }
 
+/// Starts a broker or a node with these settings, and returns it with the address of its listener.
+fn serve(config: &Path, settings: &str) -> (anabranch_testkit::Process, String) {
+    let data = config.with_extension("data");
+    let settings = format!("http = '127.0.0.1:0'\ndata = '{}'\n{settings}", data.display());
+    std::fs::write(config, settings).unwrap();
+    let mut command = crate::support::program();
+    command
+        .args(["serve", "--format", "json", "--config"])
+        .arg(config);
+    let mut process = anabranch_testkit::Process::spawn_logged("the broker", &mut command, None).unwrap();
+    let started = process.wait_for_line(anabranch_testkit::READY).unwrap();
+    let started: serde_json::Value = serde_json::from_str(&started).unwrap();
+    let address = started["kafka"][0]["address"].as_str().unwrap().to_owned();
+    (process, address)
+}
+
+#[test]
+fn a_node_without_a_tls_listener_reloads_its_client_certificate_on_sighup() {
+    let directory = TempDir::new().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    write_keystore(&path("kafka.pem"));
+    write_keystore(&path("node.pem"));
+    let settings = format!(
+        "listen = 'SSL://127.0.0.1:0'\nelastic.mode = 'off'\nssl.keystore.location = '{}'",
+        path("kafka.pem").display()
+    );
+    let (_kafka, address) = serve(&path("kafka.toml"), &settings);
+    let account = "security.protocol=SSL\nssl.ca.location=kafka.pem\nssl.keystore.location=node.pem\n\
+                   ssl.endpoint.identification.algorithm=none";
+    std::fs::write(path("account"), account).unwrap();
+    let settings = format!(
+        "listen = '127.0.0.1:0'\nupstream = '{address}'\n'upstream.cache.disk.bytes' = 0\n'upstream.config' = '{}'",
+        path("account").display()
+    );
+    let (node, _) = serve(&path("node.toml"), &settings);
+    let mut node = node.timeout(anabranch_testkit::SHORT_TIMEOUT);
+
+    write_keystore(&path("node.pem"));
+    node.signal(anabranch_testkit::Signal::HUP).unwrap();
+    node.wait_for_line("reloaded the TLS files").unwrap();
+}
+
 #[test]
 fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
     use std::os::unix::fs::PermissionsExt;
