@@ -11,7 +11,10 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Request;
 
+use crate::clock::KafkaClock;
+use crate::journal::{Attempts, Dating};
 use crate::kafka::{self, Kafka, Runtime};
+use crate::nodes::Outbox;
 use crate::{Failure, error_code};
 
 /// A client of the upstream cluster under one identity.
@@ -20,6 +23,16 @@ pub struct Cluster {
     pub(crate) runtime: Runtime,
     /// The rack from whose replicas records are read, if Kafka offers that.
     pub(crate) rack: Option<String>,
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// What all clients of one node have found out about Kafka.
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub(crate) clock: KafkaClock,
+    pub(crate) dating: Dating,
+    pub(crate) attempts: Attempts,
+    pub(crate) reports: Outbox,
 }
 
 impl Cluster {
@@ -41,6 +54,7 @@ impl Cluster {
             router,
             runtime,
             rack,
+            shared: Arc::default(),
         })
     }
 
@@ -50,6 +64,7 @@ impl Cluster {
             router: Router::new(&[], Config::default(), crate::apis::METADATA, 0),
             runtime: Runtime(Some(model)),
             rack: None,
+            shared: Arc::default(),
         })
     }
 
@@ -58,6 +73,7 @@ impl Cluster {
             router,
             runtime: self.runtime.clone(),
             rack: self.rack.clone(),
+            shared: Arc::clone(&self.shared),
         })
     }
 

@@ -14,8 +14,17 @@ pub enum Failure {
     #[error(transparent)]
     Unanswered(anabranch_client::Error),
     /// Kafka responded with this error.
-    #[error("Kafka responded with {0:?}: {meaning}", meaning = .0.meaning())]
+    #[error("Kafka responded with {0:?}: {meaning}{advice}", meaning = .0.meaning(), advice = advice(*.0))]
     Rejected(ErrorCode),
+}
+
+fn advice(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::InvalidTimestamp => {
+            "; compare this machine's clock with Kafka's, as `anabranch doctor` does"
+        }
+        _ => "",
+    }
 }
 
 impl Failure {

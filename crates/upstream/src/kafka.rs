@@ -82,6 +82,12 @@ impl Runtime {
             .map_or_else(SystemTime::now, |model| model.now().1)
     }
 
+    /// Returns the wall clock in milliseconds since 1970.
+    pub(crate) fn wall_ms(&self) -> i64 {
+        let elapsed = self.wall().duration_since(SystemTime::UNIX_EPOCH);
+        elapsed.unwrap_or_default().as_millis() as i64
+    }
+
     pub(crate) fn breaks(&self, rule: Mutant) -> bool {
         self.0.as_ref().is_some_and(|model| model.mutant() == Some(rule))
     }

@@ -3,6 +3,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | [`cluster`] | connections, and which broker leads or coordinates what |
+//! | `clock` | Kafka's wall clock, and how far this machine's is from it |
 //! | [`apis`] | the requests and versions that Kafka must offer |
 //! | [`logs`] | the bounds of partitions, the cache of their batches, and the fetches that fill it |
 //! | [`journal`] | a shard's state in one Kafka partition, with the fence against a former owner |
@@ -14,6 +15,8 @@
 //! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
 pub mod apis;
+#[doc(hidden)]
+pub mod clock;
 pub mod cluster;
 mod description;
 pub mod directory;

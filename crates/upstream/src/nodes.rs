@@ -1,6 +1,13 @@
 //! The nodes' own group in Kafka. It says which nodes live, and which should own which shard.
 //!
 //! It only says who *should* claim a shard. Safety rests on the journal's claims, not on this.
+//!
+//! A node that cannot write its journal leaves the group (`absence`) once another has shown that it can (`witness`).
+
+mod absence;
+#[cfg(test)]
+mod tests;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +19,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::witness::{Outbox, Witness};
+
+use self::absence::Absences;
+use self::witness::Report;
 use crate::Failure;
 use crate::cluster::Cluster;
 use crate::member::Member;
@@ -70,6 +81,9 @@ struct Announcement {
     /// The highest data format that it reads; 0 from a node of 0.3.0 or older.
     #[serde(default)]
     format: u32,
+    /// What it has just witnessed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    reports: Vec<Report>,
 }
 
 /// The assignment of every member.
@@ -83,6 +97,9 @@ struct Assignment {
     /// The format of each node. A leader of 0.3.0 or older lists none.
     #[serde(default)]
     formats: Vec<(i32, u32)>,
+    /// The members' reports that count. A leader of 0.6.0 or older lists none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    reports: Vec<Report>,
 }
 
 impl Assignment {
@@ -156,7 +173,7 @@ fn place(mut members: Vec<Announcement>) -> Placement {
 /// The placement as this node knows it.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// Empty before the first assignment.
+    /// Empty before the first assignment, and while this node stays away because it cannot write its journal.
     pub placement: Placement,
     /// When the last request was sent whose response showed that the placement is current. After this node has missed a
     /// placement it is `None` until the next heartbeat.
@@ -171,6 +188,12 @@ pub struct View {
     pub older_nodes: Vec<i32>,
 }
 
+impl View {
+    pub(crate) fn has_node(&self, id: i32) -> bool {
+        self.placement.nodes.iter().any(|node| node.id == id)
+    }
+}
+
 /// This node's membership.
 pub struct Membership {
     member: Member,
@@ -178,6 +201,8 @@ pub struct Membership {
     view: watch::Sender<View>,
     /// `None` unless this node can work with a directory.
     spreading: Option<watch::Sender<BTreeSet<i32>>>,
+    absence: watch::Sender<Option<String>>,
+    absences: Absences,
 }
 
 impl Membership {
@@ -198,12 +223,20 @@ impl Membership {
             node,
             view: watch::Sender::default(),
             spreading: None,
+            absence: watch::Sender::default(),
+            absences: Absences::default(),
         }
     }
 
     /// Returns the view, which changes with every heartbeat.
     pub fn view(&self) -> watch::Receiver<View> {
         self.view.subscribe()
+    }
+
+    /// Returns why this node stays away from the group; `None` while it does not.
+    #[doc(hidden)]
+    pub fn absence(&self) -> watch::Receiver<Option<String>> {
+        self.absence.subscribe()
     }
 
     /// Announces that this node can work with a directory. Returns the nodes that can, which change before the view does.
@@ -218,10 +251,20 @@ impl Membership {
         let mut may_be_former = true;
         loop {
             let sent_at = runtime.now();
+            let reports = self.member.cluster.shared.reports.recent(sent_at);
+            is_assigned &= reports.is_empty();
             let result = match is_assigned {
                 true => self.member.heartbeat(HEARTBEAT_TIMEOUT).await.map(|()| None),
-                false => self.join(generation).await.map(Some),
+                false => self.join(generation, reports).await.map(Some),
             };
+            // The former assignment that a restarted node gets may have a report about its former process.
+            if let Ok(Some(assignment)) = &result
+                && generation >= 0
+                && self.heed(&assignment.reports).await
+            {
+                generation = self.member.generation;
+                continue;
+            }
             match result {
                 // Kafka gives a restarted node its former assignment, which may have its former addresses and abilities.
                 Ok(Some(assignment))
@@ -312,7 +355,7 @@ impl Membership {
             && assignment.format_of(&self.node) == FORMAT
     }
 
-    async fn join(&mut self, generation: i32) -> Result<Assignment, Failure> {
+    async fn join(&mut self, generation: i32, reports: Vec<Report>) -> Result<Assignment, Failure> {
         let owned = {
             let view = self.view.borrow();
             let is_own = |shard: &u16| {
@@ -328,6 +371,7 @@ impl Membership {
             generation,
             spreads: self.spreading.is_some(),
             format: FORMAT,
+            reports,
         };
         let joined = self.member.join(json(&announcement)).await?;
         let mut assignments = Vec::new();
@@ -343,8 +387,14 @@ impl Membership {
                 .map(|one| one.node.id)
                 .collect();
             let formats = members.iter().map(|one| (one.node.id, one.format)).collect();
+            // Kafka repeats the former metadata of a static member that has not joined in time.
+            let present = members
+                .iter()
+                .filter(|one| one.generation == joined.generation_id - 1);
+            let reports = witness::uphold(present.map(|one| (one.node.id, &one.reports[..])));
             let placement = json(&Assignment {
                 formats,
+                reports,
                 placement: place(members),
                 spreading,
             });
@@ -356,6 +406,7 @@ impl Membership {
             );
         }
         let assignment = self.member.sync(assignments).await?;
+        self.member.cluster.shared.reports.remove(&announcement.reports);
         Ok(serde_json::from_slice(&assignment).unwrap_or_default())
     }
 
@@ -372,88 +423,4 @@ impl Membership {
 
 fn json(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).unwrap_or_default().into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn member(id: i32, shards: u16, owned: &[u16], generation: i32) -> Announcement {
-        let node = Node {
-            id,
-            listeners: Vec::new(),
-            http: None,
-            shards,
-        };
-        Announcement {
-            node,
-            owned: owned.to_vec(),
-            generation,
-            spreads: false,
-            format: FORMAT,
-        }
-    }
-
-    #[test]
-    fn a_newcomer_is_the_standby_of_a_single_shard() {
-        assert_eq!(
-            place(vec![member(1, 1, &[], -1), member(2, 1, &[0], 4)]).owners,
-            [2]
-        );
-    }
-
-    #[test]
-    fn a_node_that_was_away_does_not_get_its_shard_back() {
-        assert_eq!(
-            place(vec![member(1, 1, &[0], 3), member(2, 1, &[0], 4)]).owners,
-            [2]
-        );
-    }
-
-    #[test]
-    fn nodes_come_and_go_and_only_the_shards_move_that_must() {
-        for shards in 1..20 {
-            let mut owners: Vec<i32> = Vec::new();
-            for ids in [
-                &[1][..],
-                &[1, 2],
-                &[1, 2, 3],
-                &[1, 2, 3, 4, 5],
-                &[2, 3, 4, 5],
-                &[5],
-            ] {
-                let owned = |id| {
-                    Vec::from_iter((0..shards).filter(|shard| owners.get(usize::from(*shard)) == Some(id)))
-                };
-                let before: Vec<usize> = ids.iter().map(|id| owned(id).len()).collect();
-                let placed = place(ids.iter().map(|id| member(*id, shards, &owned(id), 1)).collect()).owners;
-                let loads: Vec<usize> = ids
-                    .iter()
-                    .map(|id| placed.iter().filter(|owner| *owner == id).count())
-                    .collect();
-                assert!(
-                    loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1,
-                    "{placed:?}"
-                );
-                let moved = (0..placed.len())
-                    .filter(|shard| owners.get(*shard) != Some(&placed[*shard]))
-                    .count();
-                let gained: usize = loads
-                    .iter()
-                    .zip(before)
-                    .map(|(load, before)| load.saturating_sub(before))
-                    .sum();
-                assert_eq!(moved, gained, "{owners:?} to {placed:?}");
-                owners = placed;
-            }
-        }
-    }
-
-    #[test]
-    fn a_shard_goes_only_to_a_node_that_is_configured_with_it() {
-        assert_eq!(
-            place(vec![member(1, 1, &[], 1), member(2, 3, &[], 1)]).owners,
-            [1, 2, 2]
-        );
-    }
 }

@@ -63,7 +63,7 @@ pub struct ClusterNode {
     pub http: Option<String>,
     /// The shards that are assigned to it.
     pub shards: Vec<u16>,
-    /// Why it gets no work: `drained`, `stopping`, `unfit`, `unreached` or `crashing`; absent if it does.
+    /// Why it gets no work: `drained`, `stopping`, `unfit`, `unreached`, `crashing` or `unwritable`; absent if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hindrance: Option<String>,
     /// The same in a sentence.

@@ -10,7 +10,7 @@ rows! {
     OWN_SHARD: Gauge "anabranch_upstream_own_shard" [] "The number of this node's shard; absent unless the nodes share the work";
     NODES: Gauge "anabranch_upstream_nodes" [] "Live nodes of the deployment, as this node last heard from Kafka";
     OWNER: Gauge "anabranch_upstream_owner" [] "1 if this node serves the shard. 0 if it is a standby, or an owner whose writes Kafka does not confirm; then it shows no topics and groups";
-    HINDERED: Gauge "anabranch_upstream_hindered" ["cause"] "1 while this node gets no work because it is `drained`, `stopping`, `unfit`, `unreached` or `crashing`; else absent";
+    HINDERED: Gauge "anabranch_upstream_hindered" ["cause"] "1 while this node gets no work because it is `drained`, `stopping`, `unfit`, `unreached`, `crashing` or `unwritable`; else absent";
     TIED: Gauge "anabranch_upstream_tied_percent" ["consumergroup"] "The part of the deployment's traffic that this group and others tie to this node, while that is over one and a half times the node's part; else absent";
     READ: Counter "anabranch_upstream_read_bytes_total" [] "Bytes of records read from Kafka since this node became the owner. Their rate over that of `anabranch_fetched_bytes_total` is the read amplification";
     LOGINS_FAILED: Counter "anabranch_upstream_login_failures_total" [] "Logins and TLS handshakes at Kafka that failed after the node's start. The SASL logins of relayed clients do not count";
@@ -27,16 +27,14 @@ pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -
     // Alerts and dashboards take the metrics of a process from the port of shard 0.
     let is_spread = cluster.shards.iter().any(|one| one.topics.is_some());
     let of_port = if is_spread { 0 } else { cluster.shard };
-    let own = cluster
-        .nodes
-        .iter()
-        .filter(|one| is_spread && one.id == cluster.node_id);
+    let own = cluster.nodes.iter().filter(|one| one.id == cluster.node_id);
     let hindrances = Vec::from_iter(own.clone().filter_map(|one| one.hindrance.clone()));
     let knot = cluster.knot.iter().filter(|knot| knot.node == cluster.node_id);
     vec![
         INFO.with([(vec![cluster.name, of_port.to_string()], level(1))]),
         OWN_SHARD.with(
-            own.flat_map(|one| &one.shards)
+            own.filter(|_| is_spread)
+                .flat_map(|one| &one.shards)
                 .map(|shard| (Vec::new(), level((*shard).into()))),
         ),
         NODES.alone(level(cluster.nodes.len())),

@@ -112,7 +112,7 @@ impl Directory {
             topic,
             index: TABLE_PARTITION.into(),
         };
-        let void = partition.append(&[]).await?;
+        let void = partition.probe().await?;
         partition.read(void, 0).await.map(drop)
     }
 
@@ -345,19 +345,27 @@ impl Directory {
         }
     }
 
-    /// Reads a shard's journal up to its end.
-    pub(crate) async fn journal(&self, shard: u16) -> Result<Follower, Error> {
-        let partition = Partition {
+    fn journal_partition(&self, shard: u16) -> Partition {
+        Partition {
             index: (FIRST_JOURNAL + shard).into(),
             ..self.partition.clone()
-        };
+        }
+    }
+
+    /// Returns the partitions that the owner of a shard writes when groups come to it.
+    pub(crate) fn written_by(&self, shard: u16) -> [Partition; 2] {
+        [self.partition.clone(), self.journal_partition(shard)]
+    }
+
+    /// Reads a shard's journal up to its end.
+    pub(crate) async fn journal(&self, shard: u16) -> Result<Follower, Error> {
         // A shard has no state before it has had an owner. Its journal is that of a node which has left.
         let is_void = self
             .table()
             .shards
             .get(&shard)
             .is_some_and(|entry| entry.term < 0);
-        Follower::read_to_end(partition, is_void).await
+        Follower::read_to_end(self.journal_partition(shard), is_void).await
     }
 
     /// Returns the ids of the nodes in the nodes' group.

@@ -9,6 +9,8 @@
 //!
 //! Responses that write nothing are bounded by a lease instead: see [`LEASE`].
 
+mod attempts;
+mod dating;
 mod medium;
 mod provision;
 mod record;
@@ -22,6 +24,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use attempts::Attempts;
+pub(crate) use dating::Dating;
 pub use medium::Medium;
 pub use provision::{Inspection, NewTopic, Remedy, StateTopic, TopicSpec};
 pub use record::{Kind, put_entry};
@@ -113,6 +117,15 @@ impl Follower {
             index,
         })
         .await
+    }
+
+    pub(crate) fn partition(&self) -> &Partition {
+        &self.partition
+    }
+
+    /// Returns when the last record of an owner arrived, or else when the journal was opened.
+    pub(crate) fn seen_at(&self) -> tokio::time::Instant {
+        self.seen_at
     }
 
     /// Gives an owner that is alive a moment to hand over, which saves the wait for its lease.

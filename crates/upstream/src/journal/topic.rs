@@ -1,21 +1,21 @@
 //! Reads and writes one partition of a state topic.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use anabranch_wire::ErrorCode;
-use anabranch_wire::batch::{BatchBuilder, BatchError, BatchIter, DecompressLimits, records};
+use anabranch_wire::batch::{BatchBuilder, BatchError, BatchHeader, BatchIter, DecompressLimits, records};
 use anabranch_wire::msg::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic};
 use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
 use anabranch_wire::msg::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
 use anabranch_wire::prim::{Records, Request};
-
+use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::dating::NO_TIMESTAMP;
 use super::{Error, Medium, StateTopic};
 use crate::apis;
-use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::cluster::{Cluster, Shared, TIMEOUT, Target};
 use crate::{Failure, topics};
 
 /// Bytes that one read asks for, and the most that a batch may have decompressed.
@@ -50,6 +50,86 @@ impl Partition {
         // A throttled response has no partitions.
         let checked = Failure::check(code.unwrap_or(ErrorCode::RequestTimedOut.code()));
         checked.inspect_err(|_| self.cluster.forget_leaders(&self.topic.name))
+    }
+
+    /// Sends one record, and returns its offset.
+    async fn produce(&self, value: &[u8], timestamp_ms: i64) -> Result<i64, Failure> {
+        let mut batch = BatchBuilder::new();
+        batch.append(timestamp_ms, None, Some(value), &[]);
+        let batch = batch
+            .finish()
+            .map_err(|_| Failure::Rejected(ErrorCode::MessageTooLarge))?;
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
+            topic_data: vec![TopicProduceData {
+                name: self.topic.name.clone(),
+                topic_id: self.topic.id,
+                partition_data: vec![PartitionProduceData {
+                    index: self.index,
+                    records: Some(Records::new(vec![batch])),
+                }],
+            }],
+        };
+        let sent_ms = self.cluster.runtime.wall_ms();
+        let response = self.call(apis::PRODUCE, &request).await?;
+        let result = response
+            .responses
+            .first()
+            .and_then(|topic| topic.partition_responses.first());
+        self.check(result.map(|result| result.error_code))?;
+        let shared = &self.cluster.shared;
+        shared
+            .dating
+            .note_stored((self.topic.id, self.index), timestamp_ms);
+        if let Some(result) = result.filter(|result| result.log_append_time_ms > 0) {
+            shared
+                .clock
+                .note(&self.cluster.runtime, sent_ms, result.log_append_time_ms);
+        }
+        Ok(result.map_or(-1, |result| result.base_offset))
+    }
+
+    /// Returns the batches from `offset` on, and waits up to `wait_ms` if there are none.
+    async fn fetch(&self, offset: i64, wait_ms: i32) -> Result<Bytes, Failure> {
+        let request = FetchRequest {
+            max_wait_ms: wait_ms,
+            min_bytes: 1,
+            topics: vec![FetchTopic {
+                topic_id: self.topic.id,
+                partitions: vec![FetchPartition {
+                    partition: self.index,
+                    fetch_offset: offset,
+                    partition_max_bytes: READ_BYTES as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let mut response = self.call(apis::FETCH, &request).await?;
+        Failure::check(response.error_code)?;
+        let data = response
+            .responses
+            .pop()
+            .and_then(|mut topic| topic.partitions.pop());
+        self.check(data.as_ref().map(|data| data.error_code))?;
+        Ok(data
+            .and_then(|data| data.records)
+            .unwrap_or_default()
+            .into_bytes())
+    }
+
+    /// Appends a record that all readers ignore, and returns its offset.
+    pub(crate) async fn probe(&self) -> Result<i64, Failure> {
+        self.append(&[]).await
+    }
+
+    /// Returns the timestamp of the record at `offset`, if Kafka has set it.
+    pub(crate) async fn append_time_at(&self, offset: i64) -> Option<i64> {
+        let header = BatchHeader::peek(&self.fetch(offset, 0).await.ok()?).ok()?;
+        header.is_log_append_time().then_some(header.max_timestamp)
     }
 
     /// Deletes the records below `offset`.
@@ -93,61 +173,27 @@ impl Medium for Partition {
     }
 
     async fn append(&self, value: &[u8]) -> Result<i64, Failure> {
-        let now = self.cluster.runtime.wall().duration_since(UNIX_EPOCH);
-        let mut batch = BatchBuilder::new();
-        batch.append(now.unwrap_or_default().as_millis() as i64, None, Some(value), &[]);
-        let batch = batch
-            .finish()
-            .map_err(|_| Failure::Rejected(ErrorCode::MessageTooLarge))?;
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks: -1,
-            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
-            topic_data: vec![TopicProduceData {
-                name: self.topic.name.clone(),
-                topic_id: self.topic.id,
-                partition_data: vec![PartitionProduceData {
-                    index: self.index,
-                    records: Some(Records::new(vec![batch])),
-                }],
-            }],
-        };
-        let response = self.call(apis::PRODUCE, &request).await?;
-        let result = response
-            .responses
-            .first()
-            .and_then(|topic| topic.partition_responses.first());
-        self.check(result.map(|result| result.error_code))?;
-        Ok(result.map_or(-1, |result| result.base_offset))
+        let Shared { attempts, dating, .. } = &*self.cluster.shared;
+        let name = &self.topic.name;
+        attempts.begin(name, self.index);
+        let wall_ms = self.cluster.runtime.wall_ms();
+        let [first_ms, second_ms] = dating.choose((self.topic.id, self.index), self.now(), wall_ms);
+        let mut stored = self.produce(value, first_ms).await;
+        if stored == Err(Failure::Rejected(ErrorCode::InvalidTimestamp)) {
+            if first_ms != NO_TIMESTAMP && dating.note_rejected(self.now()) {
+                tracing::warn!(
+                    "Kafka rejects the time of this machine's clock, so records in {name} get no timestamp; correct the clock, \
+                     which `anabranch doctor` compares with Kafka's"
+                );
+            }
+            stored = self.produce(value, second_ms).await;
+        }
+        attempts.end(name, self.index, self.now(), stored.clone().err());
+        stored
     }
 
     async fn read(&self, offset: i64, wait_ms: i32) -> Result<Vec<(i64, Vec<u8>)>, Error> {
-        let request = FetchRequest {
-            max_wait_ms: wait_ms,
-            min_bytes: 1,
-            topics: vec![FetchTopic {
-                topic_id: self.topic.id,
-                partitions: vec![FetchPartition {
-                    partition: self.index,
-                    fetch_offset: offset,
-                    partition_max_bytes: READ_BYTES as i32,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let mut response = self.call(apis::FETCH, &request).await?;
-        Failure::check(response.error_code)?;
-        let data = response
-            .responses
-            .pop()
-            .and_then(|mut topic| topic.partitions.pop());
-        self.check(data.as_ref().map(|data| data.error_code))?;
-        let bytes = data
-            .and_then(|data| data.records)
-            .unwrap_or_default()
-            .into_bytes();
+        let bytes = self.fetch(offset, wait_ms).await?;
         let corrupt = |error: BatchError| {
             self.corrupt(&format!("a batch after offset {offset} cannot be read: {error}"))
         };
@@ -164,6 +210,8 @@ impl Medium for Partition {
                     header.base_offset
                 )));
             }
+            let dating = &self.cluster.shared.dating;
+            dating.note_stored((self.topic.id, self.index), header.max_timestamp);
             let set = records(batch, &DecompressLimits::of_size(READ_BYTES)).map_err(corrupt)?;
             for record in &set {
                 let record = record.map_err(corrupt)?;

@@ -21,7 +21,7 @@ pub(super) struct Setting {
     is_safe: fn(&str) -> bool,
 }
 
-pub(super) fn settings(replicas: usize) -> [Setting; 7] {
+pub(super) fn settings(replicas: usize) -> [Setting; 8] {
     fn is_at_least(value: &str, least: i64) -> bool {
         value
             .parse()
@@ -50,6 +50,7 @@ pub(super) fn settings(replicas: usize) -> [Setting; 7] {
             is_at_least(value, 1_000_000)
         }),
         setting("segment.bytes", &["67108864"], |_| true),
+        setting("message.timestamp.type", &["LogAppendTime"], |_| true),
     ]
 }
 

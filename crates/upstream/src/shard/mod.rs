@@ -15,6 +15,7 @@
 //! | [`topics`], `adoption`, `topic_settings`, `topic_usage` | Kafka's topics in the state; adding many at once; their settings; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
 //! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
+//! | `letters` | writing dead letters, and their timestamps |
 
 mod adoption;
 pub mod bounds;
@@ -22,6 +23,7 @@ pub mod data_format;
 pub mod empty_groups;
 pub mod group_lock;
 mod lease;
+mod letters;
 mod mirror;
 mod mirrored_offsets;
 pub mod offsets;

@@ -30,7 +30,7 @@ use crate::directory::Profile;
 use crate::journal::{Contents, Error, Follower, Kind, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
 use crate::logs::{Logs, Sizes};
-use crate::nodes::{self, SESSION, View};
+use crate::nodes::{self, SESSION, View, Witness};
 
 /// The pause after a failed attempt to take over.
 pub(super) const RETRY: Duration = Duration::from_millis(250);
@@ -111,6 +111,7 @@ struct Supervisor<'a, D> {
     former_owner: Option<nodes::Node>,
     /// The state of an owner whose writes failed, until the journal proves to exist still.
     last_state: Option<Contents>,
+    witness: Witness,
 }
 
 /// Runs a shard until `stop` is true.
@@ -154,6 +155,7 @@ pub(super) async fn supervise(
         has_followed: false,
         former_owner: None,
         last_state: None,
+        witness: Witness::default(),
     };
     loop {
         let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
@@ -222,12 +224,16 @@ impl<D: Driver> Supervisor<'_, D> {
                 .map_err(Error::Unusable)?;
         }
         let Settings { index, node_id, .. } = self.settings;
-        if let Some(owner) = self.view.borrow().placement.owner(index)
-            && owner.id != node_id
-            && !is_seated
-        {
-            self.former_owner = Some(owner.clone());
-        }
+        let view = self.view.clone();
+        let owner = view.borrow().placement.owner(index).cloned();
+        let owner = owner.filter(|owner| owner.id != node_id && !is_seated);
+        let writer = owner.as_ref().map(|owner| owner.id);
+        self.former_owner = owner.or(self.former_owner.take());
+        let read = async {
+            follower.read(500).await?;
+            self.witness.check(&follower, writer, &[], &view).await;
+            Ok::<_, Error>(())
+        };
         let assigned = self.view.wait_for(|view| {
             view.confirmed_at > self.lost_at
                 && (is_seated || view.placement.owner(index).is_some_and(|one| one.id == node_id))
@@ -235,7 +241,7 @@ impl<D: Driver> Supervisor<'_, D> {
         let read = tokio::select! {
             biased;
             true = async { assigned.await.is_ok() } => return Ok(Role::Claiming(follower)),
-            read = follower.read(500) => read,
+            read = read => read,
         };
         if let Err(error) = read {
             return self.retry(follower, error).await;
@@ -396,6 +402,7 @@ impl<D: Driver> Supervisor<'_, D> {
         tracing::info!(shard = index, "this node is the owner");
         let is_moved =
             |view: &View| !is_seated && view.placement.owner(index).is_some_and(|one| one.id != node_id);
+        let is_over = |view: &View| is_moved(view) || !view.has_node(node_id);
         let why = tokio::select! {
             biased;
             ended = &mut owner.writer => match ended {
@@ -407,7 +414,12 @@ impl<D: Driver> Supervisor<'_, D> {
             },
             _ = &mut owner.fetcher => "the task that reads from Kafka has failed".to_owned(),
             why = owner.shard.host.failed() => why,
-            true = async { self.view.wait_for(is_moved).await.is_ok() } => return Role::Draining(owner),
+            Ok(is_member) = async { self.view.wait_for(is_over).await.map(|view| view.has_node(node_id)) } => {
+                if is_member {
+                    return Role::Draining(owner);
+                }
+                "it has left the nodes' group".to_owned()
+            }
             _ = stopped => return Role::Draining(owner),
         };
         tracing::warn!(shard = index, "this node is no longer the owner: {why}");

@@ -1,4 +1,4 @@
-//! What share groups need from Kafka: topics, bounds, times, and the writing of dead letters.
+//! What share groups need from Kafka: topics, bounds and times.
 //!
 //! Their state is the shard's alone, so Kafka needs no share groups. Each position has the leader epoch of its log, by which a
 //! new owner finds records that Kafka has lost while no owner watched.
@@ -16,13 +16,9 @@ use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
 use anabranch_engine::journal::Appender;
 use anabranch_engine::share::ShareFetch;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::ProduceRequest;
-use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
-use bytes::Bytes;
 
+pub use super::letters::write_letters;
 use super::{Host, Locked, RESERVED_PREFIX, Shard, bounds, share_locks, share_mirror, topics};
-use crate::Failure;
-use crate::cluster::{TIMEOUT, Target};
 
 /// How long a fetch waits for its group's lock in Kafka.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -194,54 +190,4 @@ pub async fn offset_at(shard: &Shard<impl Host>, task: &TimeTask) -> Result<Opti
     let (_, found) = listed.pop_first().ok_or("Kafka's response lacks the partition")?;
     let (offset, _) = found.map_err(|failure| failure.to_string())?;
     Ok((offset >= 0).then_some(offset))
-}
-
-/// Produces dead letters as the service account, with `acks=all`.
-pub async fn write_letters(
-    shard: &Shard<impl Host>,
-    topic: &str,
-    source_index: i32,
-    batch: Bytes,
-) -> Result<(), Refused> {
-    let cluster = &shard.settings.cluster;
-    let failed = |failure: Failure| {
-        cluster.forget_leaders(topic);
-        Refused::new(
-            failure.code_or(ErrorCode::RequestTimedOut),
-            format!("the node's account cannot write to topic {topic}: {failure}"),
-        )
-    };
-    topics::adopt(shard, &topics::missing(shard, [topic]))
-        .await
-        .map_err(failed)?;
-    let index = shard.read(|node| node.dead_letter_partition(topic, source_index))?;
-    let leader = cluster
-        .leaders(&[(topic, index)])
-        .await
-        .swap_remove(0)
-        .map_err(failed)?;
-    let partition_data = vec![PartitionProduceData {
-        index,
-        records: Some(batch.into()),
-    }];
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: TIMEOUT.as_millis() as i32,
-        topic_data: vec![TopicProduceData {
-            name: topic.to_owned(),
-            partition_data,
-            ..Default::default()
-        }],
-    };
-    let response = cluster
-        .call(Target::Broker(leader), 3..=9, &request, 2 * TIMEOUT)
-        .await
-        .map_err(failed)?;
-    let result = response
-        .responses
-        .first()
-        .and_then(|topic| topic.partition_responses.first());
-    Failure::check(result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code))
-        .map_err(failed)
 }

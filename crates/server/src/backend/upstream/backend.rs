@@ -112,7 +112,10 @@ impl Backend for Shard {
         source_index: i32,
         batch: Bytes,
     ) -> Later<'a, (), Refused> {
-        Box::pin(shares::write_letters(self, topic, source_index, batch))
+        Box::pin(async move {
+            anabranch_upstream::clock::refresh(&self.node.cluster).await;
+            shares::write_letters(self, topic, source_index, batch).await
+        })
     }
 
     fn prepare_share_fetch<'a>(

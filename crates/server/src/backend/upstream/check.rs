@@ -13,7 +13,7 @@ use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 use anabranch_upstream::journal::{Error, Follower, Inspection, Retention, StateTopic, TopicSpec};
 use anabranch_upstream::shard::{self, Settings};
 use anabranch_upstream::slice_commits::{self, SliceCommit};
-use anabranch_upstream::{Failure, apis, directory, error_code};
+use anabranch_upstream::{Failure, apis, clock, directory, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{HeartbeatRequest, MetadataRequest, MetadataResponse};
 
@@ -108,6 +108,8 @@ async fn check_cluster(
             .topic(&directory::topic_spec(&upstream.name), warning)
             .await;
     }
+    let state_topics = Vec::from_iter(state.iter().chain(&shards).cloned());
+    inspector.found.push(clocks(&cluster, &state_topics).await);
     if let Some(state) = state {
         let finding = match read_state(&cluster, upstream, state, shards.is_some()).await {
             Ok(Some(format)) => Some(Checked::Good(data_format::describe(format, data_format::NEWEST))),
@@ -217,6 +219,22 @@ async fn brokers(cluster: &Cluster, described: &MetadataResponse) -> Vec<Checked
             .map(|text| Checked::Warning(text, "ask the provider of Kafka for this request")),
     );
     found
+}
+
+/// Compares this machine's wall clock with Kafka's.
+async fn clocks(cluster: &Arc<Cluster>, state_topics: &[StateTopic]) -> Checked {
+    match clock::compare(cluster, state_topics).await {
+        Some(skew) if skew.is_slight() => Checked::Good(skew.to_string()),
+        Some(skew) => Checked::Warning(
+            skew.to_string(),
+            "synchronise both clocks, as with NTP; until then the ages and times that a node shows are wrong",
+        ),
+        None => Checked::Good(
+            "the clocks were not compared: Kafka shows its time only with Describe on a KRaft cluster, or in the \
+             records of a running node in a topic with LogAppendTime"
+                .to_owned(),
+        ),
+    }
 }
 
 /// Reports the slice offsets that are stored in Kafka.

@@ -70,10 +70,14 @@ pub(crate) struct Context {
     unsent_bytes: Arc<Semaphore>,
     /// This node's broker id.
     id: i32,
+    /// What it tells the other nodes.
+    announced: anabranch_upstream::nodes::Node,
     upstream_cluster_id: String,
     /// The service account, for what clients ask.
     cluster: Arc<Cluster>,
     view: watch::Receiver<View>,
+    /// Why this node stays away from the nodes' group; `None` while it does not.
+    absence: watch::Receiver<Option<String>>,
     /// The nodes that can share the work; `None` if this one cannot.
     spreading: Option<watch::Receiver<std::collections::BTreeSet<i32>>>,
     layout: watch::Sender<Layout>,

@@ -160,9 +160,11 @@ impl Node {
             liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
             unsent_bytes: Arc::new(Semaphore::new(config.limits.request_budget_bytes)),
             id: node.id,
+            announced: node,
             upstream_cluster_id: described.cluster_id.unwrap_or_default(),
             cluster,
             view: membership.view(),
+            absence: membership.absence(),
             stop: watch::Sender::new(false),
             fatal: watch::Sender::new(None),
         });

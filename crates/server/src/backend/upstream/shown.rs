@@ -85,6 +85,13 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
             }
         }));
     }
+    if let Some(reason) = shard.node.absence.borrow().clone() {
+        shown.nodes = vec![ClusterNode {
+            hindrance: Some("unwritable".to_owned()),
+            reason: Some(reason),
+            ..node_of(placement, &shard.node.announced)
+        }];
+    }
     shown
 }
 

@@ -170,3 +170,32 @@ async fn a_share_group_of_kafka_is_not_continued() {
             .contains("a share group of Kafka's own")
     );
 }
+
+#[tokio::test]
+async fn a_dead_letter_has_the_time_of_kafkas_clock() {
+    use upstream::clocks::{HOUR_MS, timestamps, wall_ms};
+    // Kafka shows its time with each write to the topic that a node creates, and else in its quorum.
+    for has_state_topic in [false, true] {
+        let link = upstream::link::Link::start().await;
+        link.set(|faults| faults.clock_ahead_ms = Some(-2 * HOUR_MS));
+        if has_state_topic {
+            let mut admin = link.kafka.client().await;
+            admin.create_topic("_anabranch.default.state", 1, &[]).await;
+        }
+        let node = link.node().await;
+        let mut admin = prepare(
+            node.endpoint(),
+            "a",
+            &[("errors.deadletterqueue.topic.name", "dlq.t")],
+        )
+        .await;
+        let enabled = [("errors.deadletterqueue.group.enable", "true")];
+        admin.create_topic("dlq.t", 1, &enabled).await;
+        let mut member = Consumer::join(node.endpoint(), "1").await;
+        member.take(1).await;
+        member.acknowledge(&[(0, 0, &[REJECT])]).await;
+        until(async || position(&mut admin).await == Some((1, 0))).await;
+        let age_ms = wall_ms() - timestamps(&link.kafka, "dlq.t").await[0];
+        assert_eq!((age_ms + HOUR_MS / 2) / HOUR_MS, 2, "{age_ms}");
+    }
+}

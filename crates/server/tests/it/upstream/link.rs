@@ -36,7 +36,7 @@ struct Follower {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Faults {
+pub(crate) struct Faults {
     follower: Option<Follower>,
     /// The topic whose reads exceed a quota.
     pub(super) throttled: Option<Uuid>,
@@ -55,26 +55,29 @@ pub(super) struct Faults {
     pub(super) fetch_lag: Option<Duration>,
     /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
     pub(super) tiered: Option<Uuid>,
+    /// How far the time that Kafka reports is ahead of this machine's, in milliseconds.
+    pub(crate) clock_ahead_ms: Option<i64>,
     /// The newest version of an API.
     pub(super) newest: Option<(ApiKey, i16)>,
     /// Returns whether a topic policy allows a new topic.
     pub(super) policy: Option<fn(&create_topics::CreatableTopic) -> bool>,
 }
 
-pub(super) struct Link {
+pub(crate) struct Link {
     /// Tests reach it directly, and nodes through the relay.
-    pub(super) kafka: TestServer,
+    pub(crate) kafka: TestServer,
     pub(super) address: SocketAddr,
     faults: Arc<Mutex<Faults>>,
 }
 
 impl Link {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let kafka = TestServer::with(|config| {
             config.broker.insert("elastic.mode".to_owned(), "off".to_owned());
             let (host, port) = (address.ip().to_string(), address.port());
+            config.listeners.push(config.listeners[0].clone());
             config.listeners[0].advertise = Some(Advertised { host, port });
         })
         .await;
@@ -87,10 +90,15 @@ impl Link {
         }
     }
 
-    pub(super) async fn node(&self) -> Node {
+    pub(crate) async fn node(&self) -> Node {
         Node::start(node_config(), in_front_of(self.address))
             .await
             .unwrap()
+    }
+
+    /// Returns an address of Kafka whose clients meet no fault.
+    pub(super) fn bypass(&self) -> SocketAddr {
+        self.kafka.running.addresses()[1]
     }
 
     pub(super) async fn add_follower(&self, change: fn(&mut fetch::PartitionData)) {
@@ -110,7 +118,7 @@ impl Link {
         self.faults.lock().unwrap().follower.unwrap().sent_bytes
     }
 
-    pub(super) fn set(&self, change: impl FnOnce(&mut Faults)) {
+    pub(crate) fn set(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.faults.lock().unwrap());
     }
 }
@@ -223,6 +231,23 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                 response.topics[0].partitions[0].error_code = error.code();
             })
             .await
+        }
+        (ApiKey::Produce, _) => {
+            let ahead_ms = faults.clock_ahead_ms?;
+            let shift = |response: &mut ProduceResponse| {
+                let time_ms = &mut response.responses[0].partition_responses[0].log_append_time_ms;
+                if *time_ms > 0 {
+                    *time_ms += ahead_ms;
+                }
+            };
+            exchange(kafka, incoming, |_: &mut ProduceRequest| {}, shift).await
+        }
+        (ApiKey::DescribeQuorum, _) => {
+            let ahead_ms = faults.clock_ahead_ms?;
+            let shift = |response: &mut DescribeQuorumResponse| {
+                response.topics[0].partitions[0].current_voters[0].last_caught_up_timestamp += ahead_ms;
+            };
+            exchange(kafka, incoming, |_: &mut DescribeQuorumRequest| {}, shift).await
         }
         (ApiKey::ApiVersions, _) => {
             let (key, newest) = faults.newest?;

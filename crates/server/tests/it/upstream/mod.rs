@@ -2,13 +2,14 @@
 
 mod admin;
 mod brakes;
+pub(crate) mod clocks;
 mod crash_loops;
 mod data_format;
 mod empty_groups;
 mod fitness;
 mod groups;
 mod journal;
-mod link;
+pub(crate) mod link;
 mod mirror;
 mod owners;
 mod passage;

@@ -3,6 +3,7 @@
 use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower, RebalanceInProgress};
 
 use super::groups::committed;
+use super::link::Link;
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -140,4 +141,21 @@ async fn a_split_of_a_deleted_topic_neither_holds_up_a_takeover_nor_removes_memb
         [0, RebalanceInProgress.code()].contains(&error_code),
         "{error_code}"
     );
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_write_its_journal_leaves_its_shard_to_one_that_can() {
+    let link = Link::start().await;
+    let first = link.node().await;
+    let second = Node::start(node_config(), in_front_of(link.bypass()))
+        .await
+        .unwrap();
+    assert_eq!(first.owned_shards(), [0]);
+    link.set(|faults| faults.rejects_writes = true);
+    until(async || second.owned_shards() == [0]).await;
+    assert!(first.owned_shards().is_empty());
+    let readiness = http_get(first.http_address().unwrap(), "/readyz").await;
+    assert_eq!(parts(&readiness), (503, "the node cannot write its journal\n"));
+    let hindered = metric(&first, "anabranch_upstream_hindered{cause=\"unwritable\"}").await;
+    assert_eq!(hindered, 1.0);
 }

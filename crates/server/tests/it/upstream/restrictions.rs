@@ -203,7 +203,8 @@ async fn doctor_gives_all_commands_at_once() {
         [
             format!(
                 "kafka-topics.sh --create --topic {STATE} --partitions 1 --replication-factor 1 --config cleanup.policy=delete \
-                 --config max.message.bytes=1048588 --config min.insync.replicas=1 --config retention.bytes=-1 \
+                 --config max.message.bytes=1048588 --config message.timestamp.type=LogAppendTime \
+                 --config min.insync.replicas=1 --config retention.bytes=-1 \
                  --config retention.ms=-1 --config segment.bytes=67108864 --config unclean.leader.election.enable=false"
             ),
             format!("kafka-topics.sh --alter --topic {SHARDS} --partitions 4"),

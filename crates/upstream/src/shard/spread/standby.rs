@@ -1,5 +1,5 @@
 //! A node follows the journal of the shard before its own. If that shard's node is gone, it fences the journal and
-//! spreads its topics and groups over the others.
+//! spreads its topics and groups over the others. It is also the witness if that node cannot write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) async fn run(
         for shard in wards {
             tasks
                 .entry(shard)
-                .or_insert_with(|| directory.runtime.spawn(guard(Arc::clone(&directory), shard)));
+                .or_insert_with(|| directory.runtime.spawn(guard(Arc::clone(&directory), own, shard)));
         }
         directory
             .runtime
@@ -48,10 +48,10 @@ pub(super) async fn run(
     }
 }
 
-async fn guard(directory: Arc<Directory>, shard: u16) {
+async fn guard(directory: Arc<Directory>, own: u16, shard: u16) {
     let mut warned_at = directory.runtime.now();
     loop {
-        if let Err(error) = take_over(&directory, shard).await
+        if let Err(error) = take_over(&directory, own, shard).await
             && directory.runtime.now() >= warned_at + PATIENCE
         {
             tracing::warn!(shard, "cannot stand by for the shard, trying again: {error}");
@@ -91,16 +91,20 @@ fn node_of(directory: &Directory, shard: u16) -> Option<nodes::Node> {
     view.placement.nodes.iter().find(|node| node.id == id).cloned()
 }
 
-async fn take_over(directory: &Directory, shard: u16) -> Result<(), Error> {
+async fn take_over(directory: &Directory, own: u16, shard: u16) -> Result<(), Error> {
     let mut journal = directory.journal(shard).await?;
     // The view has a node's addresses only while it lives.
     let mut former = None;
+    let mut witness = nodes::Witness::default();
+    let needed = directory.written_by(own);
     let following = async {
         loop {
             former = node_of(directory, shard).or(former.take());
             if let Err(error) = journal.read(POLL_MS).await {
                 return error;
             }
+            let writer = node_of(directory, shard).map(|node| node.id);
+            witness.check(&journal, writer, &needed, &directory.view).await;
         }
     };
     let entry = tokio::select! {

@@ -251,10 +251,10 @@ impl Standby {
     fn of(shard: &Shard) -> Self {
         let view = shard.node.view.borrow();
         let owner = view.placement.owner(shard.settings.index);
-        if view
+        let is_unconfirmed = view
             .confirmed_at
-            .is_some_and(|at| at.elapsed() >= 2 * anabranch_upstream::nodes::SESSION)
-        {
+            .is_some_and(|at| at.elapsed() >= 2 * anabranch_upstream::nodes::SESSION);
+        if is_unconfirmed || shard.node.absence.borrow().is_some() {
             Self::CutOff
         } else if owner.is_some_and(|owner| owner.id != shard.node.id) && shard.node.directory().is_none() {
             Self::KnowsOwner
@@ -275,6 +275,7 @@ pub(super) fn outage(shard: &Shard) -> Option<&'static str> {
         routes.is_none_or(|routes| cause.is_some() || routes.nodes().any(|node| node == shard.node.id));
     match (Standby::of(shard), cause) {
         _ if *shard.node.stop.borrow() => Some("shutting down\n"),
+        _ if shard.node.absence.borrow().is_some() => Some("the node cannot write its journal\n"),
         (Standby::CutOff, _) => Some("the node cannot reach Kafka\n"),
         (Standby::TakingOver, _) if !shard.is_owner || !is_announced => Some("the node has no shard yet\n"),
         (_, Some(Cause::Unfit)) => Some("the node's listeners cannot serve the clients of the other nodes\n"),
