@@ -107,10 +107,10 @@ impl Run {
     /// The run of a seed in upstream mode, perhaps with nodes that break a rule.
     pub fn upstream(seed: u64, layout: Layout, keep: Keep, mutant: Option<Mutant>) -> Self {
         Self::on(Backend::Upstream(layout), seed, keep, |broker| {
-            broker
-                .upstream
-                .iter_mut()
-                .for_each(|upstream| upstream.mutant = mutant);
+            if let Some(upstream) = &mut broker.upstream {
+                upstream.mutant = mutant;
+                upstream.draw_rejection(seed, 25_000..60_000);
+            }
         })
     }
 

@@ -192,6 +192,7 @@ sights! {
     // From here on only in upstream mode.
     NodeFrozen: "a node was frozen",
     NodeCutOff: "a node was cut off from Kafka",
+    NodeAbsent: "a node that could not write its journal left the nodes' group",
     HandedOver: "a node handed the shard over",
     OwnerDeposed: "a node found a claim before its own record",
     FormerOwnerResponded: "a former owner responded after its successor's claim",

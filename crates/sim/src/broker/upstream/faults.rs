@@ -178,6 +178,10 @@ impl Cluster {
     /// Sends a node's request. It may be slow, get lost or lose its response. A write to the state topic may also
     /// arrive after the node has given it up.
     pub(super) fn send(&self, ctx: &mut Ctx<'_>, node: usize, request: Request, ticket: Ticket) {
+        self.watch_absence(ctx, node, &request);
+        if let Some(response) = self.rejected(ctx, node, &request) {
+            return ticket.respond(&response, ctx);
+        }
         let (machine, world) = (&self.machines[node], &mut *ctx.world);
         if request.group() == Some(GROUP) && self.moving.is_unreachable() {
             return Step::Respond(ticket.reply, Err(TIMED_OUT)).after_us(world, TIMEOUT_MS * 1_000);

@@ -18,6 +18,7 @@ mod kafka;
 mod moving;
 mod node;
 mod owners;
+mod rejections;
 mod routing;
 mod share_nodes;
 pub(crate) mod spread;
@@ -43,6 +44,7 @@ use moving::Moving;
 pub(crate) use node::Handle;
 pub(super) use node::{Owner, Preparation, Response as FetchResponse};
 use node::{Report, Term};
+use rejections::Rejection;
 use routing::Target;
 pub(crate) use share_nodes::ShareNodes;
 
@@ -87,6 +89,8 @@ pub struct Upstream {
     pub protocol: Protocol,
     /// How many of a hundred requests to Kafka fail.
     pub failing_percent: u64,
+    /// When Kafka rejects the writes of nodes.
+    pub rejections: Vec<Rejection>,
     /// A rule that is broken on purpose.
     pub mutant: Option<Mutant>,
 }
@@ -113,6 +117,7 @@ impl Upstream {
             visitors: 0..0,
             protocol: Protocol::draw(rng),
             failing_percent: rng.below(4),
+            rejections: Vec::new(),
             mutant: None,
         }
     }

@@ -118,9 +118,11 @@ impl Cluster {
             && self.has_healed(now_ms)
     }
 
-    /// Returns whether no node is frozen, stopping or down. Those faults do not end with the others.
+    /// Returns whether no node is frozen, stopping, down or unable to write. Those faults do not end with the others.
     pub fn has_healed(&self, now_ms: u64) -> bool {
+        let mut rejections = self.upstream.rejections.iter();
         self.machines.iter().all(|machine| machine.is_well(now_ms))
+            && rejections.all(|rejection| now_ms >= rejection.healed_ms())
     }
 
     /// Returns whether [`Self::with_node`] shows all that has happened, and no former owner runs.

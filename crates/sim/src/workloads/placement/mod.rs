@@ -1,4 +1,5 @@
-//! `--placement`: up to five nodes share many topics and groups, while they start, stop, die, freeze and lose Kafka.
+//! `--placement`: up to five nodes share many topics and groups, while they start, stop, die, freeze, lose Kafka and
+//! cannot write.
 //!
 //! A group's state is a counter that two clients raise, so every lost or forked copy shows.
 
@@ -73,10 +74,13 @@ struct Run {
     nodes: Deployment,
     clients: Clients,
     groups: [Group; 5],
+    /// [`SETTLED_MS`], or later in a run in which Kafka rejects writes.
+    settled_ms: u64,
 }
 
 impl Run {
     fn new(seed: u64, mutant: Option<Mutant>) -> Result<Self> {
+        let mut settled_ms = SETTLED_MS;
         let mut nodes = Deployment::new(seed, Layout::Spread, |upstream| {
             upstream.start_ms = vec![None; NODES];
             upstream.start_ms[0] = Some(0);
@@ -85,6 +89,11 @@ impl Run {
             upstream.snapshot_after_bytes = 3_000;
             upstream.failing_percent = 2;
             upstream.mutant = mutant;
+            upstream.draw_rejection(seed, 30_000..80_000);
+            for rejection in &upstream.rejections {
+                let healed_ms = rejection.healed_ms().next_multiple_of(STEP_MS);
+                settled_ms = settled_ms.max(healed_ms + SETTLED_MS - FAULTS_END_MS);
+            }
         })?;
         (0..TOPICS).for_each(|index| nodes.create_topic(&topic(index)));
         nodes.start();
@@ -93,6 +102,7 @@ impl Run {
             clients: Clients::start(&nodes.client_link(), rng, &groups),
             nodes,
             groups,
+            settled_ms,
         })
     }
 
@@ -195,7 +205,7 @@ impl Run {
 
     /// Runs until no node has a hindrance. It checks after the faults, and again after each hindrance that outlasts them.
     fn settle(&mut self) -> Result<()> {
-        let (mut hindered, mut check_ms) = (Vec::new(), SETTLED_MS);
+        let (mut hindered, mut check_ms) = (Vec::new(), self.settled_ms);
         for now_ms in (STEP_MS..=END_MS_MAX).step_by(STEP_MS as usize) {
             self.step().with_context(|| format!("at {now_ms} ms"))?;
             if now_ms < FAULTS_END_MS {
@@ -205,9 +215,9 @@ impl Run {
                 [1, 3].into_iter().for_each(|node| self.nodes.start_node(node));
             }
             if std::mem::replace(&mut hindered, self.hindered()) != hindered {
-                check_ms = SETTLED_MS.max(now_ms + BALANCE_MS);
+                check_ms = self.settled_ms.max(now_ms + BALANCE_MS);
             }
-            if now_ms == SETTLED_MS || now_ms == check_ms {
+            if now_ms == self.settled_ms || now_ms == check_ms {
                 self.check_served(now_ms)?;
             }
             if now_ms == check_ms {

@@ -45,6 +45,11 @@ impl Groups {
         self.all.get(group).is_none_or(|group| group.members.is_empty())
     }
 
+    #[cfg(test)]
+    pub(crate) fn generation(&self, group: &str) -> i32 {
+        self.all[group].generation
+    }
+
     /// Lets the moving group's direct consumer join, stay or leave. Returns whether it owns the partition.
     pub(crate) fn direct(&mut self, ctx: &mut Ctx<'_>, is_wanted: bool) -> bool {
         match ctx.oracle.moves.protocol {
