@@ -357,7 +357,7 @@ limits! {
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
             "The slot of a slow record waits for a member without a slice as long as its last member stood at it: at least `slow.search.ms`, at most this.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
-            "How long a retired slice id rests before it names another slice: applications store offsets and come back to them.";
+            "How long a retired slice id rests before it names another slice: applications store offsets and come back to them. Ids below 128 can return sooner when they are short.";
         MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",
             "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
         MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",

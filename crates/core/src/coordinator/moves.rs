@@ -106,7 +106,9 @@ impl Coordinator {
             elastic.forget_group(id);
             elastic.forget_dead_letters(id);
         }
-        self.inner.parts_mut().1.steering.forget_topics(topics);
+        let elastic = self.inner.parts_mut().1;
+        elastic.steering.forget_topics(topics);
+        elastic.ownership.forget_topics(topics);
         self.model_mut().replace(topics, groups, part);
     }
 }

@@ -277,11 +277,12 @@ impl Coordinator {
             let elastic = self.inner.parts_mut().1;
             elastic.delivery.slow_start.forget_group(group);
             elastic.control.forget_lanes(group);
+            elastic.ownership.forget_shortages(group);
             return BTreeSet::new();
         }
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             let silent = PauseGuard::of(elastic, group).map_or_else(Vec::new, PauseGuard::silent_receivers);
-            elastic.ownership.release_ids(group, &elastic.clients);
+            elastic.ownership.review_ids(group, &elastic.clients);
             elastic.ownership.set_silent_receivers(group.id, &silent);
             elastic.ownership.repair(group)
         });

@@ -9,7 +9,7 @@ use super::Coordinator;
 use crate::cursor::{ChainView, Cursor, ReadPlan, Record, Refusal, Reserved, SliceId, SliceIds, SliceOffset};
 use crate::elastic::delivery;
 use crate::elastic::ownership::Positions;
-use crate::group::elastic::{Asker, Ineligible, Numbering, SliceFetch, SliceRecall};
+use crate::group::elastic::{Asker, Ineligible, Numbering, SliceFetch, SliceIdShortage, SliceRecall};
 use crate::group::model::TopicPartition;
 use crate::group::{Caller, Connection, Effects, QueueReader, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -78,6 +78,22 @@ impl Coordinator {
     /// Returns the largest id that names or named a slice of a partition, in any group.
     pub fn largest_slice(&self, key: TopicPartition) -> Option<SliceId> {
         self.model().slice_ids(key).and_then(SliceIds::largest)
+    }
+
+    /// Iterates over the topics in which a group can use fewer than half of the small slice ids, each with its worst
+    /// partition.
+    #[doc(hidden)]
+    pub fn slice_id_shortages(
+        &self,
+        group: &str,
+    ) -> impl Iterator<Item = (TopicId, &SliceIdShortage)> + use<'_> {
+        self.elastic().ownership.shortages(self.model().view(group))
+    }
+
+    /// Iterates over the groups that may have [`Self::slice_id_shortages`].
+    #[doc(hidden)]
+    pub fn groups_short_of_slice_ids(&self) -> impl Iterator<Item = &str> {
+        self.elastic().ownership.groups_short_of_ids()
     }
 
     /// Returns the group whose state a Fetch of this slice would change, if there is one.

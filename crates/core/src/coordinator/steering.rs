@@ -39,6 +39,9 @@ impl Coordinator {
             let Some(at) = SliceOffset::from_wire(request.offset) else {
                 return;
             };
+            elastic
+                .ownership
+                .note_fetch(request.key, at, log.1, step.now.mono_ms);
             let fetch = FetchContext {
                 model,
                 ownership: &elastic.ownership,
@@ -56,6 +59,7 @@ impl Coordinator {
                     return self.ration(step, caller, verdict, at);
                 }
                 Screened::WholeLog(at) => {
+                    elastic.ownership.note_log_read(request.key, at, log.1);
                     verdict.screening = Screening::WholeLog(at);
                     return;
                 }

@@ -143,8 +143,24 @@ impl SliceIds {
     }
 
     fn is_in_use(&self, id: SliceId, now_ms: i64) -> bool {
+        self.taken.contains_key(&id) || self.is_resting(id, now_ms)
+    }
+
+    /// Returns whether an id is retired, and its quarantine is not over.
+    pub(crate) fn is_resting(&self, id: SliceId, now_ms: i64) -> bool {
         let rests = |since_ms: &i64| !has_rested(*since_ms, now_ms);
-        self.taken.contains_key(&id) || self.resting.get(&id).is_some_and(rests)
+        self.resting.get(&id).is_some_and(rests)
+    }
+
+    /// Iterates over the ids up to [`SliceId::LAST_EXACT_IN_DOUBLE`] that are taken or retired.
+    pub(crate) fn small(&self) -> impl Iterator<Item = (SliceId, IdUse<'_>)> {
+        let small = ..=SliceId::LAST_EXACT_IN_DOUBLE;
+        let taken = self
+            .taken
+            .range(small)
+            .map(|(id, group)| (*id, IdUse::Taken { group }));
+        let retired = self.resting.range(small);
+        taken.chain(retired.map(|(id, since_ms)| (*id, IdUse::Retired { since_ms: *since_ms })))
     }
 
     /// How many ids not above `up_to` are free.

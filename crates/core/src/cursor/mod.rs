@@ -57,13 +57,14 @@
 //!
 //! # Where what is
 //!
-//! `offset` ids and numbers · `ids` the pool · `pieces` slots with offsets · `divided` the durable state and what
+//! `offset` ids and numbers · `ids` the pool · `id_choice` · `pieces` slots with offsets · `divided` the durable state and what
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
 //! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
 //! `successor` where a chain's next slice begins · `seek` positions set by applications ·
 //! `last_offset` commits without the + 1 · `transactions` commits with their output ·
-//! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
+//! `early_ids` ids that return beside a frozen member · `in_hand` what a member has not committed ·
+//! `view` for the planner · `fault` planted faults.
 
 mod change;
 mod codec;
@@ -71,7 +72,9 @@ mod commit;
 mod deleted;
 mod delivered;
 mod divided;
+mod early_ids;
 mod fault;
+mod id_choice;
 mod ids;
 mod in_hand;
 mod last_offset;
@@ -96,6 +99,7 @@ pub use change::{CursorChange, Edit, Note};
 pub(crate) use codec::{get_pieces, get_plain, put_pieces, put_plain};
 pub use commit::{Committed, Why};
 pub use divided::{Chain, ChainState, Divided, Slice, Transit};
+pub(crate) use early_ids::EarlyIds;
 pub use fault::Fault;
 pub(crate) use fault::Planted;
 pub use ids::{IdUse, SliceIds, SliceIdsChange};

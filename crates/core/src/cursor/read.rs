@@ -195,6 +195,7 @@ impl Step<'_> {
                 ceiling,
             });
         }
+        self.reached(plan.slice, end);
         Ok(Reserved { end })
     }
 

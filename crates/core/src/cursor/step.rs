@@ -2,8 +2,10 @@
 
 use super::change::{CursorChange, Edit};
 use super::divided::{Chain, ChainState, Divided, Slice};
+use super::early_ids::EarlyIds;
 use super::fault::Fault;
-use super::ids::{IdUse, SliceIds, SliceIdsChange};
+use super::id_choice::NewSlice;
+use super::ids::{SliceIds, SliceIdsChange};
 use super::live::{HandedOut, Live, LiveChain, Mark};
 use super::offset::SliceId;
 use super::pieces::Pieces;
@@ -105,9 +107,13 @@ pub struct Step<'a> {
     pub(super) prefers_above: Option<SliceId>,
     /// New ids are the lowest that fit, and do not go round.
     pub(super) takes_lowest: bool,
+    /// The offsets that clients may have under small ids, if those are tracked.
+    pub(super) early_ids: Option<EarlyIds>,
+    /// Whether the front of a chain may take an id that `early_ids` offers.
+    pub(super) takes_early: bool,
     /// Receives the cursor as it was before the first edit that can change an owner.
     pub(crate) former: Option<&'a mut Option<Cursor>>,
-    changes: Changes,
+    pub(super) changes: Changes,
 }
 
 impl<'a> Step<'a> {
@@ -120,6 +126,8 @@ impl<'a> Step<'a> {
             world,
             prefers_above: None,
             takes_lowest: false,
+            early_ids: None,
+            takes_early: false,
             former: None,
             changes: Changes::default(),
         }
@@ -151,37 +159,6 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// A fresh id, durable before what it names. The last one is for a slice of all slots.
-    pub(super) fn take_id(&mut self, above: Option<SliceId>, is_whole: bool) -> Result<SliceId, Refusal> {
-        let World { ids_up_to, now, .. } = self.world;
-        // The limit is for another member's client if this one has had a larger id already.
-        let ids_up_to = if above > Some(ids_up_to) {
-            SliceId::LAST
-        } else {
-            ids_up_to
-        };
-        let find = |above| match is_whole {
-            true => self.ids.free(above, ids_up_to, now.wall_ms),
-            false => self.ids.spare(above, ids_up_to, now.wall_ms),
-        };
-        let mut free = find(above.max(self.prefers_above)).or_else(|| find(above));
-        if self.takes_lowest && free.is_some() {
-            free = self.ids.lowest_free(above, ids_up_to, now.wall_ms);
-        }
-        if self.live.is_broken(Fault::SmallerId) && above.is_some() {
-            let is_taken = |id: &SliceId| matches!(self.ids.get(*id), Some(IdUse::Taken { .. }));
-            free = (1..).map_while(SliceId::new).find(|id| !is_taken(id));
-        }
-        let id = free.ok_or(Refusal::NoId)?;
-        let change = SliceIdsChange::Taken {
-            id,
-            group: self.world.group.to_owned(),
-        };
-        self.ids.apply(&change);
-        self.changes.ids.push(change);
-        Ok(id)
-    }
-
     /// The one way in which the cursor changes: the durable half by the change, the volatile half after it.
     pub(super) fn make(&mut self, edit: Edit) {
         let version = match &*self.cursor {
@@ -194,6 +171,9 @@ impl<'a> Step<'a> {
         let change = CursorChange { version, edit };
         let mut gone = change.apply(self.cursor);
         self.follow(&change.edit);
+        if let Edit::Advance { front, pos, .. } = change.edit {
+            self.reached(front, pos);
+        }
         self.changes.cursor.push(change);
         if !gone.is_empty() {
             gone.sort_unstable();
@@ -278,15 +258,18 @@ impl<'a> Step<'a> {
         }
         let pieces = self.grantable(slots)?;
         let reused = former.map(|chain| chain.tail().id);
+        let new = NewSlice {
+            start: pieces.lowest().unwrap_or(self.world.log_end),
+            is_whole: slots.is_all(),
+            is_front: true,
+        };
         let id = match reused {
             Some(id) if self.live.is_broken(Fault::SameIdAtRegrant) => id,
-            _ => self
-                .take_id(floor, slots.is_all())
-                .or_else(|_| self.take_id(None, slots.is_all()))?,
+            _ => self.take_id(floor, new).or_else(|_| self.take_id(None, new))?,
         };
         let slice = Slice {
             id,
-            start: pieces.lowest().unwrap_or(self.world.log_end),
+            start: new.start,
             pieces,
             to: None,
             ceiling: None,
@@ -409,11 +392,16 @@ impl<'a> Step<'a> {
         pieces: Pieces,
         transit: Pieces,
     ) -> Result<SliceId, Refusal> {
-        let above = self.held(name)?.tail().id;
-        let id = self.take_id(Some(above), false)?;
+        let chain = self.held(name)?;
+        let new = NewSlice {
+            start: pieces.lowest().unwrap_or(to),
+            is_whole: false,
+            is_front: chain.slices.len() == 1 && chain.pos == to && !self.live.is_blind(name),
+        };
+        let id = self.take_id(Some(chain.tail().id), new)?;
         let slice = Slice {
             id,
-            start: pieces.lowest().unwrap_or(to),
+            start: new.start,
             pieces,
             to: None,
             ceiling: None,

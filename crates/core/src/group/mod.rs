@@ -100,6 +100,8 @@ pub mod elastic {
     #[doc(hidden)]
     pub use crate::elastic::held_back::FetchLimit;
     pub use crate::elastic::inference::GapLimit;
+    #[doc(hidden)]
+    pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;
 }

@@ -38,6 +38,7 @@ mod scrape;
 mod security;
 mod shard;
 mod share_groups;
+mod slice_ids;
 mod stall_clock;
 mod storage;
 mod text;
@@ -69,7 +70,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 18] = [
+const ROWS: [&[Row]; 19] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -85,6 +86,7 @@ const ROWS: [&[Row]; 18] = [
     share_groups::ROWS,
     dead_letters::ROWS,
     losses::ROWS,
+    slice_ids::ROWS,
     retention::ROWS,
     transactions::ROWS,
     shard::ROWS,
@@ -177,6 +179,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(share_groups::families(broker));
     families.extend(dead_letters::families(broker));
     families.extend(losses::families(broker));
+    families.extend(slice_ids::families(broker));
     families.extend(retention::families(broker, scrape, outlook));
     families.extend_from_slice(&scrape.transactions);
     own_names::apply(broker, &mut families);

@@ -32,6 +32,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Share groups",
     "Dead letters of consumer groups",
     "Lost records",
+    "Slice ids",
     "Retention",
     "Transactions",
     "Upstream mode",

@@ -1,4 +1,5 @@
-//! Ids of slices that were retired: one may name another slice only when it has rested long enough.
+//! Ids of slices that were retired: one may name another slice only when it has rested long enough, or if it is small and
+//! the new slice begins after the former one.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,11 @@ impl Rested {
             let since_ms = self.since_ms.entry((tp, *id)).or_insert(at_ms);
             *since_ms = if at_ms < *since_ms { i64::MIN } else { at_ms };
         }
+    }
+
+    /// Takes an id for a slice that begins after the former one. Returns whether it may: it is small, and retired.
+    pub fn takes_early(&mut self, tp: Tp, id: SliceId) -> bool {
+        id <= SliceId::LAST_EXACT_IN_DOUBLE && self.since_ms.remove(&(tp, id)).is_some()
     }
 
     /// An id comes again. Says whether it may.

@@ -128,9 +128,10 @@ impl Slices {
             step,
         };
         self.newest.insert((key.1, name), id);
+        let has_passed = self.has_passed(key.1, id, pieces);
         match self.meanings.insert((key.1, id), meaning) {
             None => Ok(()),
-            Some(_) if self.rested.takes(key.1, id) => {
+            Some(_) if (has_passed && self.rested.takes_early(key.1, id)) || self.rested.takes(key.1, id) => {
                 self.positions.remove(&(key.1, id));
                 self.highest_commits.remove(&(key.1, id));
                 Ok(())
@@ -140,6 +141,16 @@ impl Slices {
                 format!("{key:?}: slice {} of {member} was {before:?}", id.get()),
             ),
         }
+    }
+
+    /// Returns whether a new slice begins after the former slice of its id, and after each commit in that one.
+    fn has_passed(&self, tp: Tp, id: SliceId, pieces: &Pieces) -> bool {
+        let began = self
+            .meanings
+            .get(&(tp, id))
+            .and_then(|former| former.pieces.lowest());
+        let reached = began.max(self.highest_commits.get(&(tp, id)).copied());
+        pieces.lowest().is_none_or(|start| Some(start) > reached)
     }
 
     /// What an id means to a member. It must mean something, and be its own.

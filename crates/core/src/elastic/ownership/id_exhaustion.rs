@@ -1,6 +1,6 @@
 //! A split partition without a free slice id.
 //!
-//! Every grant creates a slice, and an id can be reused only a week after its slice has ended. The planner splits
+//! Every grant creates a slice, and most ids can be reused only a week after their slice has ended. The planner splits
 //! nothing when few ids are left, but members still leave and join, and their slots must not wait that long. So
 //! the partition is *consolidated*: all sharers revoke it, and one of them gets it whole (`assign_whole` in
 //! `moves`). That takes one id of any size, and the last one is reserved for it
@@ -24,12 +24,14 @@ impl Ownership {
             return false;
         };
         let largest = super::largest_usable_id(view);
+        let now_ms = group.now().wall_ms;
         sharers.keys().any(|member_id| {
             // Ids grow along a chain.
             let above = view.held_chain(tp, member_id).map(|(_, chain)| chain.tail().id);
             view.is_owner(tp, member_id)
                 && !self.grantable(view, tp, member_id).is_empty()
-                && pool.spare(above, largest, group.now().wall_ms).is_none()
+                && pool.spare(above, largest, now_ms).is_none()
+                && self.count_early_ids(view, group.topics(), tp, above, now_ms) == 0
         })
     }
 

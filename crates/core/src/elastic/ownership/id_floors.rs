@@ -13,7 +13,7 @@ use crate::elastic::clients::check_stateless;
 use crate::elastic::inference::lasting_exclusion;
 use crate::elastic::slot_schemes::{has_outdated_slots, siblings_without_key};
 use crate::group::Topics;
-use crate::group::model::{GroupView, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 
 /// Ids that are left above the floors are counted only when there may be fewer than so many.
 const COUNTED_BELOW: u32 = 4_096;
@@ -94,9 +94,13 @@ impl Ownership {
             || check_stateless(group, topics).is_err()
     }
 
-    /// Counts the free slice ids of a partition that any member could get without its offsets falling.
-    pub(in crate::elastic) fn ids_left(&self, group: GroupView<'_>, tp: TopicPartition, now_ms: i64) -> u32 {
-        self.ids_up_to(group, (tp, super::largest_usable_id(group)), now_ms)
+    /// Counts the free slice ids of a partition that any member could get without its offsets falling, and the
+    /// resting ones that the group may take.
+    pub(super) fn ids_left(&self, group: &GroupEdit<'_, '_>, tp: TopicPartition) -> u32 {
+        let view = group.view();
+        let now_ms = group.now().wall_ms;
+        let early = self.count_early_ids(view, group.topics(), tp, None, now_ms);
+        self.ids_up_to(view, (tp, super::largest_usable_id(view)), now_ms) + early
     }
 
     pub(super) fn ids_up_to(

@@ -10,7 +10,8 @@
 //! - `placements`: whole partitions that the planner has placed by load;
 //! - `siblings`: which topics of a group are co-partitioned;
 //! - `last_records`: the records that members may still be processing although they have committed them;
-//! - `small_ids`: who has had the few slice ids that JavaScript can represent;
+//! - `small_ids`: who has had the few slice ids that JavaScript can represent; `expired_ids`: those whose holder may be
+//!   frozen; `id_shortage`: where they run out;
 //! - `losses`: how many records were deleted before a split group had committed them;
 //! - `handovers`: decisions whose slots have not all arrived.
 //!
@@ -25,9 +26,11 @@
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
 mod apply_decision;
+mod expired_ids;
 mod handovers;
 mod id_exhaustion;
 mod id_floors;
+mod id_shortage;
 mod last_records;
 mod leavers;
 mod losses;
@@ -47,6 +50,7 @@ mod unsplit;
 
 use std::collections::BTreeMap;
 
+pub use id_shortage::SliceIdShortage;
 pub(super) use pending_grants::PendingGrants;
 pub(super) use placements::{places_by_load, whole_owner};
 
@@ -56,7 +60,7 @@ pub(super) use sharers::finish_yields;
 use super::partition_map::PartitionMap;
 use super::slot_schemes::declared_scheme;
 use super::{Change, CommitEvidence};
-use crate::cursor::{self, Divided, Evidence, Fault, Live, Planted, SliceId};
+use crate::cursor::{self, Divided, EarlyIds, Evidence, Fault, Live, Planted, SliceId};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::slots::SlotSet;
 use handovers::Handovers;
@@ -76,6 +80,8 @@ pub(crate) struct Ownership {
     siblings: Siblings,
     last_records: PartitionMap<last_records::LastRecords>,
     small_ids: small_ids::SmallIds,
+    early_ids: BTreeMap<TopicPartition, EarlyIds>,
+    shortages: BTreeMap<String, id_shortage::GroupShortages>,
     losses: losses::Losses,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
@@ -222,10 +228,21 @@ impl Ownership {
         };
         let was_split = self.splits.get(group.id, tp).is_some();
         let reuses_ids = world.ids_up_to != SliceId::LAST && self.reuses_ids(group.id, tp);
-        let live = &mut self.split_mut(group.id, tp).live;
+        if world.ids_up_to != SliceId::LAST {
+            self.track_early_ids(group, tp);
+        }
+        let early_ids = self.early_ids.get_mut(&tp);
+        let takes_early = early_ids.as_ref().is_some_and(|ids| ids.has_offers())
+            && small_ids::takes_early_ids(group.view(), group.topics(), tp);
+        let live = &mut self.splits.get_or_default(group.id, tp).live;
+        live.planted = self.planted;
         let epoch = group.topics().leader_epoch();
         let (result, has_changed) = group.edit_cursor(tp, live, world, |step| {
-            operations(step.after_restore(epoch).with_lowest_ids(reuses_ids))
+            let step = step.after_restore(epoch).with_lowest_ids(reuses_ids);
+            match early_ids {
+                Some(early_ids) => step.with_early_ids(early_ids, takes_early, operations),
+                None => operations(step),
+            }
         })?;
         if !group.view().is_split(tp) {
             self.splits.remove(group.id, tp);
@@ -277,6 +294,7 @@ impl Ownership {
         self.siblings.forget_group(group);
         self.last_records.remove_group(group);
         self.small_ids.forget_group(group);
+        self.forget_shortages(group);
         self.losses.remove(group);
     }
 

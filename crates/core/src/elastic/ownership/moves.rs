@@ -73,6 +73,8 @@ impl Ownership {
         new: &str,
     ) {
         if let Some(held) = group.view().member(new).map(|state| state.current.clone()) {
+            // The old process may still run.
+            self.small_ids.member_removed(group.id, old, true);
             self.grants.replace_member(group.id, old, new);
             self.forget_reader(group.view(), old, Some(new));
             self.renew_chains(group, old, new, &held);
@@ -160,7 +162,7 @@ impl Ownership {
     ) -> bool {
         let view = group.view();
         let epoch = view.member(member_id).map(|state| state.current.epoch);
-        let Some(epoch) = epoch.filter(|_| self.ids_left(view, tp, group.now().wall_ms) > 0) else {
+        let Some(epoch) = epoch.filter(|_| self.ids_left(group, tp) > 0) else {
             return false;
         };
         if view.sharers(tp).is_none() {

@@ -96,7 +96,7 @@ impl Ownership {
         });
         let holders: Vec<String> = holders.map(|(_, chain)| chain.member().to_owned()).collect();
         // Without a free id the new assignment would end the split, and repeat records.
-        let has_ids = self.ids_left(view, tp, group.now().wall_ms) as usize > holders.len();
+        let has_ids = self.ids_left(group, tp) as usize > holders.len();
         self.edit_cursor(group, tp, |edit| edit.pass_skipped(offset));
         self.grant_pending(group, tp);
         group.effects().moved.insert(tp);

@@ -3,7 +3,7 @@
 //! A week of rest would use them up in a few bursts. Once [`RELEASED_FROM`] are in use, an id rests only until no client
 //! can go by it: its member has left the group or has committed in a later slice, and no open connection has fetched it
 //! last. Requests that were under way have had [`LOOKALIKE_WAIT_MS_MAX`] to arrive.
-//! The ids of a member whose session has expired rest for the whole week, since it may wake up.
+//! A member whose session has expired may wake up, so its ids return only by the stricter rule of `expired_ids`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::{GroupChange, Topics};
 use crate::limits::{LOOKALIKE_WAIT_MS_MAX, SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
 
-const LARGEST: SliceId = SliceId::LAST_EXACT_IN_DOUBLE;
+pub(super) const LARGEST: SliceId = SliceId::LAST_EXACT_IN_DOUBLE;
 
 /// Ids that a partition has in use or at rest before any is released early.
 const RELEASED_FROM: u32 = 16;
 
-/// Who has had the small ids. After a restart that is unknown, and those ids rest for the week.
+/// Who has had the small ids. After a restart that is unknown, as if their sessions had expired.
 #[derive(Debug, Default)]
 pub(super) struct SmallIds {
     partitions: PartitionMap<Uses>,
@@ -33,7 +33,49 @@ struct Uses {
     members: BTreeMap<SliceId, String>,
     /// Ids that their members are done with.
     finished: BTreeSet<SliceId>,
+    /// Ids of members that went without leaving the group.
+    expired: BTreeSet<SliceId>,
     has_released: bool,
+}
+
+/// What a group knows of a resting id.
+pub(super) enum RestingId {
+    /// Its member went without leaving the group.
+    Expired,
+    /// Its member is done with it, or will be at its next commit.
+    Returning,
+    Unknown,
+}
+
+/// Why a group takes no id that a frozen member may still have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EarlyIdObstacle {
+    /// The member may join again, get a lower id than it has seen, and drop records below its highest offset.
+    NotDeclared,
+    /// Slots move by further slices of a chain, and a stale commit in one would cover those before it.
+    Seamless,
+    /// Only the slice id keeps a transaction with stale offsets from committing its output.
+    Transactions,
+}
+
+impl EarlyIdObstacle {
+    pub(super) fn of(
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        tp: TopicPartition,
+    ) -> impl Iterator<Item = Self> + use<> {
+        let found = [
+            Inference::of(group, topics).map(|_| Self::NotDeclared),
+            (topics.handover(group.id, tp.0) != Handover::Revoke).then_some(Self::Seamless),
+            group.has_transactional_slices().then_some(Self::Transactions),
+        ];
+        found.into_iter().flatten()
+    }
+}
+
+/// Returns whether a group needs small ids, and may take those that a frozen member may still have.
+pub(super) fn takes_early_ids(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> bool {
+    largest_usable_id(group) == LARGEST && EarlyIdObstacle::of(group, topics, tp).next().is_none()
 }
 
 /// What the free slice ids of a partition allow.
@@ -59,6 +101,7 @@ impl SmallIds {
                 let uses = self.partitions.get_or_default(group.id, tp);
                 uses.members.insert(id, chain.member().to_owned());
                 uses.finished.remove(&id);
+                uses.expired.remove(&id);
                 self.taken(group.id, tp, id);
             }
         }
@@ -77,10 +120,31 @@ impl SmallIds {
     pub(super) fn member_removed(&mut self, group: &str, member_id: &str, session_expired: bool) {
         self.partitions.retain(group, |_, uses| {
             let own = uses.members.extract_if(.., |_, of| of == member_id);
-            uses.finished
-                .extend(own.map(|(id, _)| id).filter(|_| !session_expired));
+            let ended = if session_expired {
+                &mut uses.expired
+            } else {
+                &mut uses.finished
+            };
+            ended.extend(own.map(|(id, _)| id));
             true
         });
+    }
+
+    /// Returns the ids that living members of any group have, or have had without a commit in a later slice.
+    pub(super) fn of_members(&self, tp: TopicPartition) -> BTreeSet<SliceId> {
+        let all = self.partitions.iter().filter(|(_, of, _)| *of == tp);
+        all.flat_map(|(_, _, uses)| uses.members.keys().copied())
+            .collect()
+    }
+
+    pub(super) fn resting(&self, group: &str, tp: TopicPartition, id: SliceId) -> RestingId {
+        match self.partitions.get(group, tp) {
+            Some(uses) if uses.expired.contains(&id) => RestingId::Expired,
+            Some(uses) if uses.finished.contains(&id) || uses.members.contains_key(&id) => {
+                RestingId::Returning
+            }
+            Some(_) | None => RestingId::Unknown,
+        }
     }
 
     /// Forgets other groups' former use of an id that a group has now.
@@ -93,6 +157,7 @@ impl SmallIds {
             let uses = self.partitions.get_or_default(&other, tp);
             uses.members.remove(&id);
             uses.finished.remove(&id);
+            uses.expired.remove(&id);
         }
     }
 
@@ -107,17 +172,39 @@ fn is_retired(group: GroupView<'_>, tp: TopicPartition, id: SliceId) -> bool {
 }
 
 impl Ownership {
-    /// Ends the rest of the ids that no client can go by any more.
-    pub(crate) fn release_ids(&mut self, group: &mut GroupEdit<'_, '_>, clients: &Clients) {
-        if !self.small_ids.partitions.has_group(group.id) || largest_usable_id(group.view()) != LARGEST {
-            return;
+    /// Makes the small ids available that a group can use again, and notes where it is short of them. Call it in each
+    /// planning round.
+    pub(crate) fn review_ids(&mut self, group: &mut GroupEdit<'_, '_>, clients: &Clients) {
+        if largest_usable_id(group.view()) != LARGEST {
+            return self.forget_shortages(group.id);
         }
+        self.release_ids(group, clients);
+        let view = group.view();
+        let read = view
+            .state
+            .into_iter()
+            .flat_map(|state| state.cursors.keys().copied());
+        let partitions = Vec::from_iter(read.filter(|tp| {
+            view.model.slice_ids(*tp).is_some() && group.topics().elastic_mode(view.id, tp.0) != Mode::Off
+        }));
+        for &tp in &partitions {
+            self.offer_ids(group, clients, tp);
+        }
+        self.review_shortages(group, &partitions);
+    }
+
+    /// Ends the rest of the ids that no client can go by any more.
+    fn release_ids(&mut self, group: &mut GroupEdit<'_, '_>, clients: &Clients) {
         let now_ms = group.now().wall_ms;
         self.small_ids.partitions.retain(group.id, |tp, uses| {
             let view = group.view();
             let Some(pool) = view.model.slice_ids(tp) else {
                 return false;
             };
+            // A holder before the last one may still wake up.
+            if let Some(early_ids) = self.early_ids.get(&tp) {
+                uses.finished.retain(|id| !early_ids.is_early(*id));
+            }
             let is_short = uses.has_released || pool.left(LARGEST, now_ms) + RELEASED_FROM <= LARGEST.get();
             let latest_ms = now_ms.saturating_sub_unsigned(LOOKALIKE_WAIT_MS_MAX);
             let has_rested = |id: &SliceId| matches!(pool.get(*id), Some(IdUse::Retired { since_ms }) if since_ms <= latest_ms);
@@ -145,7 +232,7 @@ impl Ownership {
     }
 
     /// Returns whether a group has released ids of a partition early.
-    pub(in crate::elastic) fn reuses_ids(&self, group: &str, tp: TopicPartition) -> bool {
+    pub(super) fn reuses_ids(&self, group: &str, tp: TopicPartition) -> bool {
         self.small_ids
             .partitions
             .get(group, tp)
@@ -169,11 +256,11 @@ impl Ownership {
         (tp, largest): (TopicPartition, SliceId),
         now_ms: i64,
     ) -> IdSupply {
-        let may_fall = self.reuses_ids(group.id, tp)
+        let may_fall = largest == LARGEST
             && topics.handover(group.id, tp.0) == Handover::Revoke
             && Inference::of(group, topics).is_none();
         let left = match group.model.slice_ids(tp).filter(|_| may_fall) {
-            Some(pool) => pool.left(largest, now_ms),
+            Some(pool) => pool.left(largest, now_ms) + self.count_early_ids(group, topics, tp, None, now_ms),
             None => self.ids_up_to(group, (tp, largest), now_ms),
         };
         let is_queue = topics.elastic_mode(group.id, tp.0) == Mode::Queues;

@@ -134,12 +134,10 @@ impl WhyNot {
                 )
             }
             Self::SlicesMax { max } => format!("it already has {max} owners (elastic.slices.max)"),
-            Self::IdsExhausted => format!(
-                "it has no free slice id above those that its members have had. A group with a client that may be \
-                 JavaScript has only 127: if the application uses librdkafka and is not JavaScript, set \
-                 client.software.name=app-librdkafka in every member. Otherwise restart the oldest members, or {}",
-                enable_hint("GROUP")
-            ),
+            Self::IdsExhausted => "too few slice ids are free for its members. A client that may be JavaScript has only \
+                 127, and those of expired sessions return late; while they are short, the group's status says where they \
+                 are and what helps"
+                .to_owned(),
             // A share of one slot is not counted, and its estimate is far off just when the key is hot.
             Self::HotKey { slot, .. } => format!(
                 "all the owner's records are in slot {} (a hot key), which one member must process in order",

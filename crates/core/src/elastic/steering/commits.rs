@@ -5,6 +5,7 @@
 //! | a lower offset in its slice | moves its position back |
 //! | an offset below its slice | moves the group there |
 //! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
+//! | one of those two that a former holder of the slice id may have had | rejects the commit, as one from before a rebalance |
 //! | a log offset | see below |
 //!
 //! A commit of a log offset asks for every record from there on. So it ends the split, unless the slices still deliver those
@@ -380,6 +381,14 @@ impl Steering {
             return Verdict::Ordinary;
         };
         let is_held = chain.state() == ChainState::Held;
+        let sent = Position {
+            slice,
+            offset: at.offset(),
+        };
+        let early_ids = ownership.early_ids(tp);
+        if is_held && early_ids.is_some_and(|ids| ids.is_stale_commit(chain, member_id, sent)) {
+            return Verdict::Handled(ErrorCode::RebalanceInProgress, Rebalance::NotNeeded);
+        }
         if chain.member() != member_id {
             if !is_held {
                 return Verdict::Ordinary;

@@ -135,6 +135,7 @@ impl Steering {
                 return self.screen_in_slice(by, fetch, history);
             }
             SliceReader::NotKnownYet => return Screened::Withhold,
+            SliceReader::Undecidable(reassignment) => return Screened::Reassign(reassignment),
             SliceReader::Other => {}
         }
         match fetch.seeking_owner(clients) {

@@ -64,6 +64,16 @@ pub(crate) struct Reassignment {
 }
 
 impl Reassignment {
+    /// Gives a member its own slots again, under another id. Returns `None` if it is asked to revoke already.
+    pub(super) fn of_holder(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> Option<Self> {
+        let sharing = group.sharers(tp)?.get(member_id)?;
+        (*sharing == Sharing::Holds).then(|| Self {
+            group: group.id.to_owned(),
+            tp,
+            member_id: Some(member_id.to_owned()),
+        })
+    }
+
     /// Revokes the partition.
     pub(crate) fn start(&self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) -> Rebalance {
         let name = name_of(group.topics(), self.tp);

@@ -3,9 +3,13 @@
 //! A slice id proves its holder, unless the request contradicts that: it has another client id, or asks for a record
 //! that the holder has passed on a connection that is still open. In doubt it is the holder's, because a member that
 //! is taken for another reader would get the keys of all members.
+//!
+//! The exception is an offset that a former holder of the id may have: taken for the holder's, it would move the group
+//! back. That request waits until the holder fetches elsewhere. If the holder does not, it gets another id.
 
 use super::Steering;
 use super::fetches::FetchContext;
+use super::lookalikes::Reassignment;
 use crate::cursor::{Chain, Position, SliceId};
 use crate::elastic::clients::{Certain, Clients};
 use crate::group::model::GroupView;
@@ -17,6 +21,8 @@ pub(super) enum SliceReader {
     Holder(Certain),
     /// Perhaps the holder, on a new connection.
     NotKnownYet,
+    /// The holder that seeks back on a new connection, or a former holder of the id. A rebalance is right for both.
+    Undecidable(Reassignment),
     /// Another client, or the request names no slice that is held.
     Other,
 }
@@ -51,12 +57,21 @@ impl Steering {
             .slices()
             .iter()
             .any(|one| one.id == slice && fetch.at.offset() < one.start);
+        let at = Position {
+            slice,
+            offset: fetch.at.offset(),
+        };
+        let may_be_former = is_below
+            && fetch
+                .ownership
+                .early_ids(tp)
+                .is_some_and(|ids| ids.may_be_former(at));
         let is_like = group
             .member(by.member_id())
             .is_some_and(|state| state.member.client_id == fetch.caller.client_id);
         if !chain.was_read() {
             // No other offset of an unread chain can have left its member.
-            return match is_below && (!is_like || fetch.ownership.has_reused_ids(tp)) {
+            return match is_below && (!is_like || may_be_former || fetch.ownership.has_reused_ids(tp)) {
                 true => SliceReader::Other,
                 false => SliceReader::Holder(by),
             };
@@ -74,6 +89,12 @@ impl Steering {
         }
         match is_outside {
             Some(true) => SliceReader::Other,
+            Some(false) if may_be_former => {
+                let has_waited =
+                    fetch.request.arrived_ms >= visit.since_ms.saturating_add(LOOKALIKE_WAIT_MS_MAX);
+                let reassignment = Reassignment::of_holder(group, tp, by.member_id()).filter(|_| has_waited);
+                reassignment.map_or(SliceReader::NotKnownYet, SliceReader::Undecidable)
+            }
             Some(false) => SliceReader::Holder(by),
             None => SliceReader::NotKnownYet,
         }

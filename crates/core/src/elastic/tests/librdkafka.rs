@@ -19,13 +19,13 @@ fn committed_at(names: &[&'static str], offset: Offset) -> World {
 }
 
 impl World {
-    fn append(&mut self, records: Offset) {
+    pub(super) fn append(&mut self, records: Offset) {
         let (key, end) = (self.key(), self.end());
         self.bench.topics.ends.insert(key, end + records);
     }
 
     /// Lets time pass without checking the journal, which grows long here.
-    fn wait(&mut self, seconds: u64) {
+    pub(super) fn wait(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.bench.pass(1_000);
             self.plan();
@@ -34,7 +34,7 @@ impl World {
     }
 
     /// Every member with a slice commits the end of the log. Returns their slice ids.
-    fn finish_backlog(&mut self) -> Vec<SliceId> {
+    pub(super) fn finish_backlog(&mut self) -> Vec<SliceId> {
         let mut names: Vec<&str> = self.members.keys().copied().collect();
         names.retain(|name| !self.slots(name).is_empty());
         let finish = |name: &str| {

@@ -13,6 +13,7 @@ mod draining;
 mod drill;
 mod eligibility;
 mod ending_splits;
+mod expired_ids;
 mod fetch_watchdog;
 mod flow_control;
 mod frameworks;

@@ -14,6 +14,7 @@ mod keepers;
 mod ordering;
 mod retention;
 mod share_groups;
+mod slice_ids;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -187,6 +188,7 @@ pub(super) async fn take(
         failing_records::describe(&mut health, core.node(), &visible);
         checked_items::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
+        slice_ids::describe(&mut health, core.node(), &visible);
         if core.node().has_drill(&health.group) {
             let drill = "A drill (`anabranch group drill`) pauses the planner and holds slices back on purpose. Wait for its end.";
             health.action = Some(drill.to_owned());

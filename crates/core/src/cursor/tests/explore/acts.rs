@@ -21,6 +21,8 @@ pub(super) enum Act {
     Commit(usize, usize),
     CommitAndResend(usize, usize),
     LoseCommit(usize, usize),
+    /// Of what it had done before it was expelled, as the member that it is now.
+    CommitStale(usize),
     /// The transaction has all its output, and its TxnOffsetCommit is sent.
     SendOffsets(usize),
     Stage(usize),
@@ -119,6 +121,9 @@ fn of_work(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts: &
         if has_news && !setting.is_transactional && client.commits.len() < setting.commits_max {
             acts.push(Act::SendCommit(at));
         }
+    }
+    if client.role == Role::Member && client.stale.is_some() {
+        acts.push(Act::CommitStale(at));
     }
     for which in 0..client.commits.len() {
         acts.push(Act::Commit(at, which));

@@ -1,6 +1,7 @@
 //! What must hold in every world, and from each to the next.
 
 use super::client::Role;
+use super::frozen::EarlyReturn;
 use super::model::{NAMES, Scene, Setting, slot};
 use crate::cursor::{ChainState, Fault, Record};
 use crate::ids::Offset;
@@ -124,6 +125,10 @@ impl Scene {
             return Ok(());
         }
         if self.clients[at].role != Role::Member {
+            // It may commit this work after it has joined again, which loses nothing.
+            for place in work.iter().filter(|_| setting.early_return != EarlyReturn::Never) {
+                self.excused |= 1 << place.offset;
+            }
             return Ok(());
         }
         for place in work {

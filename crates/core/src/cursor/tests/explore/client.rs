@@ -37,6 +37,8 @@ pub(super) struct Client {
     pub(super) done: Option<Position>,
     /// What it committed last.
     pub(super) sent: Option<Position>,
+    /// What it had done when it learned of its expulsion, and may still commit.
+    pub(super) stale: Option<Position>,
     /// On their way, each with the epoch at which it was sent.
     pub(super) commits: Vec<(i32, Position)>,
     pub(super) fetches: Vec<Position>,
@@ -67,6 +69,7 @@ impl Client {
             work: Vec::new(),
             done: None,
             sent: None,
+            stale: None,
             commits: Vec::new(),
             fetches: Vec::new(),
             answers: Vec::new(),
@@ -96,6 +99,7 @@ impl Client {
         *self = Self {
             role: self.role,
             epoch: self.epoch,
+            stale: self.stale,
             commits: std::mem::take(&mut self.commits),
             answers,
             output: self.ending.map(|_| self.output.clone()).unwrap_or_default(),

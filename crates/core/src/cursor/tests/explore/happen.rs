@@ -2,6 +2,7 @@
 
 use super::acts::Act;
 use super::client::{Answer, Role};
+use super::frozen::EarlyReturn;
 use super::model::{NAMES, Scene, Setting, slot};
 use crate::cursor::*;
 use crate::ids::Offset;
@@ -112,6 +113,7 @@ impl Scene {
                 let (epoch, position) = self.clients[at].commits[which];
                 self.commit(setting, at, epoch, position);
             }
+            Act::CommitStale(at) => self.commit_stale(setting, at),
             Act::LoseCommit(at, which) => {
                 self.budget.lost -= 1;
                 self.clients[at].commits.remove(which);
@@ -125,6 +127,9 @@ impl Scene {
     fn act_of_member(&mut self, setting: &Setting, act: Act) {
         match act {
             Act::Join(at) => {
+                if setting.early_return != EarlyReturn::Never {
+                    self.clients[at].stale = self.clients[at].done;
+                }
                 self.clients[at].forget(setting);
                 self.clients[at].role = Role::Member;
             }
@@ -309,6 +314,9 @@ impl Scene {
 
     /// Starts from the durable cursor, with a log that ends at `end`.
     pub(super) fn recover(&mut self, setting: &Setting, end: Offset) {
+        if setting.early_return != EarlyReturn::Never {
+            self.early_ids = EarlyIds::unknown(&self.ids, end, |_| true);
+        }
         self.live = Live::default();
         self.live.planted = Planted::new(setting.fault);
         if let Cursor::Divided(divided) = &self.cursor {

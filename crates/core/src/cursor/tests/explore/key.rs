@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::super::super::live::Mark;
+use super::frozen::EarlyReturn;
 use super::model::{Scene, Setting, slot};
 use crate::cursor::*;
 
@@ -34,12 +35,12 @@ impl Scene {
     }
 
     /// Every id that somebody may still name.
-    fn named(&self) -> BTreeSet<SliceId> {
+    pub(super) fn named(&self) -> BTreeSet<SliceId> {
         let mut ids = BTreeSet::new();
         for client in &self.clients {
             let lists = [&client.buffer, &client.work, &client.fetches, &client.output];
             ids.extend(lists.into_iter().flatten().map(|place| place.slice));
-            let places = [client.position, client.done, client.sent];
+            let places = [client.position, client.done, client.sent, client.stale];
             ids.extend(places.into_iter().flatten().map(|place| place.slice));
             ids.extend(client.ending.map(|ending| ending.to.slice));
             ids.extend(client.commits.iter().map(|(_, place)| place.slice));
@@ -85,6 +86,11 @@ impl Scene {
             let is_retired = matches!(self.ids.get(id), Some(IdUse::Retired { .. }));
             bytes.number(i64::from(is_retired));
         }
+        if setting.early_return == EarlyReturn::OncePassed {
+            for id in Vec::from_iter(bytes.ids.keys().copied()) {
+                bytes.number(self.early_ids.furthest(id).unwrap_or(-1));
+            }
+        }
     }
 
     fn put_live(&self, name: SliceId, bytes: &mut Bytes) {
@@ -127,7 +133,7 @@ impl Scene {
                 list.iter().for_each(|place| bytes.place(*place));
                 bytes.number(-2);
             }
-            for place in [client.position, client.done, client.sent] {
+            for place in [client.position, client.done, client.sent, client.stale] {
                 match place {
                     Some(place) => bytes.place(place),
                     None => bytes.number(-3),

@@ -6,6 +6,7 @@ use anabranch_wire::slot::Slot;
 
 use super::super::super::live::HandedOut;
 use super::client::Client;
+use super::frozen::EarlyReturn;
 use super::takeover::Successor;
 use super::transactions::TxnFault;
 use crate::cursor::*;
@@ -67,6 +68,7 @@ pub(super) struct Setting {
     pub(super) has_lease: bool,
     /// Whether a retired id is used again as soon as no client can fetch it.
     pub(super) reuses_ids: bool,
+    pub(super) early_return: EarlyReturn,
     /// Whether a commit that arrives after its member has left moves the dead chain.
     pub(super) leavers_commit: bool,
 }
@@ -146,6 +148,7 @@ impl Setting {
             txn_fault: None,
             has_lease: true,
             reuses_ids: false,
+            early_return: EarlyReturn::Never,
             leavers_commit: false,
         }
     }
@@ -194,6 +197,7 @@ pub(super) struct Scene {
     pub(super) cursor: Cursor,
     pub(super) live: Live,
     pub(super) ids: SliceIds,
+    pub(super) early_ids: EarlyIds,
     pub(super) clients: Vec<Client>,
     pub(super) budget: Budget,
     /// End of the log.
@@ -216,6 +220,7 @@ impl Scene {
             cursor: Cursor::Plain(Plain::default()),
             live: Live::default(),
             ids: SliceIds::default(),
+            early_ids: EarlyIds::default(),
             clients: vec![Client::new(); setting.clients],
             budget: setting.budget,
             end: setting.end() - setting.later,
@@ -268,8 +273,17 @@ impl Scene {
         if setting.reuses_ids {
             self.release_ids();
         }
+        let returns_early = setting.early_return != EarlyReturn::Never;
+        if returns_early {
+            self.offer_named_ids(setting);
+        }
         let mut step = Step::new(&mut self.cursor, &mut self.live, &mut self.ids, world);
-        let result = act(step.with_lowest_ids(setting.reuses_ids));
+        step.with_lowest_ids(setting.reuses_ids);
+        let result = if returns_early {
+            step.with_early_ids(&mut self.early_ids, true, act)
+        } else {
+            act(&mut step)
+        };
         let _ = step.finish();
         result
     }

@@ -80,7 +80,7 @@ fn the_real_cursor_holds_in_small_settings_in_depth() {
 }
 
 /// Goes through the large settings that the command asks for. Those that are not seen whole are cut at the bound.
-fn hold_if_wanted(large: Vec<Named>) {
+pub(super) fn hold_if_wanted(large: Vec<Named>) {
     let Some(wanted) = wanted() else { return };
     for (name, setting) in large {
         if wanted == "all" || name.contains(&wanted) {

@@ -60,6 +60,11 @@ struct Search {
 
 /// Goes through all worlds of a setting, at most `bound` of them.
 pub(super) fn explore(setting: &Setting, bound: usize, order: Order) -> Outcome {
+    explore_from(Scene::new(setting), setting, bound, order)
+}
+
+/// Goes through the worlds that can follow `first`, at most `bound` of them.
+pub(super) fn explore_from(first: Scene, setting: &Setting, bound: usize, order: Order) -> Outcome {
     let mut search = Search {
         seen: HashMap::new(),
         parents: Vec::new(),
@@ -67,7 +72,6 @@ pub(super) fn explore(setting: &Setting, bound: usize, order: Order) -> Outcome 
         goals: Vec::new(),
         queue: VecDeque::new(),
     };
-    let first = Scene::new(setting);
     let next = first.next_records(setting);
     search.visit(setting, first, &next, (0, Act::Append));
     while let Some((from, scene)) = search.next(order) {
