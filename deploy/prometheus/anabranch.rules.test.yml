@@ -237,6 +237,43 @@ tests:
               description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
               runbook_url: docs/operate/alerts.md
 
+  - name: a job that stayed for minutes, and a service that is down through a restart of the broker until it returns
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="ci-7"}'
+        values: "0x19 stale _ _ 0x17"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="ci-7",topic="t"}'
+        values: "7x19 stale _ _ 7x17"
+      - series: 'anabranch_group_longest_stay_seconds{job="anabranch",instance="a:9099",consumergroup="ci-7"}'
+        values: "600x19 stale _ _ 600x17"
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="g"}'
+        values: "0x19 stale _ _ 0x6 1x10"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "7x19 stale _ _ 7x17"
+      - series: 'anabranch_group_longest_stay_seconds{job="anabranch",instance="a:9099",consumergroup="g"}'
+        values: "86400x19 stale _ _ 86400x6 stale"
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: &service_is_down
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: g}
+            exp_annotations:
+              summary: "Group g has unread records and no members"
+              description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 22m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: *service_is_down
+      - eval_time: 25m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: *service_is_down
+      - eval_time: 30m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: []
+      - eval_time: 40m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: []
+
   - name: one alert for each broker, whether it has the kafka_* series (0.5.1), ours or both
     interval: 1m
     input_series:

@@ -278,7 +278,7 @@ limits! {
         HISTORY_EXPIRED_MS: u64 = 7 * 24 * 3_600_000, "history.expired.ms", "ms",
             "How long after its last event the history of a group is kept that has expired, or no longer uses a node.";
         HISTORY_EXPIRED_GROUPS_MAX: usize = 1_000, "history.expired.groups.max", "groups",
-            "Such groups whose history is kept, the latest of them.";
+            "Such groups whose history is kept, the latest of them. Beyond both limits, a node keeps the history of a group while it reports its lag.";
     }
 
     "Split cursors" {

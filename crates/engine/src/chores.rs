@@ -1,5 +1,7 @@
 //! What the broker does without being asked. When each of these is due is the owner's to know.
 
+use std::collections::BTreeSet;
+
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::log::{LogStats, Run};
@@ -81,9 +83,15 @@ impl<J: Appender> Engine<J> {
 
     /// Keeps the histories of groups within their common bounds, by retention's clock.
     pub fn trim_histories(&mut self, now: Now) -> Outcome {
+        self.trim_histories_keeping(now, &BTreeSet::new())
+    }
+
+    /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
+    #[doc(hidden)]
+    pub fn trim_histories_keeping(&mut self, now: Now, kept: &BTreeSet<String>) -> Outcome {
         let now = self.node.by_retention_clock(now);
         self.group(now, |coordinator, topics, now| {
-            ((), coordinator.trim_histories(now, topics))
+            ((), coordinator.trim_histories_keeping(now, topics, kept))
         })
         .1
     }

@@ -244,6 +244,9 @@ pub const KEYS: &[ConfigKey] = &[
         .read_only(),
     ConfigKey::new("message.max.bytes", Int, Some("1048588"), Check::AtLeast(0),
         "The largest record batch, compressed as it comes, in bytes; topics override it by max.message.bytes."),
+    ConfigKey::new(super::group_pattern::EXCLUDE, String, Some(""), Check::Any,
+        "A regular expression. Groups whose id it matches have no series in /metrics, and so no alerts. It may match any \
+         part of the id, as --group.exclude of kafka_exporter does: ^ci- leaves out those that begin with ci-."),
     ConfigKey::new("metrics.kafka.series.enable", Boolean, Some("true"), Check::Any,
         "Whether /metrics has the series whose names begin with kafka_, as those of kafka_exporter do. Turn it off on a \
          node whose Kafka cluster has such an exporter, or sums over all targets count each lag twice.")

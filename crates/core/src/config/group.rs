@@ -57,7 +57,8 @@ pub const KEYS: &[ConfigKey] = &[
          While this is not set, there is no limit."),
     ConfigKey::new(RELEASED, Boolean, Some("false"), Check::Any,
         "Whether the group was given back to Kafka, as `anabranch group release` sets it. A node then has no metrics of the \
-         group while it has no members. It applies only while elastic.mode is off, and is removed when that ends."),
+         group while it has no members. It applies only while elastic.mode is off, and is removed when that ends, \
+         or when members still commit through a node after 30 s."),
     share::ORDER,
     share::OUTAGE_LETTERS,
     share::OUTAGE_REJECTIONS,

@@ -19,6 +19,7 @@
 pub mod broker;
 mod elastic;
 pub mod group;
+pub(crate) mod group_pattern;
 mod resolve;
 pub mod settings;
 mod share;
@@ -26,6 +27,8 @@ mod suggest;
 pub mod topic;
 mod value;
 
+#[doc(hidden)]
+pub use group_pattern::GroupPattern;
 pub use resolve::{Candidate, Layers, Source, Values, candidates, effective};
 pub(crate) use settings::Reader;
 pub use settings::{BrokerSettings, ConsumerGroupSettings, TimestampType, TopicSettings};
@@ -168,7 +171,12 @@ impl ConfigKey {
             );
             return Err(Refused::new(ErrorCode::InvalidConfig, message));
         }
-        value::check(self.kind, self.check, value).map_err(|allowed| {
+        // The released type `Check` can have no variant for a pattern.
+        let checked = match self.name {
+            group_pattern::EXCLUDE => GroupPattern::parse(value).map(drop),
+            _ => value::check(self.kind, self.check, value),
+        };
+        checked.map_err(|allowed| {
             let message = format!("`{value}` is not a value of `{}`: {allowed}", self.name);
             Refused::new(ErrorCode::InvalidConfig, message)
         })

@@ -1,7 +1,7 @@
 //! The histories of groups: reading them, events from outside the coordinator, and their common bounds.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Coordinator;
 use crate::group::history::{Event, History, HistoryChange};
@@ -67,9 +67,22 @@ impl Coordinator {
     /// Deletes old histories of groups that no longer exist, and shortens the longest until all fit their common bound.
     /// Call it every few minutes.
     pub fn trim_histories(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+        self.trim_histories_keeping(now, topics, &BTreeSet::new())
+    }
+
+    /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
+    #[doc(hidden)]
+    pub fn trim_histories_keeping(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        kept: &BTreeSet<String>,
+    ) -> Effects {
         let mut step = Step::new(now, topics);
         for group in self.outdated_histories(now) {
-            self.change_history(&mut step, &group, HistoryChange::Delete);
+            if !kept.contains(&group) {
+                self.change_history(&mut step, &group, HistoryChange::Delete);
+            }
         }
         let bytes_max = fair_size(
             self.histories().values().map(History::bytes).collect(),

@@ -24,6 +24,7 @@ mod error;
 mod facts;
 mod observed;
 pub mod producers;
+mod recordless;
 mod rejections;
 pub mod retention;
 mod skipped;
@@ -112,6 +113,7 @@ pub struct Log {
     observed_stable: Option<Offset>,
     /// Set until the leader of such a log has reported its bounds; volatile.
     has_unknown_bounds: bool,
+    recordless: recordless::RecordlessRanges,
 }
 
 impl Log {
@@ -134,6 +136,7 @@ impl Log {
             transactions: None,
             observed_stable: None,
             has_unknown_bounds: false,
+            recordless: recordless::RecordlessRanges::default(),
         }
     }
 

@@ -39,6 +39,9 @@ impl Log {
     /// Replaces the bounds. Such a log has no leader epoch: ours and the other cluster's would contradict each other.
     pub(crate) fn observe(&mut self, bounds: ObservedBounds) {
         let bounds = bounds.merged(ObservedBounds::default());
+        if bounds.high_watermark < self.high_watermark {
+            self.forget_recordless();
+        }
         (self.start, self.decided_start) = (bounds.start, bounds.start);
         (self.high_watermark, self.next_offset) = (bounds.high_watermark, bounds.end);
         self.observed_stable = Some(bounds.last_stable);

@@ -43,6 +43,7 @@ mod partitions;
 mod queues;
 mod records;
 mod recovery;
+mod reporting;
 mod restore;
 mod retention_clock;
 mod shared_settings;

@@ -62,7 +62,7 @@ pub(super) fn places_in_kafka(core: &Core, group: &str, in_kafka: &KafkaOffsets)
             log_start: log.start(),
             log_end: log.high_watermark(),
             committed: *committed,
-            lag: log.records_between(*committed, log.high_watermark()),
+            lag: log.lag_from(*committed),
         })
     };
     in_kafka.iter().filter_map(place).collect()

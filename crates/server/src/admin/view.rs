@@ -237,7 +237,11 @@ impl Place<'_> {
         if committed.is_none() && shares.is_empty() {
             return None;
         }
-        let lag = logs.records_between(self.key.0, self.key.1, committed.unwrap_or(start), end);
+        let node = self.core.node();
+        let log = node
+            .topic_by_id(self.key.0)
+            .and_then(|topic| node.log(topic.log(self.key.1)?));
+        let lag = log.map_or(0, |log| log.lag_from(committed.unwrap_or(start)));
         Some(Partition {
             topic: self.name.to_owned(),
             partition: self.key.1,

@@ -1,13 +1,14 @@
 //! The seam between the broker and its back end. It is a trait, so that the back ends import the broker and its handlers,
 //! and none of those imports a back end. Kafka requests are routed by the function that a back end gives to `Dispatch`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::cursor::Plain;
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
+use anabranch_core::node::Node;
 use anabranch_core::share::TimeTask;
 use anabranch_engine::compaction::Work;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
@@ -228,6 +229,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the latest known offsets of the groups whose members have left, and whose cursors the engine has dropped.
     fn offsets_of_empty_groups(&self) -> Vec<(String, Arc<KafkaOffsets>)> {
         Vec::new()
+    }
+
+    /// Returns the groups whose histories must not expire. It is called under the engine's lock.
+    fn kept_histories(&self, _node: &Node) -> BTreeSet<String> {
+        BTreeSet::new()
     }
 
     /// Runs background work on a group, unless or until the group leaves for another node.

@@ -156,7 +156,10 @@ async fn expire_offsets(broker: Arc<Broker>) {
 }
 
 fn expire_groups(broker: &Broker) {
-    broker.chore(anabranch_engine::Engine::trim_histories);
+    broker.chore(|engine, now| {
+        let kept = broker.backend.kept_histories(engine.node());
+        engine.trim_histories_keeping(now, &kept)
+    });
     let mut after = Bound::Unbounded;
     broker.in_portions(|core| {
         let mut work = 0;

@@ -21,6 +21,7 @@ pub(crate) mod scan_pool;
 )]
 mod shares;
 pub(crate) mod timed_lock;
+pub(crate) mod unread;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

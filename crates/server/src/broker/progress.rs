@@ -31,14 +31,26 @@ pub(crate) struct Progress<'a> {
 
 impl Progress<'_> {
     /// Records from the committed offset to the end of the partition; what was deleted unread does not count, nor
-    /// do transaction markers and aborted records.
+    /// do transaction markers and aborted records. A node counts those, unless no record follows them.
     pub(crate) fn lag(&self) -> u64 {
         self.records_from(self.committed)
     }
 
     /// Counts the records from an offset on, as [`Self::lag`] does.
     pub(crate) fn records_from(&self, offset: Offset) -> u64 {
-        self.found.map_or(0, |log| log.records_between(offset, self.end))
+        self.found.map_or(0, |log| log.lag_from(offset))
+    }
+
+    /// Returns the first uncommitted offset that may have a record.
+    pub(crate) fn first_unread(&self) -> Offset {
+        self.found
+            .map_or(self.committed, |log| log.skip_recordless(self.committed))
+    }
+
+    /// Returns whether an abort or a compaction may still remove the record there.
+    pub(crate) fn may_lose_first_unread(&self) -> bool {
+        self.found
+            .is_some_and(|log| log.settings().compact || self.first_unread() >= log.last_stable_offset())
     }
 }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::node::Node;
-use anabranch_engine::records::Records;
 
 use super::Broker;
+use super::unread::{self, OldestUnread};
 
 /// The limits beyond which the records of a partition are deleted. `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,16 +44,22 @@ impl RetentionLimits {
         Some(age_s / self.time?.max(Duration::from_millis(1)).as_secs_f64())
     }
 
-    /// Estimates the size of records as a fraction of `retention.bytes`; `None` without that limit, or if it is not known.
-    pub(crate) fn bytes_used(self, records: &dyn Records, unread: Uncommitted) -> Option<f64> {
+    /// Estimates the size of records as a fraction of `retention.bytes`; `None` without that limit or without records, or if
+    /// it is not known.
+    pub(crate) fn bytes_used(self, broker: &Broker, unread: Uncommitted) -> Option<f64> {
         let limit = self.bytes?.max(1) as f64;
-        let offsets = unread.end.saturating_sub(unread.from).max(0) as f64;
+        let header = match unread::oldest(broker, unread.log, unread.from, unread.end, false) {
+            OldestUnread::Absent => return None,
+            found => found.header(),
+        };
+        let from = header.map_or(unread.from, |header| header.base_offset.max(unread.from));
+        let offsets = unread.end.saturating_sub(from).max(0) as f64;
         let of_log = offsets / unread.end.saturating_sub(unread.start).max(1) as f64;
-        if let Some(size) = records.size(unread.log) {
+        if let Some(size) = broker.backend.records().size(unread.log) {
             return Some(of_log * size as f64 / limit);
         }
         // One batch may have unusually large records. But the log's older records are deleted first in any case.
-        let header = records.first_header(unread.log, unread.from, unread.end, false)?;
+        let header = header?;
         let record_bytes = header.size() as f64 / (f64::from(header.last_offset_delta.max(0)) + 1.0);
         Some(of_log.min(offsets * record_bytes / limit))
     }

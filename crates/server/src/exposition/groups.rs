@@ -18,6 +18,7 @@ rows! {
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
     UNPROCESSED: Gauge "anabranch_group_unprocessed_records" ["consumergroup", "topic"] "The lag without the records that faster slices have committed; for split partitions an estimate, by how their records were last seen to be spread over the slots";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a slice of one";
+    STAY: Gauge "anabranch_group_longest_stay_seconds" ["consumergroup"] "Of a group with offsets and without members, the longest time for which it has had members, through gaps of up to 10 minutes; absent if the group is enabled, or if its history does not show that time";
     DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set, and as many while it is suspended; 0 if there is nothing to read";
     BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of the group's `rate-limit`, its members' `quota`, a `kafka-quota`, its own `read-rate`, its `cache` or its `cpu`; else absent";
     SUSPENDED: Gauge "anabranch_group_suspended" ["consumergroup"] "1 while an operator has suspended the group; else absent";
@@ -86,6 +87,10 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
                 .iter()
                 .filter_map(|group| Some((of_group(group), level(group.idle?)))),
         ),
+        STAY.with(scrape.groups.iter().filter_map(|group| {
+            let stay_ms = group.longest_stay_ms.filter(|_| !group.places.is_empty())?;
+            Some((of_group(group), Value::Real(stay_ms as f64 / 1e3)))
+        })),
         DESIRED.with(
             outlook
                 .desired

@@ -1,7 +1,7 @@
 //! What must be read, or counted, to be told: it is done behind a scrape, for the next one.
 //!
 //! A scrape takes what is in memory, of a bounded number of partitions, and waits for no read of the log. What it lacked is looked up by one thread at a time,
-//! within bounds: the timestamps of batches at committed offsets, and how the unread records of divided partitions are
+//! within bounds: the timestamps of the oldest unread records, and how the unread records of divided partitions are
 //! spread over their slots. That count reads megabytes, so it is left out for a group that has no connected member, or
 //! whose unread records are those of the last count.
 
@@ -14,12 +14,12 @@ use anabranch_core::elastic::{DividedView, Reading, SlotCounts, Snapshot};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::METRIC_SERIES_MAX;
 use anabranch_engine::counting::{CountTask, Counted};
-use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::{SLOTS, Slot};
 
 use super::scrape::{Place, Scrape};
 use super::trend::{Outlook, Trends, Wanted};
 use crate::broker::Broker;
+use crate::broker::unread::{self, OldestUnread};
 use crate::support::shutdown::Phase;
 
 /// Batches that are looked up behind one scrape.
@@ -54,11 +54,13 @@ impl Insight {
 
     /// Compares a scrape with those before it, and has looked up what it lacked.
     pub(super) fn look(self: Arc<Self>, broker: &Arc<Broker>, scrape: &Scrape) -> Outlook {
-        let (left, records) = (Cell::new(METRIC_SERIES_MAX), broker.backend.records());
+        let left = Cell::new(METRIC_SERIES_MAX);
         let timestamp = |place: &Place| {
             left.set(left.get().checked_sub(1)?);
-            let (log, from) = (place.log?, place.from());
-            newest(&records.first_header(log, from, place.end, false)?)
+            newest(
+                broker,
+                unread::oldest(broker, place.log?, place.from(), place.end, false),
+            )
         };
         let now = broker.clock.now();
         let mut outlook = self.trends().look(now, scrape, timestamp);
@@ -103,18 +105,21 @@ fn divided(scrape: &Scrape) -> Vec<String> {
     groups.into_iter().map(|(_, id)| id).collect()
 }
 
-/// The newest timestamp of a batch.
-fn newest(header: &BatchHeader) -> Option<i64> {
-    (header.max_timestamp >= 0).then_some(header.max_timestamp)
+/// Returns the newest timestamp of the batch with an unread record, or the present time if there is no such record.
+fn newest(broker: &Broker, found: OldestUnread) -> Option<i64> {
+    match found {
+        OldestUnread::InBatch(header) => (header.max_timestamp >= 0).then_some(header.max_timestamp),
+        OldestUnread::Absent => Some(broker.clock.now().wall_ms),
+        OldestUnread::Unknown => None,
+    }
 }
 
 fn look_up(insight: &Insight, broker: &Broker, wanted: &[Wanted]) {
     // Several groups may stand at one place.
     let mut found = BTreeMap::<(LogId, Offset), Option<i64>>::new();
-    let records = broker.backend.records();
     let is_running = |_: &&Wanted| broker.shared.shutdown.phase() == Phase::Running;
     for one in wanted.iter().take_while(is_running) {
-        let read = || newest(&records.first_header(one.log, one.from, one.end, true)?);
+        let read = || newest(broker, unread::oldest(broker, one.log, one.from, one.end, true));
         let at = found.entry((one.log, one.from)).or_insert_with(read);
         if let Some(at) = *at {
             insight.trends().learn(one, at);

@@ -52,6 +52,7 @@ pub use reference::metrics_page;
 
 use std::sync::Arc;
 
+use anabranch_core::config::GroupPattern;
 use anabranch_core::security::ResourceType;
 use axum::Extension;
 use axum::extract::State;
@@ -125,7 +126,7 @@ pub(crate) async fn handle(
         groups::find_bottlenecks(&broker, &scrape, &mut outlook);
         outlook.desired.extend(desired_share_members(&admin));
         let mut families = families(&broker, &scrape, &outlook, is_serving);
-        remove_denied(&mut families, &visible);
+        remove_hidden(&mut families, &visible, &scrape.excluded);
         let text = text::render(families, format);
         text.inspect_err(|error| tracing::error!(%error, "the metrics cannot be written"))
             .ok()
@@ -136,8 +137,8 @@ pub(crate) async fn handle(
     }
 }
 
-/// Removes the series of topics and groups that a Deny rule hides from the scraper.
-fn remove_denied(families: &mut [Family], visible: &Visibility) {
+/// Removes the series of topics and groups that a Deny rule hides from the scraper, and those of excluded groups.
+fn remove_hidden(families: &mut [Family], visible: &Visibility, excluded: &GroupPattern) {
     for family in families {
         for (at, label) in family.row.labels.iter().enumerate() {
             let resource_type = match *label {
@@ -145,10 +146,13 @@ fn remove_denied(families: &mut [Family], visible: &Visibility) {
                 "consumergroup" => ResourceType::Group,
                 _ => continue,
             };
-            let is_denied = |name: &String| visible.is_denied(resource_type, name);
+            let is_hidden = |name: &String| {
+                visible.is_denied(resource_type, name)
+                    || (resource_type == ResourceType::Group && excluded.matches(name))
+            };
             family
                 .series
-                .retain(|one| !one.labels.get(at).is_some_and(is_denied));
+                .retain(|one| !one.labels.get(at).is_some_and(is_hidden));
         }
     }
 }

@@ -65,7 +65,8 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 8] = [
+    const TIMES: [&str; 9] = [
+        "anabranch_group_longest_stay_seconds",
         "anabranch_compaction_behind_seconds",
         "process_start_time_seconds",
         "anabranch_tls_certificate_expiry_timestamp_seconds",

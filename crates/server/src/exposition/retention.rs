@@ -24,7 +24,6 @@ fn uncommitted(place: &Place) -> Option<Uncommitted> {
 }
 
 pub(super) fn families(broker: &Broker, scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
-    let records = broker.backend.records();
     let mut limits = BTreeMap::new();
     let topics = scrape.groups.iter().flat_map(|group| {
         let mut by_topic = BTreeMap::<&String, Vec<Uncommitted>>::new();
@@ -46,7 +45,7 @@ pub(super) fn families(broker: &Broker, scrape: &Scrape, outlook: &Outlook) -> V
         let age_s = outlook.topics.get(&key).and_then(OfTopic::lag_s);
         let by_size = partitions
             .into_iter()
-            .filter_map(|unread| limits.bytes_used(&*records, unread));
+            .filter_map(|unread| limits.bytes_used(broker, unread));
         let used = by_size
             .chain(age_s.and_then(|age_s| limits.time_used(age_s)))
             .reduce(f64::max)?;

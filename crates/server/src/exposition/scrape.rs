@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::ControlFlow;
 
+use anabranch_core::config::GroupPattern;
 use anabranch_core::cursor::{ChainState, Divided};
 use anabranch_core::elastic::{Gain, Totals};
 use anabranch_core::group::elastic::Limiter;
@@ -36,6 +37,8 @@ pub(super) struct Scrape {
     pub(super) topics: Vec<Topic>,
     /// In the order of their ids.
     pub(super) groups: Vec<Group>,
+    /// The groups that get no series. They are not among [`Self::groups`].
+    pub(super) excluded: GroupPattern,
     /// Of all logs.
     pub(super) aborted_ranges: usize,
     pub(super) transactions: Vec<super::row::Family>,
@@ -62,6 +65,8 @@ pub(super) struct Group {
     pub(super) limiter: Option<Limiter>,
     /// When its last member left, in milliseconds since 1970; `None` if that is not known.
     pub(super) empty_since_ms: Option<i64>,
+    /// The longest time for which members have stayed; `None` while it has some, if it is enabled, or if that is not known.
+    pub(super) longest_stay_ms: Option<u64>,
     /// Members that hold no partition; `None` where a client assigns them and the broker does not know.
     pub(super) idle: Option<usize>,
     /// Members that could have work, if each of its topics is divided as far as it may be.
@@ -87,6 +92,9 @@ pub(super) struct Place {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) log: Option<LogId>,
+    /// See [`Progress::first_unread`] and [`Progress::may_lose_first_unread`].
+    pub(super) first_unread: i64,
+    pub(super) may_lose_first_unread: bool,
     /// If it is divided: how many members share it, and how many slots are on their way between them.
     pub(super) division: Option<(usize, usize)>,
     /// Empty unless it is split.
@@ -139,6 +147,8 @@ impl Scrape {
         for (id, offsets) in broker.backend.offsets_of_empty_groups() {
             broker.with(|core| scrape.add_offsets_in_kafka(core.node(), id, &offsets));
         }
+        scrape.excluded = broker.with(|core| core.node().excluded_groups());
+        scrape.groups.retain(|group| !scrape.excluded.matches(&group.id));
         if broker.backend.has_other_coordinators() {
             scrape.groups.retain(|group| {
                 group.members > 0 || !broker.with(|core| core.node().is_group_released(&group.id))
@@ -158,6 +168,7 @@ impl Scrape {
                 index,
                 Group {
                     brakes: node.groups().brakes(&id),
+                    longest_stay_ms: longest_stay_ms(node, &id),
                     id,
                     idle: Some(0),
                     ..Group::default()
@@ -199,6 +210,7 @@ impl Scrape {
                 members: members.len(),
                 idle: idle.sum(),
                 empty_since_ms: state.empty_since_ms,
+                longest_stay_ms: longest_stay_ms(node, id),
                 member_per_s: node.groups().member_rate(id),
                 keepers: node
                     .groups()
@@ -297,6 +309,13 @@ impl Group {
     }
 }
 
+fn longest_stay_ms(node: &Node, group: &str) -> Option<u64> {
+    if node.groups().has_members(group) || node.is_group_enabled(group) {
+        return None;
+    }
+    node.groups().histories().get(group)?.longest_stay_ms()
+}
+
 /// Members that could have work in a topic: one for each partition, or as many as may share each of them.
 fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_empty: bool) -> u64 {
     let found = topics.by_id(topic);
@@ -325,6 +344,8 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         start: progress.start,
         end: progress.end,
         log: progress.log,
+        first_unread: progress.first_unread(),
+        may_lose_first_unread: progress.may_lose_first_unread(),
         division: progress.split.map(division),
         slot_lags: slot_lags(node, group, &progress),
         stalled: None,
@@ -335,7 +356,7 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
 impl Place {
     /// The oldest offset that is unread.
     pub(super) fn from(&self) -> i64 {
-        self.committed.max(self.start)
+        self.committed.max(self.start).max(self.first_unread)
     }
 }
 

@@ -97,6 +97,8 @@ pub(super) struct Wanted {
     pub(super) log: LogId,
     pub(super) from: Offset,
     pub(super) end: Offset,
+    /// See [`dated_offset`].
+    dated: Offset,
 }
 
 /// What follows from a scrape and those before it.
@@ -144,6 +146,7 @@ impl Trends {
     ) -> Outlook {
         let mut former = std::mem::take(&mut self.groups);
         let mut outlook = Outlook::default();
+        let mut wanted_again = Vec::new();
         for group in &scrape.groups {
             let before = former.remove(&group.id);
             let has_emptied = before.as_ref().is_some_and(|before| before.has_emptied(group));
@@ -181,8 +184,11 @@ impl Trends {
                 trend.counts.extend(split_log.zip(counts));
                 if place.lag > 0 {
                     topic.add(&one, now);
-                    if one.known.is_none_or(|(offset, _)| offset < place.from()) {
+                    let offset = one.known.map(|(offset, _)| offset);
+                    if offset < Some(dated_offset(place)) {
                         outlook.wanted.extend(Wanted::of(group, place));
+                    } else if offset < Some(place.from()) {
+                        wanted_again.extend(Wanted::of(group, place));
                     }
                 }
                 trend.places.insert(key, one);
@@ -193,6 +199,7 @@ impl Trends {
                 .extend(desired.map(|desired| (group.id.clone(), desired)));
             self.groups.insert(group.id.clone(), trend);
         }
+        outlook.wanted.extend(wanted_again);
         outlook
     }
 
@@ -200,7 +207,7 @@ impl Trends {
     pub(super) fn learn(&mut self, wanted: &Wanted, timestamp: i64) {
         let group = self.groups.get_mut(&wanted.group);
         if let Some(place) = group.and_then(|group| group.places.get_mut(&wanted.key)) {
-            place.known = Some((wanted.from, timestamp));
+            place.known = Some((wanted.dated, timestamp));
         }
     }
 
@@ -260,7 +267,7 @@ impl OfPlace {
         let known = match older {
             Some((offset, _)) if offset == place.from() => older,
             _ if place.lag == 0 => None,
-            _ => timestamp(place).map(|at| (place.from(), at)).or(older),
+            _ => timestamp(place).map(|at| (dated_offset(place), at)).or(older),
         };
         let sampled_end = before.map_or(place.end, |before| before.sampled_end);
         let arrivals_per_s = if sampled_ms >= WINDOW_MS {
@@ -308,8 +315,15 @@ impl Wanted {
             log: place.log?,
             from: place.from(),
             end: place.end,
+            dated: dated_offset(place),
         })
     }
+}
+
+/// Returns the offset under which the timestamp of a place's oldest unread record is kept. If that record may yet be
+/// removed, the offset is an earlier one, so that each scrape looks again.
+fn dated_offset(place: &Place) -> Offset {
+    place.from() - i64::from(place.may_lose_first_unread)
 }
 
 impl Room {

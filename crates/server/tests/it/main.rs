@@ -47,6 +47,7 @@ mod share;
 mod slice_bounds;
 mod slice_long_polls;
 mod transactions;
+mod unread_records;
 mod upkeep;
 mod upstream;
 mod validation;

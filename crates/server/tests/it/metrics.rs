@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::common::group::{LIBRDKAFKA, Member, numbered};
 use crate::common::*;
+use crate::losses::on_both;
 use anabranch_wire::msg::*;
 
 /// The samples by name and labels; panics at what a scraper would refuse.
@@ -240,4 +242,34 @@ async fn the_series_of_the_exporter_can_be_left_out() {
         page.contains("\nanabranch_topic_end_offsets{topic=\"t\"} 2\n"),
         "{page}"
     );
+}
+
+#[tokio::test]
+async fn groups_are_left_out_by_a_pattern_on_both_back_ends() {
+    on_both(async |address, http| {
+        let mut admin = Client::connect(address).await;
+        admin.create_topic("t", 1, &[]).await;
+        admin.produce("t", 0, numbered(0..3)).await;
+        let mut member = Member::enter(&address, LIBRDKAFKA).await;
+        member.commit(1).await;
+        member.client.call(1, &request::leave(&member.joined)).await;
+        let stay = r#"anabranch_group_longest_stay_seconds{consumergroup="g"}"#;
+        until(async || http_get(http, "/metrics").await.contains(stay)).await;
+        let mut exclude = async |pattern| {
+            let request = request::set_config(4, "", "metrics.group.exclude", pattern);
+            admin.call(1, &request).await.responses.remove(0)
+        };
+        for (pattern, is_shown) in [("^ci-|^g$", false), ("^t$", true)] {
+            assert_eq!(exclude(pattern).await.error_code, 0);
+            let page = http_get(http, "/metrics").await;
+            assert_eq!(page.contains(r#"consumergroup="g""#), is_shown, "{page}");
+            assert!(
+                page.contains(r#"anabranch_topic_partitions{topic="t"}"#),
+                "{page}"
+            );
+        }
+        let message = exclude("(ci-").await.error_message.unwrap();
+        assert!(message.contains("unclosed group"), "{message}");
+    })
+    .await;
 }

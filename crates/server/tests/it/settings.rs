@@ -37,6 +37,7 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "elastic.released",
         "a node, when it reports groups without members",
     ),
+    ("metrics.group.exclude", "the server, at a scrape of its metrics"),
     (
         "metrics.kafka.series.enable",
         "the server, at a scrape of its metrics",

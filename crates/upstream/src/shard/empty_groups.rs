@@ -1,15 +1,19 @@
 //! The offsets in Kafka of groups whose members have left this shard, for metrics.
 //!
 //! The engine drops such a group's unsplit cursors, since tools may change them in Kafka. Without this copy, consumers
-//! that keep crashing would have no lag. It is volatile, and no client is served from it.
+//! that keep crashing would have no lag. No client is served from it.
+//!
+//! The copy is volatile. What lasts is the group's history, which is in the journal and moves with the group. It is
+//! [kept](kept_histories) while the group is reported, and the next owner finds the group by it.
 
-use std::collections::BTreeMap;
+mod roster;
+
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::group::history::{EventKind, History};
 use anabranch_core::node::Node;
-use tokio::time::Instant;
 
 use super::spread::Location;
 use super::{Host, Shard, topics};
@@ -17,136 +21,132 @@ use crate::description::Description;
 use crate::directory::Item;
 use crate::placeholder::{self, Occupants};
 use crate::{Failure, lock};
+use roster::{Finding, Offsets, Presence, Roster, Standing};
 
-/// Beyond so many groups, the one that has been empty for longest is forgotten.
-const GROUPS_MAX: usize = 1_000;
-
-/// The pause between two rounds, and the groups that Kafka is asked about in one.
+/// The pause between two rounds of requests to Kafka.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-const ROUND_GROUPS_MAX: usize = 50;
 
-type Offsets = BTreeMap<(TopicId, i32), Offset>;
+/// The event of a group that runs without the node. It is stored, so its text must not change.
+const MOVED_ON: &str = "the group has members in Kafka, and none of them uses the node";
 
 /// Locked after the engine.
 #[derive(Default)]
-pub(super) struct EmptyGroups(Mutex<BTreeMap<String, EmptyGroup>>);
-
-#[derive(Clone)]
-struct EmptyGroup {
-    offsets: Arc<Offsets>,
-    left_at: Instant,
-    asked_at: Option<Instant>,
-}
-
-impl EmptyGroup {
-    fn new(now: Instant) -> Self {
-        Self {
-            offsets: Arc::default(),
-            left_at: now,
-            asked_at: None,
-        }
-    }
-}
+pub(super) struct EmptyGroups(Mutex<Roster>);
 
 fn is_reported(node: &Node, group: &str) -> bool {
     node.groups().has_members(group) || !node.is_group_released(group)
-}
-
-/// Copies the offsets of a group without members. Call it before its cursors are dropped.
-pub(super) fn remember(shard: &Shard<impl Host>, group: &str) {
-    let now = shard.now();
-    shard.read(|node| {
-        if node.groups().has_members(group) {
-            return;
-        }
-        let mut all = lock(&shard.empty_groups.0);
-        let entry = all
-            .entry(group.to_owned())
-            .or_insert_with(|| EmptyGroup::new(now));
-        entry.left_at = now;
-        let committed = node.groups().committed_in(group, ..);
-        Arc::make_mut(&mut entry.offsets).extend(committed.map(|(key, _, offset)| (key, offset)));
-        if all.len() > GROUPS_MAX
-            && let Some((oldest, _)) = all.iter().min_by_key(|(_, entry)| entry.left_at)
-        {
-            let oldest = oldest.clone();
-            all.remove(&oldest);
-        }
-    });
-}
-
-/// Returns the copied offsets by group. A cursor that the engine has for the same partition is newer.
-pub fn offsets(shard: &Shard<impl Host>) -> Vec<(String, Arc<Offsets>)> {
-    let mut all = lock(&shard.empty_groups.0).clone();
-    shard.read(|node| all.retain(|id, _| is_reported(node, id)));
-    all.into_iter()
-        .filter(|(id, entry)| !entry.offsets.is_empty() && !is_elsewhere(shard, id))
-        .map(|(id, entry)| (id, entry.offsets))
-        .collect()
-}
-
-/// Keeps the copies and the bounds of their logs current, for as long as it is polled.
-pub async fn watch(shard: Shard<impl Host>) {
-    loop {
-        shard.runtime.wait(ROUND_INTERVAL).await;
-        review(&shard);
-        let mut due = Vec::from_iter(lock(&shard.empty_groups.0).clone());
-        shard.read(|node| due.retain(|(id, _)| is_reported(node, id)));
-        due.sort_by_key(|(_, entry)| entry.asked_at);
-        for (group, before) in due.into_iter().take(ROUND_GROUPS_MAX) {
-            let asked = ask_kafka(&shard, &group).await;
-            let mut all = lock(&shard.empty_groups.0);
-            // Members that have come and gone meanwhile have left newer offsets.
-            let Some(entry) = all
-                .get_mut(&group)
-                .filter(|entry| entry.left_at == before.left_at)
-            else {
-                continue;
-            };
-            entry.asked_at = Some(shard.now());
-            match asked {
-                Ok(offsets) => entry.offsets = Arc::new(offsets),
-                Err(failure) => tracing::debug!(group, %failure, "the lag of an empty group was not updated"),
-            }
-        }
-    }
 }
 
 fn is_elsewhere(shard: &Shard<impl Host>, group: &str) -> bool {
     shard.locate(Item::Group(group)) == Location::Elsewhere
 }
 
-/// Removes the copies that are no longer needed, and adds the empty groups that a takeover or a move has brought.
-fn review(shard: &Shard<impl Host>) {
+fn standing(node: &Node, group: &str) -> Standing {
+    let history = node.groups().histories().get(group);
+    Standing {
+        is_enabled: node.is_group_enabled(group),
+        has_history: history.is_some(),
+        stay: history
+            .and_then(History::longest_stay_ms)
+            .map(Duration::from_millis),
+    }
+}
+
+/// Copies the offsets of a group without members. Call it before its cursors are dropped.
+pub(super) fn remember(shard: &Shard<impl Host>, group: &str) {
     shard.read(|node| {
-        let groups = node.groups();
-        let mut all = lock(&shard.empty_groups.0);
-        all.retain(|id, entry| {
-            let is_needed = if groups.has_members(id) {
-                entry
-                    .offsets
-                    .keys()
-                    .any(|key| groups.cursor_of(id, *key).is_none())
-            } else {
-                // While the engine has the group, a removed entry would be added again.
-                groups.groups().contains_key(id) || (!entry.offsets.is_empty() && is_reported(node, id))
-            };
-            is_needed && !is_elsewhere(shard, id)
-        });
-        for (id, state) in groups.groups() {
-            if all.len() >= GROUPS_MAX {
-                break;
-            }
-            if state.empty_since_ms.is_some() && !all.contains_key(id) && !groups.has_members(id) {
-                all.insert(id.clone(), EmptyGroup::new(shard.now()));
-            }
+        if node.groups().has_members(group) || !is_reported(node, group) {
+            return;
         }
+        let committed = node.groups().committed_in(group, ..);
+        let offsets = committed.map(|(key, _, offset)| (key, offset)).collect();
+        lock(&shard.empty_groups.0).note_left(group, standing(node, group), offsets);
     });
 }
 
-/// Returns a group's offsets in Kafka, and updates the bounds of their logs. Returns none if the group has moved on:
-/// it has members, and none of them uses this shard.
-async fn ask_kafka(shard: &Shard<impl Host>, group: &str) -> Result<Offsets, Failure> {
+/// Returns the copied offsets by group. A cursor that the engine has for the same partition is newer.
+pub fn offsets(shard: &Shard<impl Host>) -> Vec<(String, Arc<Offsets>)> {
+    let mut all = lock(&shard.empty_groups.0).offsets();
+    shard.read(|node| all.retain(|(id, _)| is_reported(node, id)));
+    all.retain(|(id, _)| !is_elsewhere(shard, id));
+    all
+}
+
+/// Returns the groups whose histories must not expire. The caller has the engine's lock until it has deleted the others.
+#[doc(hidden)]
+pub fn kept_histories(shard: &Shard<impl Host>, node: &Node) -> BTreeSet<String> {
+    review(shard, node);
+    lock(&shard.empty_groups.0).ids()
+}
+
+/// Keeps the copies and the bounds of their logs current, for as long as it is polled.
+pub async fn watch(shard: Shard<impl Host>) {
+    loop {
+        shard.read(|node| review(&shard, node));
+        let due = lock(&shard.empty_groups.0).due();
+        for inquiry in due {
+            let group = inquiry.group.as_str();
+            let finding = ask_kafka(&shard, group).await.unwrap_or_else(|failure| {
+                tracing::debug!(group, %failure, "the lag of an empty group was not updated");
+                Finding::Unknown
+            });
+            let has_moved_on = matches!(finding, Finding::MovedOn);
+            let is_dropped = shard.read(|node| {
+                // Until the engine forgets the group, a tool may commit, or a direct member may only be a visitor.
+                let is_final = !node.groups().groups().contains_key(group);
+                lock(&shard.empty_groups.0).note_finding(&inquiry, finding, is_final)
+            });
+            if is_dropped && has_moved_on {
+                shard.note(group, EventKind::Release, MOVED_ON);
+            }
+        }
+        shard.runtime.wait(ROUND_INTERVAL).await;
+    }
+}
+
+/// Removes the copies that are no longer needed, and adds the empty groups that a takeover or a move has brought.
+fn review(shard: &Shard<impl Host>, node: &Node) {
+    let groups = node.groups();
+    let mut roster = lock(&shard.empty_groups.0);
+    roster.exclude(node.excluded_groups());
+    roster.retain(|id, offsets| {
+        let is_replaced =
+            groups.has_members(id) && offsets.keys().all(|key| groups.cursor_of(id, *key).is_some());
+        if is_replaced || is_elsewhere(shard, id) || !is_reported(node, id) {
+            Presence::Unwanted
+        } else if groups.groups().contains_key(id) || groups.histories().contains_key(id) {
+            Presence::Stored {
+                is_enabled: node.is_group_enabled(id),
+            }
+        } else {
+            Presence::Forgotten
+        }
+    });
+    let emptied = groups
+        .groups()
+        .iter()
+        .filter(|(_, state)| state.empty_since_ms.is_some());
+    let expired = groups
+        .histories()
+        .iter()
+        .filter(|(id, _)| !groups.groups().contains_key(*id));
+    let expired = expired.filter(|(_, history)| history.has_leave());
+    for id in emptied.map(|(id, _)| id).chain(expired.map(|(id, _)| id)) {
+        let has_moved_on = |history: &History| history.has_after_last_leave(EventKind::Release, MOVED_ON);
+        if !roster.knows(id)
+            && !groups.has_members(id)
+            && is_reported(node, id)
+            && !is_elsewhere(shard, id)
+            && !groups.histories().get(id).is_some_and(has_moved_on)
+        {
+            roster.note_found(id, standing(node, id));
+        }
+    }
+    roster.enforce_limits();
+}
+
+/// Asks for a group's offsets in Kafka, and updates the bounds of their logs.
+async fn ask_kafka(shard: &Shard<impl Host>, group: &str) -> Result<Finding, Failure> {
     let cluster = &shard.settings.cluster;
     let found = Description::of(cluster, group).await?;
     let has_members = matches!(
@@ -154,9 +154,13 @@ async fn ask_kafka(shard: &Shard<impl Host>, group: &str) -> Result<Offsets, Fai
         Occupants::Others(_)
     );
     if has_members && !lock(&shard.locks.of(group).passage).is_open {
-        return Ok(Offsets::new());
+        return Ok(Finding::MovedOn);
     }
     let committed = placeholder::committed(cluster, group, None, false).await?;
+    let mut partitions = committed.values().flat_map(|partitions| partitions.values());
+    if partitions.all(|fetched| fetched.offset < 0) {
+        return Ok(Finding::NoOffsets);
+    }
     let names = Vec::from_iter(committed.keys().cloned());
     topics::adopt(shard, &topics::unwatched(shard, &names)).await?;
     let mut offsets = Offsets::new();
@@ -173,5 +177,5 @@ async fn ask_kafka(shard: &Shard<impl Host>, group: &str) -> Result<Offsets, Fai
         }
     });
     shard.logs.refresh(&shard.logs.unread(logs)).await;
-    Ok(offsets)
+    Ok(Finding::Offsets(offsets))
 }

@@ -93,6 +93,7 @@ impl<H: Host> logs::Observer for Observer<H> {
                 .with(|core| super::truncation::rewind_groups(core, log, offset));
             super::shares::rewind(&shard, log, offset);
             self.changed(&[log]);
+            shard.update(|update| update.node_mut().forget_recordless(log));
             shard.host.forget_counts(log);
         }
     }

@@ -2,11 +2,13 @@
 //!
 //! - `event`: one entry, and its bytes.
 //! - `owners`: which members have owned a record, from those entries.
+//! - `stays`: for how long the group has had members.
 //!
 //! The model writes the entries as it changes (`model/chronicle.rs`). No rule of the coordinator reads them.
 
 mod event;
 mod owners;
+mod stays;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -37,7 +37,7 @@ use super::state::Admin;
 use super::visibility::Visibility;
 use super::{custody, groups, offsets, view};
 use crate::broker::backend::KafkaOffsets;
-use crate::broker::{Broker, Core, progress};
+use crate::broker::{Broker, Core, progress, unread};
 use diagnosis::{Facts, Pace, Splitting};
 pub(super) use diagnosis::{key_words, plural};
 use fetch_limits::TopicLimit;
@@ -104,6 +104,7 @@ pub(super) async fn take(
     }
     let in_kafka = broker.backend.stored_offsets(&group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+    unread::search_in_memory(&broker, &group, &in_kafka);
     let mut fullest = groups::fullest(&broker, &group, |topic| visible.topic(topic), usize::MAX);
     // Split partitions are counted anyway.
     let mut unsplit = 0..HOT_PARTITIONS_MAX;
@@ -269,12 +270,14 @@ fn add_backlog(
     for one in progress::of(node, &group, ..).filter(|one| visible.topic(&one.topic.name)) {
         let (topic, partition) = (one.topic.id, one.partition);
         let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
-        let unstable = logs.records_between(
-            topic,
-            partition,
-            logs.log_end(topic, partition).max(one.committed),
-            one.end,
-        );
+        let unstable = logs
+            .records_between(
+                topic,
+                partition,
+                logs.log_end(topic, partition).max(one.committed),
+                one.end,
+            )
+            .min(one.lag());
         facts.unread += view.map_or(one.lag().saturating_sub(unstable), |view| {
             view.remaining().min(one.lag())
         });

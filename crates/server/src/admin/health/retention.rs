@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anabranch_engine::records::Records;
-
 use super::diagnosis::duration;
 use crate::admin::messages::read_off_worker;
 use crate::admin::model::Health;
@@ -12,7 +10,7 @@ use crate::admin::routes::Rejection;
 use crate::admin::visibility::Visibility;
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::retention::{RetentionLimits, Uncommitted};
-use crate::broker::{Broker, progress};
+use crate::broker::{Broker, progress, unread};
 
 /// A group is warned from this fraction of the retention on, as by the alert `AnabranchGroupNearRetention`.
 const USED_MIN: f64 = 0.8;
@@ -37,10 +35,10 @@ impl Lagging {
     }
 
     /// Returns the fraction that is used of each limit, with a clause that says so.
-    fn measure(&self, records: &dyn Records, wall_ms: i64, may_wait: bool) -> Vec<(f64, String)> {
+    fn measure(&self, broker: &Broker, wall_ms: i64, may_wait: bool) -> Vec<(f64, String)> {
         let Self { name, unread, limits } = self;
         let mut found = Vec::new();
-        let header = records.first_header(unread.log, unread.from, unread.end, may_wait);
+        let header = unread::oldest(broker, unread.log, unread.from, unread.end, may_wait).header();
         if let Some(header) = header.filter(|header| (0..=wall_ms).contains(&header.max_timestamp)) {
             let age_ms = wall_ms.abs_diff(header.max_timestamp);
             found.extend(limits.time_used(age_ms as f64 / 1e3).map(|used| {
@@ -49,7 +47,7 @@ impl Lagging {
                 (used, format!("Its oldest unprocessed record in {name} is {age} old, which is {percent:.0} % of the topic's retention.ms"))
             }));
         }
-        found.extend(limits.bytes_used(records, *unread).map(|used| {
+        found.extend(limits.bytes_used(broker, *unread).map(|used| {
             let percent = used * 100.0;
             (
                 used,
@@ -87,7 +85,7 @@ pub(super) async fn describe(
                 unread: Uncommitted {
                     log,
                     start: one.start,
-                    from: one.committed.max(one.start),
+                    from: one.first_unread(),
                     end: one.end,
                 },
                 limits,
@@ -101,11 +99,10 @@ pub(super) async fn describe(
     lagging.truncate(PARTITIONS_MAX);
     let nearest = read_off_worker(Arc::clone(broker), move |broker| {
         let began = Instant::now();
-        let records = broker.backend.records();
         let wall_ms = broker.clock.now().wall_ms;
         let measured = lagging
             .iter()
-            .flat_map(|one| one.measure(&*records, wall_ms, began.elapsed() < READ_TIME));
+            .flat_map(|one| one.measure(broker, wall_ms, began.elapsed() < READ_TIME));
         Ok(measured.max_by(|a, b| a.0.total_cmp(&b.0)))
     });
     if let Some((_, clause)) = nearest.await?.filter(|(used, _)| *used >= USED_MIN) {

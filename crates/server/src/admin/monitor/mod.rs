@@ -27,6 +27,7 @@ use super::model::{LagSample, Stall};
 use super::state::Admin;
 use super::visibility::Visibility;
 use crate::broker::portions::SHORT_PORTION;
+use crate::broker::unread::{self, OldestUnread};
 use crate::broker::{Broker, progress};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
@@ -354,7 +355,6 @@ impl Observed {
         stands: impl Fn(&Place) -> bool,
         may_read: &mut impl FnMut() -> bool,
     ) {
-        let records = broker.backend.records();
         self.backlogs
             .sort_by_key(|backlog| backlog.offsets.start - backlog.offsets.end);
         for Backlog {
@@ -362,6 +362,7 @@ impl Observed {
             key,
             log,
             offsets,
+            last_stable,
             ..
         } in &self.backlogs
         {
@@ -369,19 +370,20 @@ impl Observed {
             let (Some(topic), Some(wait)) = (self.sample.topics.get_mut(topic), waits.get_mut(&place)) else {
                 continue;
             };
-            let read = |may_wait| {
-                Some(
-                    records
-                        .first_header(*log, offsets.start, offsets.end, may_wait)?
-                        .max_timestamp,
-                )
-            };
-            wait.time_ms = wait.time_ms.or_else(|| read(false));
-            if wait.time_ms.is_none() && (topic.oldest_ms.is_none() || stands(&place)) && may_read() {
-                wait.time_ms = read(true);
+            let mut time_ms = wait.time_ms;
+            if time_ms.is_none() {
+                let search = |may_wait| unread::oldest(broker, *log, offsets.start, offsets.end, may_wait);
+                let is_wanted = topic.oldest_ms.is_none() || stands(&place);
+                let header = match search(false) {
+                    OldestUnread::Unknown if is_wanted && may_read() => search(true).header(),
+                    found => found.header(),
+                };
+                time_ms = header.map(|header| header.max_timestamp);
+                // An open transaction may be aborted.
+                wait.time_ms =
+                    time_ms.filter(|_| header.is_some_and(|header| header.base_offset < *last_stable));
             }
-            let time_ms = wait
-                .time_ms
+            let time_ms = time_ms
                 .and_then(NonZeroI64::new)
                 .filter(|time| time.is_positive());
             topic.oldest_ms = topic.oldest_ms.into_iter().chain(time_ms).min();

@@ -11,7 +11,7 @@ use anabranch_core::share::Order;
 use super::Monitor;
 use super::history::GroupSample;
 use super::share_demand::DemandSample;
-use crate::broker::{Broker, ShareView};
+use crate::broker::{Broker, ShareView, unread};
 
 /// Returns `group.share.max.size`.
 pub(super) fn members_max(broker: &Broker) -> usize {
@@ -57,7 +57,7 @@ impl Monitor {
         mut group: ShareView,
         may_read: &mut impl FnMut() -> bool,
     ) -> GroupSample {
-        let (mut sample, records) = (GroupSample::default(), broker.backend.records());
+        let mut sample = GroupSample::default();
         broker.with(|core| {
             let members = core
                 .node()
@@ -76,7 +76,8 @@ impl Monitor {
         for (name, one) in group.partitions.into_iter().filter(|(_, one)| one.lag > 0) {
             let topic = sample.topics.entry(name).or_default();
             topic.records = topic.records.saturating_add(one.lag);
-            let read = |may_wait| records.first_header(one.view.log, one.start, one.view.end, may_wait);
+            let read =
+                |may_wait| unread::oldest(broker, one.view.log, one.start, one.view.end, may_wait).header();
             let header =
                 read(false).or_else(|| (topic.oldest_ms.is_none() && may_read()).then(|| read(true))?);
             let time_ms = header.and_then(|header| NonZeroI64::new(header.max_timestamp.max(0)));

@@ -1,10 +1,12 @@
 //! A shard as the back end of its broker.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
+use anabranch_core::node::Node;
 use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Scan, Source};
 use anabranch_engine::produce::Appended;
@@ -342,6 +344,10 @@ impl Backend for Shard {
 
     fn offsets_of_empty_groups(&self) -> Vec<(String, Arc<KafkaOffsets>)> {
         empty_groups::offsets(self)
+    }
+
+    fn kept_histories(&self, node: &Node) -> BTreeSet<String> {
+        empty_groups::kept_histories(self, node)
     }
 
     fn while_group_stays<'a>(&self, group: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {

@@ -13,7 +13,7 @@ use anabranch_wire::msg::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::{Forwarder, NO_GENERATION, UNAVAILABLE, observe};
+use super::{Forwarder, NO_GENERATION, UNAVAILABLE, observe, released};
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::placeholder::{self, Partitions};
 use crate::shard::group_lock::{self, Lock};
@@ -116,6 +116,7 @@ impl<H: Host> Forwarder<H> {
             &request.group_id,
             Observed::Commit(&self.caller, &commit),
         );
+        released::note_commit(&self.shard, &request.group_id, passage);
     }
 }
 
@@ -170,6 +171,10 @@ pub async fn commit_in_transaction(
         shard.host.with(|core| {
             core.group(|groups, topics, now| groups.mark_transactional(now, topics, &request.group_id))
         });
+    }
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    if partitions.any(|one| one.error_code == 0) {
+        released::note_commit(shard, &request.group_id, &mut lock(&entered.lock.passage));
     }
     Ok(response)
 }

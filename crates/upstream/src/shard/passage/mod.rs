@@ -12,12 +12,14 @@
 //! | `taking` | moving the members from Kafka's coordinator to the shard's |
 //! | `suspended` | the same for a suspended group, which need not be stable |
 //! | `urgent` | the same for a skip, a dead letter or a split on request |
+//! | `released` | when a released group is reported again |
 //! | `unanswered` | members that only Kafka lists, because their join got no response |
 
 mod classic;
 mod commit_queue;
 mod commits;
 mod consumer;
+mod released;
 mod suspended;
 mod taking;
 mod unanswered;
@@ -79,6 +81,8 @@ pub(super) struct Passage {
     pub(super) requests: Vec<Reply>,
     urgent: urgent::UrgentPartitions,
     direct_seen_at: Option<Instant>,
+    /// Since when the group has had both members here and the mark of a release, by the engine's monotonic clock.
+    released_since_ms: Option<u64>,
     /// The members whose copy this owner has checked against Kafka. The journal may lag behind it.
     verified: BTreeSet<String>,
     /// The classic members that must join again, since Kafka may have forgotten that they list the placeholder's assignor.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::taking::NotTaken;
 use super::urgent::UrgentPartitions;
-use super::{Passage, copy_offsets, observe, remove_stale_placeholder, suspended};
+use super::{Passage, copy_offsets, observe, released, remove_stale_placeholder, suspended};
 use crate::description::{Description, direct_members};
 use crate::shard::Host;
 use crate::shard::group_lock::retriable;
@@ -131,6 +131,7 @@ impl<H: Host> Mirror<H> {
     }
 
     async fn poll(&self) -> Result<(), Failure> {
+        released::note_members(&self.shard, &self.group, &mut lock(&self.lock.passage));
         self.compare_members().await?;
         copy_offsets(&self.shard, (&self.group, &self.lock), None, false)
             .await

@@ -133,7 +133,8 @@ pub(super) fn change(
 ) -> Result<Lsn, Refused> {
     check_mode(changes)?;
     let has_effect = |key: &str| {
-        kind == GROUP || is_elastic(key) || key.starts_with("group.") || key.starts_with("offset")
+        let prefixes = ["group.", "offset", "metrics.group."];
+        kind == GROUP || is_elastic(key) || prefixes.iter().any(|prefix| key.starts_with(prefix))
     };
     if let Some(one) = changes.iter().find(|one| !has_effect(&one.name)) {
         let text = format!(

@@ -1,0 +1,56 @@
+//! What the reports of lag need beside the state of groups: which groups matter, and which offsets are no records.
+
+use std::ops::Range;
+
+use super::Node;
+use crate::config::group::RELEASED;
+use crate::config::group_pattern::{EXCLUDE, GroupPattern};
+use crate::config::{Scope, effective, lookup};
+use crate::ids::{LogId, Offset};
+use crate::meta::{Command, Resource};
+
+impl Node {
+    /// Returns whether a group's own settings declare its order, as those of `group enable` do.
+    #[doc(hidden)]
+    pub fn is_group_enabled(&self, group: &str) -> bool {
+        self.state.group_configs(group).is_some_and(|own| {
+            let value = |name: &str| own.get(name).map_or("", |value| value.trim());
+            matches!(value("elastic.order"), "key" | "none") || !value(crate::ordering::SETTING).is_empty()
+        })
+    }
+
+    /// Compiles the pattern of the groups that are left out of the metrics.
+    #[doc(hidden)]
+    pub fn excluded_groups(&self) -> GroupPattern {
+        let text = lookup(Scope::Broker, EXCLUDE).map(|key| effective(key, None, self.layers()));
+        // The value was checked when it was set.
+        GroupPattern::parse(&text.unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// Returns the command that removes the mark of `group release`, and leaves the mode `off`; `None` without the mark.
+    #[doc(hidden)]
+    pub fn unmark_released(&self, group: &str) -> Option<Command> {
+        let mut configs = self.state.group_configs(group)?.clone();
+        configs.remove(RELEASED)?;
+        Some(Command::SetConfigs {
+            resource: Resource::Group(group.to_owned()),
+            configs,
+        })
+    }
+
+    /// Notes offsets of a log that have no record, for [`Log::lag_from`](crate::log::Log::lag_from).
+    #[doc(hidden)]
+    pub fn note_recordless(&mut self, log: LogId, offsets: Range<Offset>) {
+        if let Some(log) = self.logs.get_mut(&log) {
+            log.note_recordless(offsets);
+        }
+    }
+
+    /// Forgets the offsets without a record, after Kafka has lost the end of a log.
+    #[doc(hidden)]
+    pub fn forget_recordless(&mut self, log: LogId) {
+        if let Some(log) = self.logs.get_mut(&log) {
+            log.forget_recordless();
+        }
+    }
+}
