@@ -51,7 +51,7 @@ struct Cli {
 enum Command {
     /// Measure, print the tables, write RESULTS.md and the numbers beside it
     Run(Box<RunArgs>),
-    /// Run one broker under changing clients, and check that its memory, disk space and descriptors level off
+    /// Run one broker, or two nodes, under changing clients, and check that memory, disk space and descriptors level off
     Soak(soak::SoakArgs),
     /// Write RESULTS.md anew from what was measured, after the rules of the table have changed
     Table {

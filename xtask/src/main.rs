@@ -45,7 +45,7 @@ usage: cargo xtask COMMAND [ARGS]
   guides   the programs of docs/standalone/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
-  soak     one broker under changing clients must level off (--minutes N, default 30)
+  soak     servers under changing clients must level off    (--minutes N, default 30; --upstream for two nodes)
   kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092)
   sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream, --fixed-shards; --share; --letters; --placement; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)

@@ -99,7 +99,7 @@ pub(crate) fn run_faults<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
     )
 }
 
-/// Runs one broker without a restart, while clients, groups and topics come and go.
+/// Runs one broker, or two nodes, without a restart, while clients, groups and topics come and go.
 pub(crate) fn soak(args: &[String]) -> Result<String> {
     programs::build(Build::Release, &[BROKER, BENCH])?;
     run_soak(args)?;

@@ -176,20 +176,25 @@ impl Admin {
 
     /// The end of a partition (ListOffsets version 1, latest).
     pub(crate) fn end_offset(&mut self, topic: &str, partition: i32) -> Result<i64> {
+        self.list_offset(topic, partition, -1).context("no end offset")
+    }
+
+    /// Returns the log start offset of a partition.
+    pub(crate) fn start_offset(&mut self, topic: &str, partition: i32) -> Result<i64> {
+        self.list_offset(topic, partition, -2).context("no start offset")
+    }
+
+    fn list_offset(&mut self, topic: &str, partition: i32, timestamp: i64) -> Result<i64> {
         let mut frame = Frame::request(2, 1);
         frame.i32(-1);
         frame.i32(1);
         frame.string(topic);
         frame.i32(1);
         frame.i32(partition);
-        frame.i64(-1);
+        frame.i64(timestamp);
         let answer = self.call(frame.finish())?;
         let at = 4 + 2 + topic.len() + 4 + 4;
-        ensure!(
-            number(&answer, at)? == 0,
-            "no end offset: error {}",
-            number(&answer, at)?
-        );
+        ensure!(number(&answer, at)? == 0, "error {}", number(&answer, at)?);
         wide(&answer, at + 2 + 8)
     }
 }

@@ -87,6 +87,13 @@ pub(crate) fn scrape(http: &str) -> Result<()> {
     get_text(http, "/metrics").map(drop)
 }
 
+/// Returns the lines of `/metrics` that have a series.
+pub(crate) fn series(http: &str) -> Result<Vec<String>> {
+    let text = get_text(http, "/metrics")?;
+    let series = text.lines().filter(|line| !line.starts_with('#'));
+    Ok(series.map(str::to_owned).collect())
+}
+
 fn get_text(http: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(http).with_context(|| format!("cannot connect to {http}"))?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;

@@ -217,6 +217,12 @@ impl Crew {
         self.members.get_mut(at).map_or(Ok(()), Member::leave)
     }
 
+    /// Returns what was delivered since the last call, for members that stay over several backlogs.
+    pub(crate) fn take_deliveries(&self) -> Vec<Delivery> {
+        let take = |member: &Member| std::mem::take(&mut *Journal::lock(&member.journal.deliveries));
+        self.members.iter().flat_map(take).collect()
+    }
+
     /// All members leave, at once; returns everything that was delivered.
     pub(crate) fn finish(mut self) -> Result<Vec<Delivery>> {
         for member in &self.members {

@@ -21,8 +21,8 @@ use crate::elastic::backlog::{Backlog, Keys, identity};
 use crate::elastic::crew::{Crew, Job, Protocol};
 use crate::elastic::verdict::{Delivery, check};
 
-const LIMIT: Duration = Duration::from_secs(90);
-const MEMBERS: u32 = 3;
+pub(super) const LIMIT: Duration = Duration::from_secs(90);
+pub(super) const MEMBERS: u32 = 3;
 
 /// Totals of a run.
 #[derive(Default)]
@@ -54,7 +54,10 @@ impl fmt::Display for Counts {
 }
 
 pub(super) struct Cycle<'a> {
+    /// Where consumers and transactional producers connect.
     pub(super) address: &'a str,
+    /// Where topics are created and backlogs are written: the broker, or the Kafka behind the nodes.
+    pub(super) log_address: &'a str,
     pub(super) http: &'a str,
     pub(super) number: usize,
     pub(super) counts: &'a Counts,
@@ -68,7 +71,7 @@ impl Cycle<'_> {
     /// Runs `work` with the name of a topic, which also names its group.
     fn with_topic(&self, kind: &str, partitions: u16, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
         let born = if self.is_lasting() { 0 } else { self.number };
-        let (name, mut admin) = (format!("{kind}-{born}"), Admin::connect(self.address)?);
+        let (name, mut admin) = (format!("{kind}-{born}"), Admin::connect(self.log_address)?);
         if born == self.number {
             admin.create_topic(&name, partitions.into(), &[])?;
         }
@@ -80,7 +83,7 @@ impl Cycle<'_> {
         }
     }
 
-    fn check(&self, written: &[u32], deliveries: Vec<Delivery>, may_repeat: bool) -> Result<()> {
+    pub(super) fn check(&self, written: &[u32], deliveries: Vec<Delivery>, may_repeat: bool) -> Result<()> {
         let verdict = check(written, deliveries);
         ensure!(
             verdict.lost + verdict.order_breaks == 0 && (may_repeat || verdict.again == 0),
@@ -91,9 +94,27 @@ impl Cycle<'_> {
         Ok(())
     }
 
+    /// Waits until the members of a group have got so many records since their start, and the group has no lag.
+    pub(super) fn await_commits(&self, name: &str, crew: &Crew, records: u64) -> Result<()> {
+        let began = Instant::now();
+        while crew.delivered() < records || api::lag(self.http, name)? > 0 {
+            ensure!(
+                began.elapsed() < LIMIT,
+                "{name} has a lag after {} of {records} records{}",
+                crew.delivered(),
+                api::last_words(self.http, name)
+            );
+            thread::sleep(Duration::from_millis(250));
+        }
+        Ok(())
+    }
+
     /// Has new librdkafka members work off a backlog and commit it. Returns how many of them got records.
     fn drain(&self, name: &str, backlog: Backlog) -> Result<usize> {
-        let (written, protocol) = (backlog.write(self.address, name)?, Protocol::ALL[self.number % 3]);
+        let (written, protocol) = (
+            backlog.write(self.log_address, name)?,
+            Protocol::ALL[self.number % 3],
+        );
         let mut crew = Crew::new(Job {
             address: self.address.into(),
             group: name.into(),
@@ -105,17 +126,7 @@ impl Cycle<'_> {
         for _ in 0..MEMBERS {
             crew.join()?;
         }
-        let began = Instant::now();
-        while crew.delivered() < backlog.records.into() || api::lag(self.http, name)? > 0 {
-            ensure!(
-                began.elapsed() < LIMIT,
-                "{name} has a lag after {} of {} records{}",
-                crew.delivered(),
-                backlog.records,
-                api::last_words(self.http, name)
-            );
-            thread::sleep(Duration::from_millis(250));
-        }
+        self.await_commits(name, &crew, backlog.records.into())?;
         let workers = crew
             .members
             .iter()
@@ -231,7 +242,7 @@ pub(super) fn transactions(cycle: &Cycle<'_>) -> Result<()> {
             .set("enable.auto.commit", "false")
             .create()?;
         let (mut start, mut committed) = (TopicPartitionList::new(), Vec::new());
-        let end = Admin::connect(cycle.address)?.end_offset(name, 0)?;
+        let end = Admin::connect(cycle.log_address)?.end_offset(name, 0)?;
         start.add_partition_offset(name, 0, Offset::Offset(end))?;
         let group = consumer.group_metadata().context("the consumer has no group")?;
         let begin = |transaction: u32| -> Result<Vec<String>> {

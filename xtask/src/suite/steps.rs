@@ -287,6 +287,19 @@ pub(super) const STEPS: &[Step] = &[
     .reads(&["bench/Cargo.toml", "bench/src", "crates", ":!*.md"])
     .needs(&["build"])
     .full_only(),
+    step("soak-upstream", Light, |depth| {
+        let args = ["--upstream".to_owned()];
+        match depth {
+            Depth::Full => tasks::run_soak(&args),
+            Depth::Default => tasks::soak(&args).map(drop),
+        }
+    })
+    .runs(&[BROKER])
+    .reads(&["bench/Cargo.toml", "bench/kafka", "bench/src", "crates", ":!*.md"])
+    .tools(&[JDK, MAVEN])
+    .needs(&["build"])
+    .after(&["soak"])
+    .full_only(),
     step("readme", Timed, |_| readme::run(&Build::Dev.path(BROKER)))
         .runs(&[BROKER])
         .reads(&[
