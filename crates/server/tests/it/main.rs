@@ -45,6 +45,7 @@ mod security;
 mod settings;
 mod share;
 mod slice_bounds;
+mod slice_ids;
 mod slice_long_polls;
 mod transactions;
 mod unread_records;
