@@ -82,6 +82,14 @@ impl Running {
         }
     }
 
+    /// Returns whether a listener, or one of the broker's own connections, has TLS files.
+    pub(crate) fn has_tls_files(&self) -> bool {
+        match self {
+            Running::Embedded(server) => server.has_tls_files(),
+            Running::Upstream(node, _) => node.has_tls_files(),
+        }
+    }
+
     /// Resolves with the reason if the broker cannot go on.
     pub(crate) async fn failed(&self) -> String {
         match self {

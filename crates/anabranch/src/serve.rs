@@ -98,17 +98,18 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
-    let may_have_tls = config.security.listeners.values().any(|one| one.tls.is_some())
-        || config.security.http_tls.is_some()
-        || config.schema_registry_config.is_some()
-        || settings.upstream.properties.is_some();
-    let hangup = may_have_tls.then(|| signal(SignalKind::hangup())).transpose();
-    let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
+    let has_tls =
+        config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
+    let mut hangup = has_tls.then(catch_hangup).transpose()?;
     let running = tokio::select! {
         running = Running::start_with(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,
         // Kafka can take long, and a node has nothing to lose.
         _ = signals.next(), if settings.upstream.is_on() => return Ok(()),
     };
+    // Only the start shows whether the broker's own connections have TLS files.
+    if hangup.is_none() && running.has_tls_files() {
+        hangup = Some(catch_hangup()?);
+    }
     let started = Started::new(settings, &running);
     match format {
         Format::Text => output::print(&started.text(settings))?,
@@ -131,6 +132,11 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         }
         again = signals.next() => std::process::exit(128 + again.number),
     }
+}
+
+/// Keeps SIGHUP from ending the process.
+fn catch_hangup() -> Result<Signal, Failure> {
+    signal(SignalKind::hangup()).map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))
 }
 
 /// Reloads the TLS files at every SIGHUP.

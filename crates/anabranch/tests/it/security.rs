@@ -203,6 +203,30 @@ fn a_node_without_a_tls_listener_reloads_its_client_certificate_on_sighup() {
 }
 
 #[test]
+fn a_node_without_tls_files_does_not_catch_sighup() {
+    let directory = TempDir::new().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let (_kafka, address) = serve(
+        &path("kafka.toml"),
+        "listen = '127.0.0.1:0'\nelastic.mode = 'off'",
+    );
+    std::fs::write(path("account"), "security.protocol=PLAINTEXT").unwrap();
+    let settings = format!(
+        "listen = '127.0.0.1:0'\nupstream = '{address}'\n'upstream.cache.disk.bytes' = 0\n'upstream.config' = '{}'",
+        path("account").display()
+    );
+    let (node, _) = serve(&path("node.toml"), &settings);
+
+    // Sending it would show nothing under nohup.
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+    let caught = u64::from_str_radix(mask.unwrap().trim(), 16).unwrap();
+    let is_caught = |signal: anabranch_testkit::Signal| caught & (1 << (signal.as_raw() - 1)) != 0;
+    assert!(is_caught(anabranch_testkit::Signal::TERM));
+    assert!(!is_caught(anabranch_testkit::Signal::HUP));
+}
+
+#[test]
 fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
     use std::os::unix::fs::PermissionsExt;
     let parent = TempDir::new().unwrap();

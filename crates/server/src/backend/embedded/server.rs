@@ -303,6 +303,12 @@ impl Running {
         Arc::clone(&self.broker.certificates).reload_now()
     }
 
+    /// Returns whether it has any files that [`Self::reload_certificates`] reads.
+    #[doc(hidden)]
+    pub fn has_tls_files(&self) -> bool {
+        self.broker.certificates.iter().next().is_some()
+    }
+
     /// Resolves if the broker cannot go on (the disk failed, say): then the process is to end, with an error.
     pub async fn failed(&self) -> Failure {
         Failure {

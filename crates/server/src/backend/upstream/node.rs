@@ -269,6 +269,12 @@ impl Node {
         }
     }
 
+    /// Returns whether it has any files that [`Self::reload_certificates`] reads.
+    #[doc(hidden)]
+    pub fn has_tls_files(&self) -> bool {
+        self.certificates.iter().any(|all| all.iter().next().is_some())
+    }
+
     /// Resolves if the node cannot go on without an operator. An outage of Kafka is no such case.
     pub async fn failed(&self) -> NodeError {
         let mut fatal = self.context.fatal.subscribe();

@@ -217,7 +217,7 @@ async fn until_locked_out(node: &Node) {
 
 /// The timers of connections keep real time.
 #[tokio::test]
-async fn a_node_is_unready_while_kafka_rejects_its_certificate() {
+async fn a_node_is_unready_while_kafka_rejects_its_certificate_in_depth() {
     let site = Site::start(false, "").await;
     let node = site.node().await;
     let http = node.http_address().unwrap();
