@@ -150,7 +150,7 @@ async fn a_group_that_is_down_is_reported_by_the_node_that_a_drain_moves_it_to()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_enabled_group_outlasts_more_groups_than_a_node_reports_or_keeps_the_histories_of() {
+async fn an_enabled_group_outlasts_more_groups_than_a_node_reports_or_keeps_the_histories_of_in_depth() {
     let kafka = with_three_records().await;
     let node = start_forgetful(&kafka).await;
     let enable = request::set_config(32, "g", "elastic.order", "key");
