@@ -173,7 +173,7 @@ fn place(mut members: Vec<Announcement>) -> Placement {
 /// The placement as this node knows it.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// Empty before the first assignment, and while this node stays away because it cannot write its journal.
+    /// Empty before the first assignment. It lacks this node while that stays away because it cannot write its journal.
     pub placement: Placement,
     /// When the last request was sent whose response showed that the placement is current. After this node has missed a
     /// placement it is `None` until the next heartbeat.

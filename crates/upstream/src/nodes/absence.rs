@@ -1,16 +1,18 @@
 //! A node that cannot write a journal which [another can](super::witness) leaves the nodes' group until it can again.
 //!
 //! The others then take over as from a node that has died. It is the node itself that leaves, because the group's
-//! confirmations let it serve passed groups without a lease.
+//! confirmations let it serve passed groups without a lease. Meanwhile it reads the others' placement, so that it can send
+//! its clients to them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_wire::msg::DescribeGroupsRequest;
+use anabranch_wire::msg::describe_groups::DescribedGroup;
 use tokio::time::Instant;
 
 use super::witness::{PROBE_INTERVAL, Report, Streak};
-use super::{Membership, Placement};
+use super::{Assignment, Membership, Placement};
 use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::journal::{Error, Medium, Partition, StateTopic};
@@ -69,17 +71,21 @@ impl Membership {
         tracing::warn!("this node gives its groups to the others until it can write again; {reason}");
         self.absence.send_replace(Some(reason));
         // The owners stop responding before another node can learn of the absence.
-        self.view.send_modify(|view| {
-            view.placement = Placement::default();
-            view.confirmed_at = None;
-        });
+        let placement = self.view.borrow().placement.clone();
+        self.show_others(placement);
         self.leave().await;
         let probe_at = runtime.now() + self.absences.begin(runtime.now());
         let mut streak = Streak::default();
         let cause = loop {
             runtime.wait(PROBE_INTERVAL).await;
-            if self.is_group_empty().await {
-                break "no other node is left";
+            if let Some(group) = self.describe_group().await {
+                let Some(member) = group.members.first() else {
+                    break "no other node is left";
+                };
+                // A member has no assignment during a rebalance.
+                if let Ok(Assignment { placement, .. }) = serde_json::from_slice(&member.member_assignment) {
+                    self.show_others(placement);
+                }
             }
             if runtime.now() >= probe_at {
                 let probed = runtime.within(TIMEOUT, probe(&cluster, report)).await;
@@ -94,7 +100,19 @@ impl Membership {
         true
     }
 
-    async fn is_group_empty(&self) -> bool {
+    /// Makes a placement, without this node, the view. Nothing confirms it, so this node claims no shard.
+    fn show_others(&self, mut placement: Placement) {
+        placement.nodes.retain(|node| node.id != self.node.id);
+        for owner in placement.owners.iter_mut().filter(|id| **id == self.node.id) {
+            *owner = -1;
+        }
+        self.view.send_modify(|view| {
+            view.placement = placement;
+            view.confirmed_at = None;
+        });
+    }
+
+    async fn describe_group(&self) -> Option<DescribedGroup> {
         let request = DescribeGroupsRequest {
             groups: vec![self.member.group.clone()],
             ..Default::default()
@@ -105,8 +123,7 @@ impl Membership {
             .call(target, apis::DESCRIBE_GROUPS, &request, TIMEOUT)
             .await;
         let described = response.ok().and_then(|mut response| response.groups.pop());
-        described
-            .is_some_and(|group| cluster.check(target, group.error_code).is_ok() && group.members.is_empty())
+        described.filter(|group| cluster.check(target, group.error_code).is_ok())
     }
 }
 

@@ -108,9 +108,13 @@ impl Witness {
             let view = view.borrow();
             view.has_node(*id) && view.confirmed_at.is_some_and(|at| now < at + SESSION)
         };
-        self.writer = writer
-            .filter(is_beside)
-            .map(|id| self.writer.filter(|(known, _)| *known == id).unwrap_or((id, now)));
+        let writer = writer.filter(is_beside);
+        if self.writer.map(|(known, _)| known) != writer {
+            *self = Self {
+                writer: writer.map(|id| (id, now)),
+                ..Self::default()
+            };
+        }
         let is_silent = |(_, since): &(i32, Instant)| now >= journal.seen_at().max(*since) + SILENCE;
         let Some((node, _)) = self.writer.filter(is_silent) else {
             self.streak = Streak::default();

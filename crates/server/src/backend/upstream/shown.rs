@@ -86,11 +86,12 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
         }));
     }
     if let Some(reason) = shard.node.absence.borrow().clone() {
-        shown.nodes = vec![ClusterNode {
+        shown.nodes.push(ClusterNode {
             hindrance: Some("unwritable".to_owned()),
             reason: Some(reason),
             ..node_of(placement, &shard.node.announced)
-        }];
+        });
+        shown.nodes.sort_by_key(|node| node.id);
     }
     shown
 }

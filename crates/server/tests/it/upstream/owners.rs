@@ -1,9 +1,11 @@
 //! Several nodes: the standby, the hand-over, and shards.
 
+use anabranch_server::upstream::NodeOptions;
 use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower, RebalanceInProgress};
 
 use super::groups::committed;
 use super::link::Link;
+use super::spread::{coordinator, leaders, port, with_delay};
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -143,19 +145,37 @@ async fn a_split_of_a_deleted_topic_neither_holds_up_a_takeover_nor_removes_memb
     );
 }
 
-#[tokio::test]
-async fn a_node_that_cannot_write_its_journal_leaves_its_shard_to_one_that_can() {
+/// Has Kafka reject the writes of a node that owns the only topic, and checks that its clients find the other node.
+async fn hand_over_unwritable(options: NodeOptions) {
     let link = Link::start().await;
-    let first = link.node().await;
-    let second = Node::start(node_config(), in_front_of(link.bypass()))
-        .await
-        .unwrap();
-    assert_eq!(first.owned_shards(), [0]);
+    link.kafka.client().await.create_topic("t", 1, &[]).await;
+    let start = |kafka| Node::start_with(node_config(), in_front_of(kafka), options.clone());
+    let first = start(link.address).await.unwrap();
+    assert_eq!(leaders(&first, &["t"]).await, [port(&first)]);
+    let second = start(link.bypass()).await.unwrap();
+    until(async || second.owned_shards().len() == usize::from(options.spreads)).await;
     link.set(|faults| faults.rejects_writes = true);
-    until(async || second.owned_shards() == [0]).await;
-    assert!(first.owned_shards().is_empty());
-    let readiness = http_get(first.http_address().unwrap(), "/readyz").await;
-    assert_eq!(parts(&readiness), (503, "the node cannot write its journal\n"));
+    let http = first.http_address().unwrap();
+    let unready = (503, "the node cannot write its journal\n");
+    until(async || parts(&http_get(http, "/readyz").await) == unready).await;
+    until(async || first.owned_shards().is_empty() && second.owned_shards().len() == 1).await;
     let hindered = metric(&first, "anabranch_upstream_hindered{cause=\"unwritable\"}").await;
     assert_eq!(hindered, 1.0);
+    // The node closes connections until it has read the new placement.
+    until(async || {
+        let mut asking = client(&first).await;
+        asking.send(12, &request::metadata(&[])).await;
+        asking.frame().await.is_some()
+    })
+    .await;
+    assert_eq!(leaders(&first, &["t"]).await, [port(&second)]);
+    assert_eq!(coordinator(&first).await, port(&second));
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_write_its_journal_sends_its_clients_to_one_that_can() {
+    tokio::join!(
+        hand_over_unwritable(NodeOptions::default()),
+        hand_over_unwritable(with_delay(0))
+    );
 }

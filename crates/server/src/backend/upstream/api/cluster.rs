@@ -71,7 +71,13 @@ pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponse
 }
 
 fn routes(shard: &Shard) -> Option<Routes> {
-    Some(shard.tenure()?.directory().routes())
+    if let Some(tenure) = shard.tenure() {
+        return Some(tenure.directory().routes());
+    }
+    // A node that cannot write goes by the directory once that shows its absence. Until then it names one other node for everything.
+    shard.node.absence.borrow().as_ref()?;
+    let routes = shard.node.directory()?.routes();
+    (routes.is_settled() && routes.nodes().next().is_some()).then_some(routes)
 }
 
 /// The brokers of one response, and what each leads or coordinates.

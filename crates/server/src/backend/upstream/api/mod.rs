@@ -254,7 +254,9 @@ impl Standby {
         let is_unconfirmed = view
             .confirmed_at
             .is_some_and(|at| at.elapsed() >= 2 * anabranch_upstream::nodes::SESSION);
-        if is_unconfirmed || shard.node.absence.borrow().is_some() {
+        if shard.node.absence.borrow().is_some() {
+            owner.map_or(Self::CutOff, |_| Self::KnowsOwner)
+        } else if is_unconfirmed {
             Self::CutOff
         } else if owner.is_some_and(|owner| owner.id != shard.node.id) && shard.node.directory().is_none() {
             Self::KnowsOwner
