@@ -3,9 +3,11 @@
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What was decided.
 #[derive(Clone, Debug, Deserialize)]
@@ -95,13 +97,35 @@ pub(crate) fn series(http: &str) -> Result<Vec<String>> {
 }
 
 fn get_text(http: &str, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(http).with_context(|| format!("cannot connect to {http}"))?;
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
-    ensure!(head.starts_with("HTTP/1.1 200"), "GET {path}: {head}");
-    Ok(body.to_owned())
+    let mut body = String::new();
+    open(http, path)?.read_to_string(&mut body)?;
+    Ok(body)
+}
+
+/// Sends a request, and returns the body of its response. Repeats it after 503, as during a move between nodes.
+pub(crate) fn open(http: &str, path: &str) -> Result<impl Read + use<>> {
+    let began = Instant::now();
+    loop {
+        let mut stream = TcpStream::connect(http).with_context(|| format!("cannot connect to {http}"))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes())?;
+        let mut reader = BufReader::new(stream);
+        let mut response = String::new();
+        while !response.ends_with("\r\n\r\n") {
+            ensure!(
+                reader.read_line(&mut response)? > 0,
+                "GET {path}: no HTTP response"
+            );
+        }
+        if response.starts_with("HTTP/1.1 200") {
+            return Ok(reader);
+        }
+        reader.read_to_string(&mut response)?;
+        let may_retry = response.starts_with("HTTP/1.1 503") && began.elapsed() < TIMEOUT;
+        ensure!(may_retry, "GET {path}: {response}");
+        let body = response.lines().last().unwrap_or_default();
+        crate::say(&format!("GET {path} is repeated after {body}"));
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }

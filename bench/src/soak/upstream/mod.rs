@@ -8,8 +8,8 @@ mod topics;
 mod visitors;
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Read;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -241,25 +241,16 @@ fn sample(
 
 /// Reads the event stream for some seconds, as an open page does, and drops the connection.
 fn watch_events(cycle: &Cycle<'_>) -> Result<()> {
-    let mut stream = TcpStream::connect(cycle.http)?;
-    stream.set_read_timeout(Some(LIMIT))?;
     let query = if cycle.number % 2 == 1 {
         "?group=standing"
     } else {
         ""
     };
-    let request = format!(
-        "GET /api/v1/events{query} HTTP/1.1\r\nHost: {}\r\n\r\n",
-        cycle.http
-    );
-    stream.write_all(request.as_bytes())?;
-    let mut status = [0; 12];
-    stream.read_exact(&mut status)?;
-    let status = String::from_utf8_lossy(&status);
-    ensure!(status == "HTTP/1.1 200", "the event stream began with {status}");
+    let mut events = api::open(cycle.http, &format!("/api/v1/events{query}"))?;
+    let mut buffer = [0; 8_192];
+    ensure!(events.read(&mut buffer)? > 0, "the event stream is empty");
     let began = Instant::now();
-    while began.elapsed() < CYCLE / 4 {
-        ensure!(stream.read(&mut [0; 8_192])? > 0, "the event stream has ended");
-    }
+    // The stream of a group ends when the group moves.
+    while began.elapsed() < CYCLE / 4 && events.read(&mut buffer)? > 0 {}
     Ok(())
 }
