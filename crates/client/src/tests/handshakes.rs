@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-use super::mock::Cluster;
+use super::mock::{Asked, Cluster};
 use super::settings::config;
 use crate::handshakes::Handshakes;
 use crate::{Address, Config, Connection, ErrorKind};
@@ -40,9 +40,13 @@ struct Broker {
     closes: Arc<AtomicBool>,
 }
 
+fn as_usual(asked: &Asked<'_>) -> Option<Vec<u8>> {
+    asked.usual()
+}
+
 impl Broker {
     async fn start() -> Self {
-        let plain = Cluster::start(1, |asked| asked.usual()).addresses[0].to_string();
+        let plain = Cluster::start(1, as_usual).addresses[0].to_string();
         let (listener, acceptor) = listen().await;
         let broker = Self {
             address: listener.local_addr().unwrap().to_string().parse().unwrap(),
