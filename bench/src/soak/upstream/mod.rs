@@ -170,7 +170,6 @@ pub(in crate::soak) fn soak(args: &SoakArgs, directory: &Path) -> Result<()> {
     let sample = |number| Ok(levels.add(sample(number, &nodes, &floors, &kafka.address, &places.data())?));
     let servers = [nodes[0].process.id(), nodes[1].process.id(), kafka.pid()];
     let cycles = args.repeat(CYCLE, &counts, &servers, run, sample)?;
-    say(&levels.check()?);
 
     // The other node has only the trimmed journal to take over from.
     let busier = usize::from(api::series(&https[1])?.len() > api::series(&https[0])?.len());
@@ -182,6 +181,8 @@ pub(in crate::soak) fn soak(args: &SoakArgs, directory: &Path) -> Result<()> {
     drop(patterns);
     let status = nodes[1 - busier].process.stop()?;
     ensure!(status.success(), "the last node ended with {status}");
+    say("the other node has taken over from the busier one");
+    say(&levels.check()?);
     Ok(())
 }
 
