@@ -1,5 +1,8 @@
 //! The program's help with its commands in groups by task. clap has only one heading for all commands, so it
 //! renders them in our order, and the headings are put between its lines.
+//!
+//! Scripts find the commands as the lines that have an indent of two between `Commands:` and the next empty line.
+//! So the headings have an indent of one, and no empty line before them.
 
 use std::ffi::OsString;
 
@@ -45,13 +48,10 @@ pub(crate) fn render(mut root: Command) -> StyledStr {
     let mut grouped = String::new();
     for (plain, styled) in help.to_string().lines().zip(help.ansi().to_string().lines()) {
         if let Some(heading) = heading_before(plain) {
-            grouped.truncate(grouped.trim_end().len());
-            grouped.push_str(&format!("\n\n{style}{heading}:{style:#}\n"));
+            grouped.push_str(&format!(" {style}{heading}:{style:#}\n"));
         }
-        if plain != "Commands:" {
-            grouped.push_str(styled);
-            grouped.push('\n');
-        }
+        grouped.push_str(styled);
+        grouped.push('\n');
     }
     grouped.into()
 }
@@ -81,7 +81,7 @@ mod tests {
         for width in [30, 60, 100] {
             let help = render(Cli::command().term_width(width)).to_string();
             for (heading, names) in GROUPS {
-                let (_, rest) = help.split_once(&format!("\n\n{heading}:\n")).unwrap();
+                let (_, rest) = help.split_once(&format!("\n {heading}:\n")).unwrap();
                 let listed: Vec<&str> = rest
                     .lines()
                     .map_while(|line| line.strip_prefix("  ")?.split(' ').next())
@@ -93,6 +93,18 @@ mod tests {
     }
 
     #[test]
+    fn all_commands_are_in_one_block_as_released() {
+        let help = render(Cli::command()).to_string();
+        let (_, rest) = help.split_once("\nCommands:\n").unwrap();
+        let (block, _) = rest.split_once("\n\n").unwrap();
+        let listed = block
+            .lines()
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let expected = GROUPS.iter().flat_map(|(_, names)| names.iter().copied());
+        assert!(listed.filter(|name| !name.is_empty()).eq(expected), "{help}");
+    }
+
+    #[test]
     fn the_help_begins_with_the_purpose_and_the_first_task() {
         for line in [&["anabranch"][..], &["anabranch", "--help"]] {
             let parsed = parser(line.iter().map(OsString::from)).try_get_matches_from(line);
@@ -101,7 +113,7 @@ mod tests {
                 help.starts_with("A Kafka-compatible broker that splits"),
                 "{help}"
             );
-            assert!(help.contains("<COMMAND>\n\nSplit a backlog:\n  demo"), "{help}");
+            assert!(help.contains("\nCommands:\n Split a backlog:\n  demo"), "{help}");
         }
     }
 
