@@ -205,7 +205,8 @@ impl Run {
 
     /// Runs until no node has a hindrance. It checks after the faults, and again after each hindrance that outlasts them.
     fn settle(&mut self) -> Result<()> {
-        let (mut hindered, mut check_ms) = (Vec::new(), self.settled_ms);
+        let mut hindered = Vec::new();
+        let mut check_ms = self.settled_ms;
         for now_ms in (STEP_MS..=END_MS_MAX).step_by(STEP_MS as usize) {
             self.step().with_context(|| format!("at {now_ms} ms"))?;
             if now_ms < FAULTS_END_MS {
