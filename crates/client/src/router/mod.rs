@@ -3,6 +3,7 @@
 //! A call is one attempt. Its caller knows whether the request may be repeated.
 
 mod connections;
+mod coordinators;
 mod pipeline;
 mod pool;
 
@@ -16,19 +17,18 @@ use anabranch_wire::msg::metadata::MetadataRequestTopic;
 use anabranch_wire::msg::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Request;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::{Address, Config, Credentials, Error, ErrorKind, printable};
 pub use connections::FailedCall;
 use connections::unsent;
 pub(crate) use connections::{Limit, most_telling};
+use coordinators::Coordinators;
 pub use pipeline::{Pipeline, Produce};
 use pool::Pool;
 
 /// How long a broker may be silent after a request that it does not hold back on purpose.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Coordinators that are remembered.
-const COORDINATORS_MAX: usize = 10_000;
 
 /// Which broker gets a request.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ pub enum Target<'a> {
 }
 
 impl Target<'_> {
-    fn coordinator_key(self) -> Option<(i8, String)> {
+    fn coordinator_key(self) -> Option<coordinators::Key> {
         match self {
             Self::Group(id) => Some((0, id.to_owned())),
             Self::Transaction(id) => Some((1, id.to_owned())),
@@ -69,7 +69,7 @@ struct Directory {
     is_expired: bool,
     controller: i32,
     leaders: BTreeMap<String, Leaders>,
-    coordinators: BTreeMap<(i8, String), Address>,
+    coordinators: Coordinators,
 }
 
 /// A client of a cluster under one identity.
@@ -302,7 +302,7 @@ impl Router {
     pub fn forget(&self, target: Target<'_>) {
         let mut directory = lock(&self.directory);
         match (target, target.coordinator_key()) {
-            (_, Some(key)) => drop(directory.coordinators.remove(&key)),
+            (_, Some(key)) => directory.coordinators.remove(&key),
             (Target::Controller, _) => directory.controller = -1,
             (Target::Broker(id), _) => {
                 directory
@@ -342,16 +342,13 @@ impl Router {
         })
     }
 
-    async fn coordinator(&self, key: (i8, String), limit: Limit) -> Result<Address, Error> {
-        if let Some(address) = lock(&self.directory).coordinators.get(&key) {
-            return Ok(address.clone());
+    async fn coordinator(&self, key: coordinators::Key, limit: Limit) -> Result<Address, Error> {
+        if let Some(address) = lock(&self.directory).coordinators.get(&key, Instant::now()) {
+            return Ok(address);
         }
         let (_, address) = self.find_coordinator(key.0, &key.1, limit).await?;
         let coordinators = &mut lock(&self.directory).coordinators;
-        if coordinators.len() >= COORDINATORS_MAX {
-            coordinators.clear();
-        }
-        coordinators.insert(key, address.clone());
+        coordinators.insert(key, address.clone(), Instant::now());
         Ok(address)
     }
 
