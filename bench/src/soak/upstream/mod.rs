@@ -149,7 +149,7 @@ pub(in crate::soak) fn soak(args: &SoakArgs, directory: &Path) -> Result<()> {
         counts: &counts,
     };
     let mut residents = Residents::start(&cycle(0, 0), &args.binary, nodes[0].launcher.kafka())?;
-    let mut patterns = Patterns::subscribe(&bootstrap)?;
+    let mut patterns = Patterns::subscribe(&bootstrap, directory)?;
     let mut levels = Levels::new(RESOURCES, 4);
     let began = Instant::now();
     let run = |number| {

@@ -1,12 +1,16 @@
 //! Topics that are created, grown and deleted in Kafka, while two groups subscribe to them by a pattern.
 
-use std::time::{Duration, Instant};
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
 
 use anabranch_peer::Connection;
 use anabranch_wire::msg::{CreatePartitionsRequest, create_partitions};
 use anyhow::{Result, ensure};
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::{ClientConfig, Message};
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
+use rdkafka::{ClientConfig, ClientContext, Message};
 
 use crate::drive::admin::Admin;
 use crate::elastic::backlog::{Backlog, Keys};
@@ -18,20 +22,35 @@ const LIFETIME: usize = 3;
 /// A topic that is deleted and created again in each cycle.
 const RECREATED: &str = "events-again";
 
+/// The log of a client, which shows why it has no record.
+struct ClientLog(File);
+
+impl ClientContext for ClientLog {
+    fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
+        let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+        let _ = writeln!(&self.0, "{seconds:.3} {facility} {message}");
+    }
+}
+
+impl ConsumerContext for ClientLog {}
+
 /// A member of each group. With the classic protocol the client evaluates the pattern, and with KIP-848 the broker.
-pub(super) struct Patterns(Vec<(&'static str, BaseConsumer)>);
+pub(super) struct Patterns(Vec<(&'static str, BaseConsumer<ClientLog>)>);
 
 impl Patterns {
-    pub(super) fn subscribe(address: &str) -> Result<Self> {
+    pub(super) fn subscribe(address: &str, directory: &Path) -> Result<Self> {
         let mut members = Vec::new();
         for protocol in ["classic", "consumer"] {
-            let consumer: BaseConsumer = ClientConfig::new()
+            let log = File::create(directory.join(format!("pattern-{protocol}.log")))?;
+            let consumer: BaseConsumer<ClientLog> = ClientConfig::new()
                 .set("bootstrap.servers", address)
                 .set("group.id", format!("pattern-{protocol}"))
                 .set("group.protocol", protocol)
                 .set("auto.offset.reset", "earliest")
                 .set("topic.metadata.refresh.interval.ms", "3000")
-                .create()?;
+                .set("debug", "cgrp")
+                .set_log_level(RDKafkaLogLevel::Debug)
+                .create_with_context(ClientLog(log))?;
             consumer.subscribe(&["^events-.*"])?;
             members.push((protocol, consumer));
         }
