@@ -348,6 +348,19 @@ async fn a_member_of_the_consumer_protocol_revokes_before_it_is_taken_and_never_
 }
 
 #[tokio::test]
+async fn kafkas_assignment_is_repeated_until_the_member_reports_it() {
+    let (_link, node) = start().await;
+    let mut member = Consumer::default();
+    until(async || member.heartbeat(&node, true).await).await;
+    // librdkafka has given up on that response, and goes on with an ordinary heartbeat.
+    member.assigned.clear();
+    assert!(member.heartbeat(&node, false).await);
+    member.heartbeat(&node, true).await;
+    member.assigned.clear();
+    assert!(!member.heartbeat(&node, false).await);
+}
+
+#[tokio::test]
 async fn a_group_is_held_in_front_of_a_kafka_without_the_consumer_protocol() {
     let protocols = (
         "group.coordinator.rebalance.protocols".to_owned(),

@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use anabranch_wire::msg::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::{Forwarder, UNAVAILABLE, observe};
+use super::{Forwarder, Passage, UNAVAILABLE, observe};
 use crate::cluster::TIMEOUT;
 use crate::description::{Description, is_unsupported};
 use crate::shard::Host;
@@ -16,7 +16,7 @@ use crate::shard::Host;
 /// The member epoch that leaves the group for good.
 pub(super) const LEAVE: i32 = -1;
 
-type Partitions = Vec<(TopicId, Vec<i32>)>;
+pub(super) type Partitions = Vec<(TopicId, Vec<i32>)>;
 
 /// Returns the partitions in a fixed order, without empty topics.
 fn sorted(topics: &[TopicPartitions]) -> Partitions {
@@ -25,6 +25,40 @@ fn sorted(topics: &[TopicPartitions]) -> Partitions {
     all.iter_mut().for_each(|(_, indexes)| indexes.sort_unstable());
     all.sort_unstable();
     all
+}
+
+fn to_assignment(partitions: Partitions) -> Assignment {
+    let topic_partitions =
+        Vec::from_iter(partitions.into_iter().map(|(topic, partitions)| TopicPartitions {
+            topic_id: topic.0,
+            partitions,
+        }));
+    Assignment { topic_partitions }
+}
+
+impl Passage {
+    /// Notes Kafka's response to a heartbeat that reported `owned`. Returns the assignment that the member has yet to
+    /// acknowledge.
+    ///
+    /// Kafka sends an assignment once. librdkafka gives up on a response after one heartbeat interval and does not ask
+    /// for it again, so Kafka would wait for a revocation until the member's rebalance timeout.
+    fn note_response(
+        &mut self,
+        id: &str,
+        owned: Option<&Partitions>,
+        assignment: Option<&[(TopicId, Vec<i32>)]>,
+    ) -> Option<Partitions> {
+        let earlier = self.unacknowledged.remove(id);
+        // Two heartbeats were in flight, so either may have the older assignment. The next one asks Kafka.
+        if !self.verified.insert(id.to_owned()) {
+            self.verified.remove(id);
+            return None;
+        }
+        let latest = assignment.map(<[_]>::to_vec).or(earlier);
+        let open = latest.filter(|latest| Some(latest) != owned)?;
+        self.unacknowledged.insert(id.to_owned(), open.clone());
+        Some(open)
+    }
 }
 
 fn rejected(error: ErrorCode, why: &str) -> ConsumerGroupHeartbeatResponse {
@@ -166,7 +200,7 @@ impl<H: Host> Forwarder<H> {
         if epoch < 0 || !passage.is_open {
             return;
         }
-        passage.verified.insert(id.clone());
+        let unacknowledged = passage.note_response(id, request.owned.as_ref(), assignment);
         if is_withheld {
             passage.overridden.insert(id.clone());
             response.assignment = Some(Assignment::default());
@@ -175,16 +209,19 @@ impl<H: Host> Forwarder<H> {
             let target = self
                 .member(group, id, |state| state.target.clone())
                 .unwrap_or_default();
-            let topic_partitions =
-                Vec::from_iter(target.into_iter().map(|(topic, indexes)| TopicPartitions {
-                    topic_id: topic.0,
-                    partitions: Vec::from_iter(indexes),
-                }));
+            let target = Vec::from_iter(
+                target
+                    .into_iter()
+                    .map(|(topic, indexes)| (topic, Vec::from_iter(indexes))),
+            );
+            let target = to_assignment(target);
             // Kafka does not send an unchanged assignment again, so it is repeated until the member reports it.
-            if request.owned == Some(sorted(&topic_partitions)) {
+            if request.owned == Some(sorted(&target.topic_partitions)) {
                 passage.overridden.remove(id);
             }
-            response.assignment = Some(Assignment { topic_partitions });
+            response.assignment = Some(target);
+        } else if response.assignment.is_none() {
+            response.assignment = unacknowledged.map(to_assignment);
         }
     }
 }

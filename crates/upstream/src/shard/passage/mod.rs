@@ -89,6 +89,8 @@ pub(super) struct Passage {
     rejoining: BTreeSet<String>,
     /// The members of the consumer protocol that may have been told another assignment than Kafka's.
     overridden: BTreeSet<String>,
+    /// Kafka's latest assignments that members of the consumer protocol have not reported as owned.
+    unacknowledged: BTreeMap<String, consumer::Partitions>,
     commits: BTreeMap<Connection, commit_queue::CommitQueue>,
     /// Each join in flight has a clone.
     joins: Arc<()>,

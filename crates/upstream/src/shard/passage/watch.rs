@@ -160,6 +160,7 @@ impl<H: Host> Mirror<H> {
         }
         passage.verified.retain(|id| in_kafka.contains(id));
         passage.overridden.retain(|id| in_kafka.contains(id));
+        passage.unacknowledged.retain(|id, _| in_kafka.contains(id));
         passage.unanswered.retain(self.shard.now(), &found);
         if found.placeholder().is_none() {
             let unknown = found.members.iter().filter(|member| !here.contains(&member.id));
