@@ -3,6 +3,7 @@
 //! Beside the groups and transactions of the embedded run, it has `residents` that stay for the whole run, `visitors`
 //! that come once, and `topics` that come and go under pattern subscriptions.
 
+mod client_log;
 mod residents;
 mod topics;
 mod visitors;
@@ -149,7 +150,7 @@ pub(in crate::soak) fn soak(args: &SoakArgs, directory: &Path) -> Result<()> {
         counts: &counts,
     };
     let mut residents = Residents::start(&cycle(0, 0), &args.binary, nodes[0].launcher.kafka())?;
-    let mut patterns = Patterns::subscribe(&bootstrap, directory)?;
+    let mut patterns = Patterns::subscribe(&bootstrap)?;
     let mut levels = Levels::new(RESOURCES, 4);
     let began = Instant::now();
     let run = |number| {

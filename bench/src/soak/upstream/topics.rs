@@ -1,17 +1,15 @@
 //! Topics that are created, grown and deleted in Kafka, while two groups subscribe to them by a pattern.
 
-use std::fs::File;
-use std::io::Write;
-use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anabranch_peer::Connection;
 use anabranch_wire::msg::{CreatePartitionsRequest, create_partitions};
 use anyhow::{Result, ensure};
 use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
-use rdkafka::{ClientConfig, ClientContext, Message};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{ClientConfig, Message};
 
+use super::client_log::ClientLog;
 use crate::drive::admin::Admin;
 use crate::elastic::backlog::{Backlog, Keys};
 use crate::soak::workloads::{Cycle, LIMIT};
@@ -22,26 +20,13 @@ const LIFETIME: usize = 3;
 /// A topic that is deleted and created again in each cycle.
 const RECREATED: &str = "events-again";
 
-/// The log of a client, which shows why it has no record.
-struct ClientLog(File);
-
-impl ClientContext for ClientLog {
-    fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
-        let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        let _ = writeln!(&self.0, "{seconds:.3} {facility} {message}");
-    }
-}
-
-impl ConsumerContext for ClientLog {}
-
 /// A member of each group. With the classic protocol the client evaluates the pattern, and with KIP-848 the broker.
 pub(super) struct Patterns(Vec<(&'static str, BaseConsumer<ClientLog>)>);
 
 impl Patterns {
-    pub(super) fn subscribe(address: &str, directory: &Path) -> Result<Self> {
+    pub(super) fn subscribe(address: &str) -> Result<Self> {
         let mut members = Vec::new();
         for protocol in ["classic", "consumer"] {
-            let log = File::create(directory.join(format!("pattern-{protocol}.log")))?;
             let consumer: BaseConsumer<ClientLog> = ClientConfig::new()
                 .set("bootstrap.servers", address)
                 .set("group.id", format!("pattern-{protocol}"))
@@ -50,7 +35,7 @@ impl Patterns {
                 .set("topic.metadata.refresh.interval.ms", "3000")
                 .set("debug", "cgrp")
                 .set_log_level(RDKafkaLogLevel::Debug)
-                .create_with_context(ClientLog(log))?;
+                .create_with_context(ClientLog::default())?;
             consumer.subscribe(&["^events-.*"])?;
             members.push((protocol, consumer));
         }
@@ -75,10 +60,11 @@ impl Patterns {
         }
         let began = Instant::now();
         let mut waiting = Vec::from_iter(&self.0);
-        while let Some((protocol, _)) = waiting.first() {
+        while let Some((protocol, consumer)) = waiting.first() {
             ensure!(
                 began.elapsed() < LIMIT,
-                "the member with the {protocol} protocol has no record of {newest}"
+                "the member with the {protocol} protocol has no record of {newest}; its log:\n{}",
+                consumer.context().text()
             );
             waiting.retain(|(_, consumer)| {
                 let polled = consumer.poll(Duration::from_millis(100));

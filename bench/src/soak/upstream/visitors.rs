@@ -6,10 +6,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
+use super::client_log::ClientLog;
 use super::residents;
+use crate::say;
 use crate::soak::side_by_side;
 use crate::soak::workloads::{Cycle, LIMIT};
 
@@ -25,6 +28,9 @@ const CLIENT_ID_BYTES: usize = 4_000;
 
 /// A visitor's session and offsets have expired, and the nodes have noticed, after so many cycles.
 const EXPIRY_CYCLES: usize = 15;
+
+/// librdkafka does not repeat a first Metadata request that has failed, and then joins only after this interval.
+const METADATA_REFRESH: Duration = Duration::from_secs(30);
 
 /// Returns whether a series is of a visitor that may still be reported. Their number varies with the length of the cycles.
 pub(super) fn is_recent(series: &str, cycle: usize) -> bool {
@@ -57,7 +63,13 @@ fn visit_once(cycle: &Cycle<'_>, name: &str, number: usize) -> Result<()> {
         .set("bootstrap.servers", cycle.address)
         .set("group.id", name)
         .set("client.id", format!("{name:.<CLIENT_ID_BYTES$}"))
-        .set("enable.auto.commit", "false");
+        .set("enable.auto.commit", "false")
+        .set(
+            "topic.metadata.refresh.interval.ms",
+            METADATA_REFRESH.as_millis().to_string(),
+        )
+        .set("debug", "cgrp,metadata,broker")
+        .set_log_level(RDKafkaLogLevel::Debug);
     if number.is_multiple_of(3) {
         config.set("group.protocol", "consumer");
     }
@@ -65,7 +77,20 @@ fn visit_once(cycle: &Cycle<'_>, name: &str, number: usize) -> Result<()> {
         // A static member keeps its place until its session ends.
         config.set("group.instance.id", name);
     }
-    let consumer: BaseConsumer = config.create()?;
+    let began = Instant::now();
+    let consumer = config.create_with_context(ClientLog::default())?;
+    let joined = join_and_commit(&consumer, topic, number % 5 != 2);
+    if began.elapsed() >= METADATA_REFRESH {
+        let log = consumer.context().text().replace(&".".repeat(100), "");
+        say(&format!(
+            "{name} has taken {:.0?}; its log:\n{log}",
+            began.elapsed()
+        ));
+    }
+    joined
+}
+
+fn join_and_commit(consumer: &BaseConsumer<ClientLog>, topic: &str, commits: bool) -> Result<()> {
     consumer.subscribe(&[topic])?;
     let began = Instant::now();
     let mut last_error = None;
@@ -75,11 +100,7 @@ fn visit_once(cycle: &Cycle<'_>, name: &str, number: usize) -> Result<()> {
             .and_then(Result::err)
             .or(last_error);
         if consumer.assignment()?.count() > 0 {
-            let done = if number % 5 == 2 {
-                Ok(())
-            } else {
-                commit(&consumer, topic)
-            };
+            let done = if commits { commit(consumer, topic) } else { Ok(()) };
             match done {
                 Ok(()) => return Ok(()),
                 // The group may be moving to the other node.
@@ -93,7 +114,7 @@ fn visit_once(cycle: &Cycle<'_>, name: &str, number: usize) -> Result<()> {
     }
 }
 
-fn commit(consumer: &BaseConsumer, topic: &str) -> rdkafka::error::KafkaResult<()> {
+fn commit(consumer: &BaseConsumer<ClientLog>, topic: &str) -> rdkafka::error::KafkaResult<()> {
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(topic, 0, Offset::Offset(0))?;
     consumer.commit(&offsets, CommitMode::Sync)
