@@ -88,11 +88,12 @@ impl Entry {
     }
 
     /// Returns a key by which the group that is evicted first is the least. Of equal ones that is the newcomer.
+    /// Stays count in whole seconds, so that groups which only pass by do not keep replacing each other's series.
     fn rank(&self) -> impl Ord + use<> {
         let may_have_committed = !matches!(self.commits, Commits::None);
         let is_shown = may_have_committed && !self.is_excluded;
         let kind = (self.standing.is_enabled, is_shown, may_have_committed);
-        (kind, self.stay(), Reverse(self.version))
+        (kind, self.stay().as_secs(), Reverse(self.version))
     }
 
     fn is_long_lived(&self) -> bool {

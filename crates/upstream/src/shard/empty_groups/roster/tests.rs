@@ -56,6 +56,19 @@ fn groups_without_a_commit_are_evicted_first_then_the_shortest_stays_and_never_a
 }
 
 #[test]
+fn groups_that_stayed_for_milliseconds_do_not_replace_each_other() {
+    let briefly = |ms| Standing {
+        stay: Some(Duration::from_millis(ms)),
+        ..stayed(0)
+    };
+    let mut roster = Roster::default();
+    pass_by(&mut roster, 0..GROUPS_MAX, briefly(20));
+    let first = roster.ids();
+    pass_by(&mut roster, GROUPS_MAX..GROUPS_MAX + 10, briefly(300));
+    assert_eq!(roster.ids(), first);
+}
+
+#[test]
 fn a_next_owner_asks_about_the_long_lived_first_and_evicts_none_for_groups_without_a_commit() {
     let mut roster = Roster::default();
     roster.note_left("short", stayed(1), one_offset());
