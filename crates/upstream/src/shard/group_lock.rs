@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::mirror::{Mirror, State};
 use super::passage::{self, Passage};
+use super::static_joins::{StaticJoin, StaticJoins};
 use super::{Host, RESERVED_PREFIX, Shard, topics};
 use crate::cluster::Cluster;
 use crate::directory::Item;
@@ -153,6 +154,7 @@ pub struct Locks {
     pub(super) cluster: Arc<Cluster>,
     pub(super) forwarding: Arc<Cluster>,
     groups: Mutex<BTreeMap<String, Arc<Lock>>>,
+    static_joins: StaticJoins,
 }
 
 impl Locks {
@@ -161,7 +163,14 @@ impl Locks {
             cluster: cluster.separate(REQUESTS_MAX),
             forwarding: cluster.separate(FORWARDS_MAX),
             groups: Mutex::default(),
+            static_joins: StaticJoins::default(),
         }
+    }
+
+    /// Notes the JoinGroup of a static member. Call it when the request arrives.
+    #[doc(hidden)]
+    pub fn note_static_join(&self, group: &str, instance: &str) -> StaticJoin {
+        self.static_joins.arrive(group, instance)
     }
 
     pub(super) fn of(&self, group: &str) -> Arc<Lock> {

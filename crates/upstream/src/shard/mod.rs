@@ -38,6 +38,8 @@ pub mod shares;
 mod split_bounds;
 mod split_mark;
 pub mod spread;
+#[doc(hidden)]
+pub mod static_joins;
 mod suspension;
 mod topic_settings;
 mod topic_usage;

@@ -57,6 +57,9 @@ pub(crate) struct Faults {
     pub(super) tiered: Option<Uuid>,
     /// How far the time that Kafka reports is ahead of this machine's, in milliseconds.
     pub(crate) clock_ahead_ms: Option<i64>,
+    /// Metadata requests that name this topic wait until it is unset, and are counted.
+    pub(super) held_topic: Option<&'static str>,
+    pub(super) held_requests: usize,
     /// The newest version of an API.
     pub(super) newest: Option<(ApiKey, i16)>,
     /// Returns whether a topic policy allows a new topic.
@@ -118,6 +121,10 @@ impl Link {
         self.faults.lock().unwrap().follower.unwrap().sent_bytes
     }
 
+    pub(super) fn held_requests(&self) -> usize {
+        self.faults.lock().unwrap().held_requests
+    }
+
     pub(crate) fn set(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.faults.lock().unwrap());
     }
@@ -168,6 +175,17 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
                 .await
                 .ok()?;
             continue;
+        }
+        let is_held = || {
+            let topic = faults.lock().unwrap().held_topic;
+            incoming.header.api_key == ApiKey::Metadata
+                && topic.is_some_and(|topic| frame.windows(topic.len()).any(|part| part == topic.as_bytes()))
+        };
+        if is_held() {
+            faults.lock().unwrap().held_requests += 1;
+            while is_held() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
         }
         let faults = *faults.lock().unwrap();
         let is_write = incoming.header.api_key == ApiKey::Produce;

@@ -177,6 +177,30 @@ async fn a_members_first_assignment_and_offset_fetch_are_journaled_before_their_
 }
 
 #[tokio::test]
+async fn a_static_member_is_not_fenced_by_its_own_earlier_join() {
+    let (link, node) = start().await;
+    link.kafka.client().await.create_topic("slow-topic", 1, &[]).await;
+    link.set(|faults| faults.held_topic = Some("slow-topic"));
+    let join_with = async |topic| {
+        let request = JoinGroupRequest {
+            group_instance_id: Some("pod-1".to_owned()),
+            ..join("g", "", "range", subscription(topic))
+        };
+        LIBRDKAFKA.connect(&node).await.call(5, &request).await
+    };
+    let again = async {
+        until(async || link.held_requests() > 0).await;
+        let joined = join_with("t").await;
+        link.set(|faults| faults.held_topic = None);
+        joined
+    };
+    let (abandoned, joined) = tokio::join!(join_with("slow-topic"), again);
+    assert_eq!(joined.error_code, 0);
+    assert_eq!(members_in(&link.kafka).await[0].member_id, joined.member_id);
+    assert_eq!(abandoned.error_code, ErrorCode::CoordinatorNotAvailable.code());
+}
+
+#[tokio::test]
 async fn members_join_again_if_kafka_has_forgotten_the_placeholders_assignor() {
     let (link, node) = start().await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;

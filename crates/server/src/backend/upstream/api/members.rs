@@ -82,6 +82,12 @@ pub(super) fn join(shard: Arc<Shard>, call: Call<'_>, request: JoinGroupRequest)
         is_new_member: request.member_id.is_empty(),
     };
     check_names(admission.topics.len())?;
+    // Only a join without a member id replaces the instance's member.
+    let instance = request
+        .group_instance_id
+        .as_ref()
+        .filter(|_| admission.is_new_member);
+    let arrival = instance.map(|instance| shard.locks.note_static_join(&admission.group, instance));
     if let Some(entered) = admission.try_admit(&shard) {
         return serve_join((&shard, &admission, &entered), call, request, api::groups::join);
     }
@@ -96,6 +102,10 @@ pub(super) fn join(shard: Arc<Shard>, call: Call<'_>, request: JoinGroupRequest)
             .await;
         }
         let response = match admission.enter(&shard).await {
+            Ok(_) if arrival.is_some_and(|arrival| arrival.is_superseded()) => api::groups::refused_join(
+                call.broker.code(ErrorCode::CoordinatorNotAvailable),
+                request.member_id,
+            ),
             Ok(entered) if entered.is_held() => {
                 return serve_join(
                     (&shard, &admission, &entered),
