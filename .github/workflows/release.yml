@@ -42,7 +42,7 @@ jobs:
           strip "$binary"
           $binary version
           deploy/notices > THIRD-PARTY-NOTICES
-          tar -czf out/anabranch-${GITHUB_REF_NAME#v}-${{ matrix.target }}.tar.gz -C "$(dirname $binary)" anabranch -C "$PWD" LICENSE README.md THIRD-PARTY-NOTICES
+          tar -czf "out/anabranch-${GITHUB_REF_NAME#v}-${{ matrix.target }}.tar.gz" -C "$(dirname $binary)" anabranch -C "$PWD" LICENSE README.md THIRD-PARTY-NOTICES
           deploy/deb/build $binary out
           (cd out && for file in *; do sha256sum "$file" > "$file.sha256"; done)
       - uses: actions/upload-artifact@v4
