@@ -1,5 +1,6 @@
 //! Upstream mode. A broker on its embedded log stands in for Kafka here; `compat` runs the same in front of Kafka itself.
 
+mod abandoned_requests;
 mod admin;
 mod brakes;
 pub(crate) mod clocks;

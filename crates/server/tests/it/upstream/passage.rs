@@ -60,7 +60,7 @@ async fn heartbeat(member: &mut Member) -> ErrorCode {
     ErrorCode::from_i16(member.client.call(3, &request).await.error_code).unwrap()
 }
 
-async fn start() -> (Link, Node) {
+pub(super) async fn start() -> (Link, Node) {
     let link = Link::start().await;
     link.kafka.client().await.create_topic("t", 1, &[]).await;
     link.kafka.client().await.produce("t", 0, numbered(0..100)).await;
@@ -174,30 +174,6 @@ async fn a_members_first_assignment_and_offset_fetch_are_journaled_before_their_
     let began = std::time::Instant::now();
     assert_eq!(client.call(5, &request::offset()).await.error_code, 0);
     assert!(began.elapsed() >= lag, "OffsetFetch has not waited for a write");
-}
-
-#[tokio::test]
-async fn a_static_member_is_not_fenced_by_its_own_earlier_join() {
-    let (link, node) = start().await;
-    link.kafka.client().await.create_topic("slow-topic", 1, &[]).await;
-    link.set(|faults| faults.held_topic = Some("slow-topic"));
-    let join_with = async |topic| {
-        let request = JoinGroupRequest {
-            group_instance_id: Some("pod-1".to_owned()),
-            ..join("g", "", "range", subscription(topic))
-        };
-        LIBRDKAFKA.connect(&node).await.call(5, &request).await
-    };
-    let again = async {
-        until(async || link.held_requests() > 0).await;
-        let joined = join_with("t").await;
-        link.set(|faults| faults.held_topic = None);
-        joined
-    };
-    let (abandoned, joined) = tokio::join!(join_with("slow-topic"), again);
-    assert_eq!(joined.error_code, 0);
-    assert_eq!(members_in(&link.kafka).await[0].member_id, joined.member_id);
-    assert_eq!(abandoned.error_code, ErrorCode::CoordinatorNotAvailable.code());
 }
 
 #[tokio::test]
@@ -327,14 +303,14 @@ async fn a_group_whose_slices_are_level_stays_with_kafka_once_its_members_have_l
 
 /// A member of the consumer protocol that sends only what has changed.
 #[derive(Default)]
-struct Consumer {
+pub(super) struct Consumer {
     epoch: i32,
-    assigned: Vec<consumer_group_heartbeat::TopicPartitions>,
+    pub(super) assigned: Vec<consumer_group_heartbeat::TopicPartitions>,
 }
 
 impl Consumer {
     /// Sends a heartbeat, perhaps with its assignment as owned. Returns whether it is assigned the partition.
-    async fn heartbeat(&mut self, node: &Node, reports: bool) -> bool {
+    pub(super) async fn heartbeat(&mut self, node: &Node, reports: bool) -> bool {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: "g".to_owned(),
             member_id: "m".to_owned(),
@@ -369,19 +345,6 @@ async fn a_member_of_the_consumer_protocol_revokes_before_it_is_taken_and_never_
     assert!(member.heartbeat(&next, true).await);
     let follows = until(async || member.heartbeat(&next, true).await && custody(&next).await.state == "held");
     tokio::join!(take(&next), follows);
-}
-
-#[tokio::test]
-async fn kafkas_assignment_is_repeated_until_the_member_reports_it() {
-    let (_link, node) = start().await;
-    let mut member = Consumer::default();
-    until(async || member.heartbeat(&node, true).await).await;
-    // librdkafka has given up on that response, and goes on with an ordinary heartbeat.
-    member.assigned.clear();
-    assert!(member.heartbeat(&node, false).await);
-    member.heartbeat(&node, true).await;
-    member.assigned.clear();
-    assert!(!member.heartbeat(&node, false).await);
 }
 
 #[tokio::test]
