@@ -115,7 +115,9 @@ def _flapping(context, seamless):
     rate = lambda window: len([one for one in crew.judge().deliveries if window[0] <= one.ended < window[1]]) / (window[1] - window[0])
     kept = rate(flapping) / rate(calm)
     still = {name: _stood_still(crew.log_of(name), flapping) for name in steady}
-    divisions = sorted(row["time_ms"] for row in crew.decisions(done=True) if row["kind"] in ("split", "steal"))
+    times = [row["time_ms"] for row in crew.decisions(done=True) if row["kind"] in ("split", "steal")]
+    # One plan may divide several slices for steady members that have joined together. A visitor comes alone.
+    divisions = sorted([*{ms for ms in times if ms * 1000 < begun}, *(ms for ms in times if ms * 1000 >= begun)])
     context.log(f"{visits} visits, {crew.moves() - before} moves, kept {kept:.2f} of the speed, longest pauses {still} ms")
     close = [late - early for early, late in zip(divisions, divisions[1:]) if late - early < COOLDOWN_MS]
     check(not close, f"divisions {close} ms after another")
