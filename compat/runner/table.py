@@ -14,6 +14,10 @@ PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 REPEATS = "REPEATS"
 _SECOND_TRY = " at the second try; the first: "
 _REMARKS = "These rows failed, needed a second try, passed with a remark, or ran at another commit. The totals count all rows."
+_NOT_RIGHT = (
+    "These repeated records without a fault. None lost a record or broke key order.\n"
+    "Java's cooperative consumer [can repeat its last poll at a revocation](../docs/reference/elastic-groups.md#clients), as on Kafka."
+)
 
 
 class Result:
@@ -129,7 +133,7 @@ class Table:
             numbers = " | ".join(str(count) for count in counts)
             lines.append(f"| {client} | {versions.get(client, '')} | {numbers} | {seconds:.0f} |")
         if repeating := [f"- {r.client}, {r.scenario}: {r.detail}" for r in self.results if r.outcome == REPEATS]:
-            lines += ["", "## Not right", "", "These repeated records without a fault. None lost a record or broke key order.", "", *sorted(repeating)]
+            lines += ["", "## Not right", "", _NOT_RIGHT, "", *sorted(repeating)]
         ran = [r for r in self.results if r.outcome != NOT_APPLICABLE]
         verdicts = {(r.client, r.scenario): {PASSED: "yes", REPEATS: f"**no**: {r.detail}", FAILED: FAILED}[r.outcome] for r in ran}
         lines += [*frameworks.page(verdicts, can_split=target.startswith("anabranch")), *self._divided(clients)]
@@ -140,7 +144,9 @@ class Table:
         for client in clients:
             rows = sorted((r for r in listed if r.client == client), key=lambda r: order[r.scenario])
             for r in rows:
-                outcome = f"{r.outcome}: {r.detail}" if r.detail and r.outcome != FAILED else r.outcome
+                # The rest of a failure's detail is its logs.
+                remark = r.detail.partition("\n")[0].replace("|", "/") if r.outcome == FAILED else r.detail
+                outcome = f"{r.outcome}: {remark}" if remark else r.outcome
                 if r.first_try:
                     outcome += f"{_SECOND_TRY}{r.first_try}".replace("|", "/")
                 if r.commit != commit:

@@ -34,13 +34,13 @@ class ResultsPage(unittest.TestCase):
         page = page_of(
             [
                 ("plain", PASSED, ""),
-                ("broken", FAILED, "a record is lost"),
+                ("broken", FAILED, "a record is lost\nthe log of the broker"),
                 ("twice", REPEATS, "3 records repeated"),
                 ("crash", PASSED, "5 records repeated"),
             ]
         )
         self.assertIn("| client | 1 | 2 | 1 | 1 | 0 | 4 |", page)
-        self.assertIn("| client | 1 | broken | FAILED | 1.0 |", page)
+        self.assertIn("| client | 1 | broken | FAILED: a record is lost | 1.0 |", page)
         self.assertIn("| client | 1 | crash | passed: 5 records repeated | 1.0 |", page)
         self.assertIn("- client, twice: 3 records repeated", page)
         self.assertEqual([page.count(name) for name in ("plain", "broken", "twice", "crash")], [0, 1, 1, 1])
