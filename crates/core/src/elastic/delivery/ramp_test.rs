@@ -100,15 +100,6 @@ fn one_slow_record_does_not_make_polls_long_for_good() {
 }
 
 #[test]
-fn a_first_record_that_takes_longer_than_the_next_poll_does_not_hide_its_cost() {
-    let all = polls(1, 6, |nth, records| match nth {
-        0 => 6_000,
-        _ => 2_000 + records * 100,
-    });
-    assert!(all[4..].iter().all(|records| *records >= 30), "{all:?}");
-}
-
-#[test]
 fn a_large_backlog_begins_with_short_polls_although_each_has_a_cost() {
     let all = polls(1, 13, |_, records| 2_000 + records * 100);
     assert_eq!(all[..4], [1, 3, 30, 40]);
@@ -220,39 +211,6 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
         timed.is_some()
     }));
     assert_eq!(timed[4..9], [true, false, false, false, true]);
-}
-
-#[test]
-fn a_rough_measurement_is_repeated_although_the_queue_limit_paces_all_fetches() {
-    let (mut ramp, mut part) = (Ramp::default(), RampPart::default());
-    let (mut now_ms, mut offset, mut busy_ms) = (1, 0, 0);
-    let mut polls = Vec::new();
-    while polls.len() < 30 {
-        let fetch = Fetch {
-            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
-            arrived_ms: now_ms,
-            wait_ms: 500,
-            available: 100_000,
-            readers: 1,
-            delivered: None,
-            is_in_poll: true,
-            holds_quiet_partition: true,
-            has_rate_limit: false,
-            is_exempt: false,
-        };
-        let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap();
-        offset += records as i64;
-        if records == 1 {
-            ramp.paced_by_queue();
-        }
-        now_ms += std::mem::take(&mut busy_ms).max(1);
-        if records > 0 {
-            // A slow record in the second response makes polls seem to be free.
-            busy_ms = 2_000 + records * 100 + if polls.len() == 1 { 5_000 } else { 0 };
-            polls.push(records);
-        }
-    }
-    assert!(polls[20..].iter().sum::<u64>() >= 200, "{polls:?}");
 }
 
 /// Runs a Java consumer on a slice. Returns the records of each poll, and what its fetches have shown.

@@ -21,9 +21,6 @@ const POLL_COST_US_MIN: u64 = 20_000;
 /// A first poll may be slower than the next by one of so many parts.
 const WARM_UP_PARTS: u64 = 6;
 
-/// One slow record decides the time of a response with at most so many.
-const FEW_RECORDS: u64 = 2;
-
 /// The costs are measured again after so many short responses, since the time of one poll can mislead.
 const MEASURE_AFTER: u64 = 16;
 
@@ -213,11 +210,6 @@ impl PollTimer {
     /// Notes a response that has kept the client busy. `is_short` says whether it left records behind.
     pub(in crate::elastic) fn time(&mut self, poll: Period, is_short: bool) {
         self.largest = self.largest.max(poll.records);
-        // The poll before was an exception, as an application's first often is.
-        if matches!(self.stage, Stage::OneSize(small) if small.records <= FEW_RECORDS && poll.ms < small.ms / 2)
-        {
-            self.start_over();
-        }
         // With one poll alone, the sizes would swing for a client that does not fetch ahead.
         let before = self.recent.back().copied().unwrap_or_default();
         // The whole application has slowed down.
@@ -238,23 +230,6 @@ impl PollTimer {
             Stage::Known(0) if is_short => Stage::Unknown,
             Stage::Known(left) => self.check(poll, left.saturating_sub(u64::from(is_short))),
         };
-    }
-
-    /// Notes a short response whose time the broker has set. Costs from a few records are measured again all the same,
-    /// since their error may be why the responses are short.
-    pub(in crate::elastic) fn count_untimed(&mut self) {
-        match self.stage {
-            _ if self.most_records > AVAILABLE_MIN => {}
-            Stage::Known(0) => self.start_over(),
-            Stage::Known(left) => self.stage = Stage::Known(left - 1),
-            Stage::Unknown | Stage::OneSize(_) => {}
-        }
-    }
-
-    /// Measures the costs again, without the responses that were timed so far.
-    fn start_over(&mut self) {
-        self.recent.clear();
-        self.stage = Stage::Unknown;
     }
 
     fn measure(&mut self, small: Period, large: Period) -> Stage {
