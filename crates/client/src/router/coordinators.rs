@@ -55,8 +55,10 @@ mod tests {
 
     #[test]
     fn groups_that_pass_by_are_forgotten_and_one_in_use_is_not() {
-        let (mut coordinators, began) = (Coordinators::default(), Instant::now());
-        let (resident, address) = ((0, "billing".to_owned()), Address::advertised("kafka", 9092));
+        let mut coordinators = Coordinators::default();
+        let began = Instant::now();
+        let resident = (0, "billing".to_owned());
+        let address = Address::advertised("kafka", 9092);
         coordinators.insert(resident.clone(), address.clone(), began);
         for second in 1..=600 {
             let now = began + Duration::from_secs(second);
@@ -68,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_crowd_at_one_moment_stays_within_the_bound() {
-        let (mut coordinators, now) = (Coordinators::default(), Instant::now());
+        let mut coordinators = Coordinators::default();
+        let now = Instant::now();
         for number in 0..=COORDINATORS_MAX {
             coordinators.insert((1, number.to_string()), Address::advertised("kafka", 9092), now);
         }
