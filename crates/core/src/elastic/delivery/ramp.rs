@@ -163,6 +163,9 @@ impl Ramp {
         let is_paced = self.paced_requests > 0 && fetch.is_in_poll && !matches!(done.trial, Some(1..=3));
         self.paced_requests = self.paced_requests.saturating_sub(1);
         let earlier = self.gap.take().filter(|_| done.trial.is_none());
+        if is_paced && done.limited > 0 {
+            self.timer.count_untimed();
+        }
         if poll.records == 0 || is_paced {
             return None;
         }

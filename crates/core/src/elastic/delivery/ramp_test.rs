@@ -100,6 +100,15 @@ fn one_slow_record_does_not_make_polls_long_for_good() {
 }
 
 #[test]
+fn a_slow_first_record_does_not_hide_the_cost_of_a_poll_for_good() {
+    let all = polls(1, 20, |nth, records| match nth {
+        0 => 6_000,
+        _ => 2_000 + records * 100,
+    });
+    assert!(all[14..].iter().all(|records| *records >= 30), "{all:?}");
+}
+
+#[test]
 fn a_large_backlog_begins_with_short_polls_although_each_has_a_cost() {
     let all = polls(1, 13, |_, records| 2_000 + records * 100);
     assert_eq!(all[..4], [1, 3, 30, 40]);
@@ -211,6 +220,50 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
         timed.is_some()
     }));
     assert_eq!(timed[4..9], [true, false, false, false, true]);
+}
+
+/// Runs a batch listener on a slice, whose queue is full whenever it gets one record. Returns the records of each poll.
+fn paced_polls(slow_poll: usize) -> Vec<u64> {
+    let mut ramp = Ramp::default();
+    let mut part = RampPart::default();
+    let mut now_ms = 1;
+    let mut busy_ms = 0;
+    let mut offset = 0;
+    let mut polls = Vec::new();
+    while polls.len() < 30 {
+        let fetch = Fetch {
+            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+            arrived_ms: now_ms,
+            wait_ms: 500,
+            available: 100_000,
+            readers: 1,
+            delivered: None,
+            is_in_poll: true,
+            holds_quiet_partition: true,
+            has_rate_limit: false,
+            is_exempt: false,
+        };
+        let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap();
+        offset += records as i64;
+        if records == 1 {
+            ramp.paced_by_queue();
+        }
+        now_ms += std::mem::take(&mut busy_ms).max(1);
+        if records > 0 {
+            busy_ms = 2_000 + records * 100 + if polls.len() == slow_poll { 5_000 } else { 0 };
+            polls.push(records);
+        }
+    }
+    polls
+}
+
+#[test]
+fn a_rough_measurement_is_repeated_although_the_queue_limit_paces_all_fetches() {
+    // A slow record in either of the first two responses makes polls seem to be free.
+    for slow_poll in [0, 1] {
+        let polls = paced_polls(slow_poll);
+        assert!(polls[20..].iter().sum::<u64>() >= 200, "{polls:?}");
+    }
 }
 
 /// Runs a Java consumer on a slice. Returns the records of each poll, and what its fetches have shown.

@@ -232,6 +232,20 @@ impl PollTimer {
         };
     }
 
+    /// Notes a short response whose time the broker has set. Costs from a few records are measured again all the same,
+    /// since their error may be why the responses are short.
+    pub(in crate::elastic) fn count_untimed(&mut self) {
+        match self.stage {
+            _ if self.most_records > AVAILABLE_MIN => {}
+            Stage::Known(0) => {
+                self.recent.clear();
+                self.stage = Stage::Unknown;
+            }
+            Stage::Known(left) => self.stage = Stage::Known(left - 1),
+            Stage::Unknown | Stage::OneSize(_) => {}
+        }
+    }
+
     fn measure(&mut self, small: Period, large: Period) -> Stage {
         let earlier = self.small.replace(small);
         (self.costs, self.most_records) = (Costs::of(small, large), large.records);
