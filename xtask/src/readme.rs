@@ -20,6 +20,9 @@ const QUICKSTART: &str = "docs/standalone/quickstart.md";
 /// The broker's address in the page; here it gets a port that is free.
 const ADDRESS: &str = "127.0.0.1:9092";
 
+/// Keeps the page's node off the port of Kafka.
+const NODE_FLAG: &str = "--listen 127.0.0.1:9192";
+
 /// The recording that the page shows.
 const RECORDING: &str = "docs/img/demo.svg";
 
@@ -49,6 +52,10 @@ pub(crate) fn run(binary: &str) -> Result<()> {
         lines.get(..2) == Some(&FIRST),
         "the README does not begin with {FIRST:?}"
     );
+    let collides = |line: &&&str| line.contains(" --upstream ") && !line.contains(NODE_FLAG);
+    if let Some(line) = lines.iter().find(collides) {
+        bail!("`{line}` lacks `{NODE_FLAG}`, so it fails beside a Kafka on the same machine");
+    }
     runs_the_broker()?;
     say("anabranch demo");
     recorded(binary)?;

@@ -13,13 +13,14 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch demo                                                 watch a backlog being split
-  anabranch advise -b kafka1:9092                                which groups would gain?
-  anabranch serve --upstream kafka1:9092 --set elastic.mode=off  a node in front of your Kafka
-  anabranch group enable billing --strict                        let the node split this group
-  anabranch group explain billing                                what was split, and why
-  anabranch help upstream                                        these steps, and the way back
-  anabranch help start                                           a broker without Kafka
+  anabranch demo                                             watch a backlog being split
+  anabranch advise -b 127.0.0.1:9092                         which groups of your Kafka would gain?
+  anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192 --set elastic.mode=off
+                                                             a node in front of that Kafka
+  anabranch group enable billing --strict -b 127.0.0.1:9192  let the node split this group
+  anabranch group explain billing -b 127.0.0.1:9192          what was split, and why
+  anabranch help upstream                                    these steps, and the way back
+  anabranch help start                                       a broker without Kafka
 
 Exit codes: 0 done, 1 failed, 2 wrong usage or settings, 3 not found, 4 no broker reached";
 

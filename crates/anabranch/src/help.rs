@@ -207,6 +207,8 @@ mod tests {
             assert!(!about.ends_with('.') && text.lines().count() < 60, "{name}");
             for line in text.lines() {
                 assert!(line.chars().count() <= 80, "{name}: {line}");
+            }
+            for line in text.replace("\\\n    ", "").lines() {
                 let Some(typed) = line.strip_prefix("  anabranch ") else {
                     continue;
                 };

@@ -35,7 +35,8 @@ Examples:
   anabranch serve --listen 0.0.0.0:9092 --data /srv/kafka    for clients on the network
   anabranch serve --config /etc/anabranch.toml --set num.partitions=3
   anabranch serve --config config/server.properties          with Kafka's own file
-  anabranch serve --upstream kafka1:9092,kafka2:9092         in front of a Kafka cluster
+  anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192
+                                                             in front of a Kafka on this machine
 
 All settings: `anabranch config list`. Stop with Ctrl-C or SIGTERM; a second one ends it at once.";
 

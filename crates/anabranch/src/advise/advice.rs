@@ -145,6 +145,15 @@ pub(super) struct Advisor<'a> {
     pub(super) is_anabranch: bool,
 }
 
+/// Returns an address for a node whose port is not Kafka's default, nor one of `bootstrap`: Kafka may run on this machine.
+pub(super) fn node_address(bootstrap: &str) -> String {
+    let mut port = 9192;
+    while bootstrap.contains(&format!(":{port}")) {
+        port += 100;
+    }
+    format!("127.0.0.1:{port}")
+}
+
 impl Advisor<'_> {
     pub(super) fn advise(&self, watched: &WatchedGroup, load: &GroupLoad) -> Advice {
         let group = &watched.description;
@@ -269,11 +278,18 @@ impl Advisor<'_> {
                 format!("anabranch group enable {here}{STRICT}{flags} {group}"),
                 format!("# its members need {prefix}bootstrap.servers={}", self.bootstrap),
             ],
-            Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
-                format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
-                format!("# set {prefix}bootstrap.servers to NODE, the address that `serve` prints: {place}"),
-                format!("anabranch group enable -b NODE{STRICT}{flags} {group}"),
-            ],
+            Verdict::Gains | Verdict::GainsWithMoreMembers => {
+                let node = node_address(self.bootstrap);
+                vec![
+                    format!(
+                        "anabranch serve --upstream {bootstrap}{node_file} --listen {node} --set elastic.mode=off"
+                    ),
+                    format!(
+                        "# set {prefix}bootstrap.servers to the address of --listen, which the members must reach: {place}"
+                    ),
+                    format!("anabranch group enable -b {node}{STRICT}{flags} {group}"),
+                ]
+            }
             Verdict::Unknown if standing == Some(Standing::FixedDelay) => {
                 vec![
                     "# if it does not delay records, give a member's rate:".to_owned(),

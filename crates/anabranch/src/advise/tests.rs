@@ -152,9 +152,22 @@ fn a_gain_has_its_times() {
 }
 
 #[test]
+fn the_proposed_node_takes_no_port_of_kafka() {
+    let serve = &uniform(group(4, 1), &[100]).next[0];
+    assert!(serve.contains(" --listen 127.0.0.1:9192 "), "{serve}");
+    assert_eq!(
+        super::advice::node_address("localhost:9192,localhost:9292"),
+        "127.0.0.1:9392"
+    );
+}
+
+#[test]
 fn the_next_step_is_strict_and_has_the_first_proposal() {
     let mut advice = uniform(group(4, 1), &[100]);
-    assert_eq!(advice.next[2], "anabranch group enable -b NODE --strict billing");
+    assert_eq!(
+        advice.next[2],
+        "anabranch group enable -b 127.0.0.1:9192 --strict billing"
+    );
     let mut batch = BatchBuilder::new();
     for number in 0..200 {
         let value = format!(r#"{{"buyer_id":{0},"id":{0}}}"#, number % 20);
@@ -179,7 +192,7 @@ fn the_next_step_is_strict_and_has_the_first_proposal() {
     ordering_flag::add_proposals(&mut advice, &anabranch_ordering::OrderBy::default(), &stored);
     assert_eq!(
         advice.next[3],
-        "anabranch group enable -b NODE --strict --order-by 'orders=value:/id;refunds=header:id' billing"
+        "anabranch group enable -b 127.0.0.1:9192 --strict --order-by 'orders=value:/id;refunds=header:id' billing"
     );
 }
 

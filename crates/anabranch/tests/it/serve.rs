@@ -101,7 +101,11 @@ fn a_port_in_use_is_named_with_what_to_do() {
         "{}",
         failed.err
     );
-    assert!(failed.err.contains("choose another address"), "{}", failed.err);
+    assert!(
+        failed.err.contains("choose another address with --listen"),
+        "{}",
+        failed.err
+    );
 }
 
 /// Each message names the path, what is wrong with it, and what to do; none has a number that only programmers know.

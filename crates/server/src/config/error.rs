@@ -50,7 +50,8 @@ pub fn is_unresolved_name(error: &io::Error) -> bool {
 fn listen_reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "another process listens there; stop it, or choose another address".to_owned()
+            "another process listens there; choose another address with --listen, or with --http if this is the HTTP port"
+.to_owned()
         }
         io::ErrorKind::AddrNotAvailable => {
             "this machine has no such address; 0.0.0.0 stands for all that it has".to_owned()
