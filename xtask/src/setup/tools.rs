@@ -58,7 +58,6 @@ pub(crate) const CXX: Tool = apt(
     &["g++"],
 );
 pub(crate) const GIT: Tool = apt("git", "lists the files to check", "git --version", &["git"]);
-pub(crate) const KILL: Tool = apt("kill", "sends signals to brokers", "env kill -l", &["procps"]);
 pub(crate) const DPKG: Tool = apt(
     "dpkg-deb",
     "builds the Debian package",
@@ -84,6 +83,9 @@ pub(crate) const SYSTEMD: Tool = apt(
     "systemd-analyze --version",
     &["systemd"],
 );
+
+/// Any Python 3, for scripts that need only its standard library.
+pub(crate) const PLAIN_PYTHON: Tool = apt("python3", "records the demo", "python3 --version", &["python3"]);
 
 pub(crate) const PYTHON: Tool = Tool {
     name: "Python",

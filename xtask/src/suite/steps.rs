@@ -7,7 +7,7 @@ use crate::programs::{self, BENCH, BROKER, Build, COMMIT_VARIABLE, CRASH, GUIDE,
 use crate::results::{Inputs, Reuse};
 use crate::setup::Host;
 use crate::setup::tools::{
-    CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SHELLCHECK,
+    CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, MAKE, MAVEN, NODE, PLAIN_PYTHON, PROMETHEUS, PYTHON, SHELLCHECK,
     SYSTEMD, Tool,
 };
 use crate::step::{cargo, command, finish, run};
@@ -311,7 +311,7 @@ pub(super) const STEPS: &[Step] = &[
             "*Cargo.toml",
         ])
         .needs(&["unit-build"])
-        .tools(&[PYTHON, KCAT])
+        .tools(&[PLAIN_PYTHON, KCAT])
         .short(),
     step("console", Timed, |depth| tasks::run_console(depth.build(), None))
         .runs(&[BROKER])
@@ -347,13 +347,13 @@ pub(super) const STEPS: &[Step] = &[
     step("unit", Timed, |_| unit::run())
         .needs(&["unit-build"])
         .after(&["compat", "upstream"])
-        .tools(&[KILL, DPKG])
+        .tools(&[DPKG])
         .short(),
     step("unit-in-depth", Background, |_| unit::run_in_depth()).needs(&["unit-build"]),
     step("tools", Timed, |_| unit::run_tools())
         .needs(&["tools-build"])
         .after(&["compat"])
-        .tools(&[GIT, KILL]),
+        .tools(&[GIT]),
     step("sim", Background, |depth| {
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
         simulate(&["--twins", "--case", "all"])?;
