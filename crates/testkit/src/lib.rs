@@ -28,4 +28,4 @@ pub use launcher::{Launcher, READY, clean_command};
 pub use port::Port;
 pub use process::Process;
 pub use rustix::process::Signal;
-pub use wait::{SHORT_TIMEOUT, SLOW_WAITS_VARIABLE, TIMEOUT, Wait, observe};
+pub use wait::{SHORT_TIMEOUT, SLOW_WAITS_VARIABLE, TIMEOUT, Wait, lengthening, observe};

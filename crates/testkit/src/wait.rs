@@ -101,11 +101,12 @@ impl Wait {
     /// Always panics, with what was awaited, where, and the last state that this thread gave to [`observe`].
     #[track_caller]
     pub fn fail(&self) -> ! {
-        let seen = LAST_OBSERVATION.with_borrow(|last| last.as_ref().map(|describe| describe()));
-        let seen = seen.as_deref().unwrap_or("nothing");
         panic!(
-            "timed out after {:?} at {}, waiting for {}\nlast seen: {seen:.QUOTED_CHARS_MAX$}",
-            self.timeout, self.caller, self.what
+            "timed out after {:?} at {}, waiting for {}\nlast seen: {}",
+            self.timeout,
+            self.caller,
+            self.what,
+            last_observation()
         );
     }
 
@@ -121,16 +122,48 @@ impl Drop for Wait {
         if waited <= self.timeout / MARGIN || thread::panicking() {
             return;
         }
-        // The test harness names each thread after its test.
-        let line = format!(
-            "{} waited {waited:.1?} of {:?} at {} for {}\n",
-            thread::current().name().unwrap_or("a thread"),
+        report_of_test(&format!(
+            "waited {waited:.1?} of {:?} at {} for {}",
             self.timeout,
             self.caller,
             self.what.replace('\n', " ")
-        );
-        report(&line).unwrap_or_else(|error| panic!("cannot report a slow wait ({error}): {line}"));
+        ));
     }
+}
+
+/// Yields the times for a timer of the product that a test must both beat and see expire: `shortest`, and then 5
+/// and 25 times that. The test leaves its loop after the first attempt in which it has beaten the timer.
+///
+/// So a quiet machine waits only for `shortest`. Each further attempt is reported like a slow wait.
+///
+/// # Panics
+/// The iterator panics if it is asked for a fourth time, with the last state that was given to [`observe`].
+#[track_caller]
+pub fn lengthening(shortest: Duration) -> impl Iterator<Item = Duration> {
+    let caller = Location::caller();
+    let mut time = shortest;
+    let longer = std::iter::repeat_with(move || {
+        assert!(
+            time < shortest * MARGIN * MARGIN,
+            "the attempt at {caller} has failed even with a timer of {time:?}\nlast seen: {}",
+            last_observation()
+        );
+        report_of_test(&format!("needed a longer timer than {time:?} at {caller}"));
+        time *= MARGIN;
+        time
+    });
+    std::iter::once(shortest).chain(longer)
+}
+
+fn last_observation() -> String {
+    let seen = LAST_OBSERVATION.with_borrow(|last| last.as_ref().map(|describe| describe()));
+    format!("{:.QUOTED_CHARS_MAX$}", seen.as_deref().unwrap_or("nothing"))
+}
+
+/// Reports a line that begins with the name of this thread, which the test harness names after its test.
+fn report_of_test(text: &str) {
+    let line = format!("{} {text}\n", thread::current().name().unwrap_or("a thread"));
+    report(&line).unwrap_or_else(|error| panic!("cannot report a slow wait ({error}): {line}"));
 }
 
 /// Writes the line in one call, so that the lines of several processes do not mix.
@@ -188,6 +221,26 @@ mod tests {
             "{report}"
         );
         assert!(report.ends_with(" for a planted step\n"), "{report}");
+    }
+
+    /// Runs itself again as a child, for the same reason.
+    #[test]
+    fn each_longer_timer_is_reported_and_the_third_is_the_last() {
+        if env::var_os("TESTKIT_CHILD").is_some() {
+            observe(|| "no split".to_owned());
+            let mut times = lengthening(Duration::from_secs(2)).map(|time| time.as_secs());
+            assert_eq!(Vec::from_iter(times.by_ref().take(3)), [2, 10, 50]);
+            times.next();
+            return;
+        }
+        let mut again = Command::new(env::current_exe().unwrap());
+        again.arg("each_longer_timer_is_reported");
+        again.env("TESTKIT_CHILD", "1").env_remove(SLOW_WAITS_VARIABLE);
+        let mut child = Process::spawn_logged("the test", &mut again, None).unwrap();
+        assert!(!child.wait_for_exit().unwrap().success());
+        let output = child.output().unwrap();
+        assert_eq!(output.matches("needed a longer timer").count(), 2, "{output}");
+        assert!(output.contains("a timer of 50s\nlast seen: no split"), "{output}");
     }
 
     #[test]

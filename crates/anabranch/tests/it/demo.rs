@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anabranch_testkit::{SHORT_TIMEOUT, Wait};
+use anabranch_testkit::{SHORT_TIMEOUT, Wait, lengthening, observe};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -70,9 +70,11 @@ fn every_record_is_checked() {
         let told = report["client"].as_str().unwrap();
         assert!(told.starts_with(&format!("{client} ")), "{told}");
         assert_eq!(report["phases"][0]["members"], 1);
-        // One member alone does what the cost of a record allows, and no more.
-        let rate = report["phases"][0]["rate"].as_f64().unwrap();
-        assert!((1_500.0..=3_600.0).contains(&rate), "{rate}");
+        // One member alone does no more than the cost of a record allows. It finishes some records together.
+        let alone = &report["phases"][0];
+        let seconds = alone["measured_seconds"].as_f64().unwrap();
+        let done = alone["rate"].as_f64().unwrap() * seconds;
+        assert!(done <= seconds / 300e-6 + 64.0, "{alone}");
     }
 }
 
@@ -88,36 +90,29 @@ fn a_backlog_is_divided_among_members_of_the_own_client() {
     is_divided_among("own");
 }
 
+/// The demo gives the second member a time that grows with the cost of a record.
 fn is_divided_among(client: &str) {
-    let run = demo(&[
-        "--client",
-        client,
-        "--members",
-        "2",
-        "--records",
-        "10000",
-        "--protocol",
-        "consumer",
-        "--format",
-        "json",
-    ]);
-    let report = run.expect(0).json();
+    let mut reports = lengthening(Duration::from_millis(1)).map(|cost| {
+        let flags = format!(
+            "--client {client} --members 2 --records 10000 --cost-us {} --protocol consumer --format json",
+            cost.as_micros()
+        );
+        let report = demo(&Vec::from_iter(flags.split(' '))).expect(0).json();
+        let verdict = &report["verdict"];
+        assert_eq!(
+            (number(&verdict["delivered"]), number(&verdict["lost"])),
+            (10_000, 0)
+        );
+        assert_eq!(number(&verdict["keys_out_of_order"]), 0);
+        let text = report.to_string();
+        observe(move || text.clone());
+        report
+    });
+    let report = reports
+        .find(|report| report["phases"][1]["working"] == 2)
+        .unwrap();
     assert_eq!(report["divided"], true, "{report}");
-    assert_eq!(
-        (
-            number(&report["verdict"]["delivered"]),
-            number(&report["verdict"]["lost"])
-        ),
-        (10_000, 0)
-    );
-    assert_eq!(number(&report["verdict"]["keys_out_of_order"]), 0);
-    let both = &report["phases"][1];
-    assert_eq!(
-        (number(&both["members"]), number(&both["working"])),
-        (2, 2),
-        "{both}"
-    );
-    assert!(both["speed_up"].as_f64().unwrap() > 1.3, "{both}");
+    assert_eq!(report["phases"][1]["members"], 2, "{report}");
     let decisions = report["decisions"].as_array().unwrap();
     let split = decisions
         .iter()

@@ -1,10 +1,30 @@
 //! What producers and readers are told when the broker's disk is full, or has damage.
 
 use std::path::Path;
+use std::time::Duration;
 
+use anabranch_testkit::{lengthening, observe};
 use tempfile::TempDir;
 
-use crate::support::{run, run_with, serve};
+use crate::support::{Run, run, run_with, serve};
+
+/// Produces until the records time out, which must be after the broker has rejected some.
+fn produce_in_vain(kafka: &str, flags: &[&str], input: &[u8]) -> Run {
+    let mut runs = lengthening(Duration::from_millis(1_500)).map(|timeout| {
+        let timeout = format!("message.timeout.ms={}", timeout.as_millis());
+        let arguments = [&["produce", "orders", "-b", kafka, "-X", &timeout][..], flags].concat();
+        let refused = run_with(&arguments, input).expect(1);
+        let said = refused.err.clone();
+        observe(move || said.clone());
+        refused
+    });
+    runs.find(|refused| {
+        refused
+            .err
+            .contains("the broker's disk is full, or fails: trying again\n")
+    })
+    .unwrap()
+}
 
 /// The broker wants more free space than any machine has that runs tests: to it the disk is as good as full.
 #[test]
@@ -18,11 +38,8 @@ fn a_producer_is_told_that_the_brokers_disk_is_full() {
 
     let (_broker, started) = serve(data.path(), &["--set", "disk.free.min.bytes=1024TiB"]);
     let kafka = started["kafka"][0]["address"].as_str().unwrap();
-    let impatient = ["-b", kafka, "-X", "message.timeout.ms=1500"];
-    let arguments = [&["produce", "orders"], &impatient[..]].concat();
-    let refused = run_with(&arguments, b"two\nthree\n").expect(1);
+    let refused = produce_in_vain(kafka, &[], b"two\nthree\n");
     for expected in [
-        "the broker's disk is full, or fails: trying again\n",
         "produced 0 records (0 B) to orders",
         &format!(
             "error: 2 records not acknowledged: the disk of the broker {kafka} is full, or fails (KAFKA_STORAGE_ERROR)\n"
@@ -33,8 +50,8 @@ fn a_producer_is_told_that_the_brokers_disk_is_full() {
     }
 
     // More than it is worth reading when nothing is taken.
-    let arguments = [&arguments[..], &["-X", "queue.buffering.max.messages=1000"]].concat();
-    let refused = run_with(&arguments, "x\n".repeat(5000).as_bytes()).expect(1);
+    let small_queue = ["-X", "queue.buffering.max.messages=1000"];
+    let refused = produce_in_vain(kafka, &small_queue, "x\n".repeat(5000).as_bytes());
     assert!(
         refused
             .err

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_peer::{Member, Told};
-use anabranch_testkit::{Wait, observe};
+use anabranch_testkit::{Wait, lengthening, observe};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord};
 use serde_json::{Value, json};
@@ -28,6 +28,8 @@ struct Staging {
     broker: Broker,
     /// The offsets that the members have processed, in that order.
     processed: Arc<Mutex<Vec<SliceOffset>>>,
+    /// Pauses the producer. Each step of a drill waits for new records, so a drill cannot end meanwhile.
+    is_paused: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -38,6 +40,7 @@ impl Staging {
         let mut staging = Self {
             broker: Broker::start_with(&["--set", "elastic.mode=off"]),
             processed: Arc::default(),
+            is_paused: Arc::default(),
             is_over: Arc::default(),
             threads: Vec::new(),
         };
@@ -54,8 +57,10 @@ impl Staging {
             .create()
             .unwrap();
         let mut keys = (0..KEYS).cycle().map(|key| key.to_string());
+        let is_paused = Arc::clone(&staging.is_paused);
         staging.repeat(move || {
-            for key in keys.by_ref().take(10) {
+            let count = if is_paused.load(Ordering::Relaxed) { 0 } else { 10 };
+            for key in keys.by_ref().take(count) {
                 producer
                     .send(BaseRecord::to("orders").key(&key).payload("1"))
                     .unwrap();
@@ -92,6 +97,14 @@ impl Staging {
                 sleep(Duration::from_millis(100));
             }
         }));
+    }
+
+    /// Runs a command while a drill that has begun cannot end.
+    fn run_during_drill(&self, line: &str) -> Run {
+        self.is_paused.store(true, Ordering::Relaxed);
+        let done = run(&self.broker, line);
+        self.is_paused.store(false, Ordering::Relaxed);
+        done
     }
 
     fn drill(&self, wait: &str, code: i32) -> Value {
@@ -168,7 +181,8 @@ fn a_drill_that_is_interrupted_or_killed_leaves_the_group_as_it_was() {
                 .contains("split 1 partition among 2")
         );
         assert!(
-            run(&staging.broker, DRILL)
+            staging
+                .run_during_drill(DRILL)
                 .expect(1)
                 .err
                 .contains("another drill")
@@ -189,7 +203,9 @@ fn a_change_of_the_groups_settings_ends_its_drill() {
     let mut drill = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut lines = drill.lines();
     lines.next();
-    run(&staging.broker, "group config billing elastic.mode=off").expect(0);
+    staging
+        .run_during_drill("group config billing elastic.mode=off")
+        .expect(0);
     let (status, said) = drill.end();
     assert!(
         !status.success() && said.contains("settings were changed"),
@@ -201,7 +217,22 @@ fn a_change_of_the_groups_settings_ends_its_drill() {
 
 #[test]
 fn members_that_stop_committing_fail_the_drill() {
-    let report = Staging::start(&["one", "two"], |at| at.slice().is_none()).drill("8s", 1);
+    // `--wait` also bounds the split, which must come first.
+    let mut reports = lengthening(Duration::from_secs(8)).map(|wait| {
+        let staging = Staging::start(&["one", "two"], |at| at.slice().is_none());
+        let report = staging.drill(&format!("{}s", wait.as_secs()), 1);
+        let text = report.to_string();
+        observe(move || text.clone());
+        report
+    });
+    let report = reports
+        .find(|report| {
+            report["steps"][0]["text"]
+                .as_str()
+                .unwrap()
+                .contains(" to commit in ")
+        })
+        .unwrap();
     assert_eq!(report["findings"][0]["kind"], "stall", "{report}");
     assert_eq!(report["steps"][1]["result"], "not_run");
 }

@@ -185,11 +185,9 @@ fn queues_follow_the_consumers_and_nothing_is_lost() {
         .map(|decision| decision["kind"].as_str().unwrap())
         .collect();
     assert_eq!(kinds.first(), Some(&"queues-start"));
-    assert_eq!(
-        kinds.iter().filter(|kind| **kind == "write-down").count(),
-        1,
-        "{kinds:?}"
-    );
+    // One step for both consumers, or one for each if they have left more than the grace time apart.
+    let steps_down = kinds.iter().filter(|kind| **kind == "write-down").count();
+    assert!((1..=2).contains(&steps_down), "{kinds:?}");
     assert_eq!(kinds.last(), Some(&"read-down"));
     stage.run(&produce, &lines(2_000, 2_500)).expect(0);
     stage.wait_until_all_printed(&names, 2_500);

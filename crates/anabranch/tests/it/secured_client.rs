@@ -198,8 +198,8 @@ fn records_without_acknowledgement_are_not_left_in_the_tunnel() {
 }
 
 #[test]
-fn a_consumer_outlives_its_session() {
-    let broker = Secured::start("connections.max.reauth.ms = 2000");
+fn a_consumer_outlives_its_session_in_depth() {
+    let broker = Secured::start("connections.max.reauth.ms = 10000");
     broker.admin("topic create t");
     let start = |line| {
         let mut command = broker.command("admin", line);
@@ -215,7 +215,7 @@ fn a_consumer_outlives_its_session() {
     let mut output = consumer.lines();
     writeln!(input, "early").unwrap();
     assert_eq!(output.next().unwrap().unwrap(), "early");
-    std::thread::sleep(std::time::Duration::from_millis(2_500));
+    std::thread::sleep(std::time::Duration::from_millis(10_500));
     writeln!(input, "late").unwrap();
     drop(input);
     assert_eq!(output.next().unwrap().unwrap(), "late");

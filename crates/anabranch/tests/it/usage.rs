@@ -1,8 +1,9 @@
 //! What a person sees who types something wrong, or asks how it is meant.
 
 use std::net::TcpListener;
+use std::time::Duration;
 
-use anabranch_testkit::{SHORT_TIMEOUT, Wait};
+use anabranch_testkit::{SHORT_TIMEOUT, Wait, lengthening, observe};
 
 use crate::support::{finish, program, run};
 
@@ -158,7 +159,7 @@ fn the_broker_may_be_named_before_the_command_or_behind_it() {
         &["topic", "-b", &free, "list"],
         &["topic", "list", "-b", &free],
         &["--bootstrap", &free, "cluster"],
-        &["--bootstrap-server", &free, "--timeout", "1s", "group", "list"],
+        &["--bootstrap-server", &free, "--timeout", "60s", "group", "list"],
         &["-b", "nowhere.invalid:1", "consume", "t", "-b", &free],
     ] {
         let failed = run(args).expect(4);
@@ -199,14 +200,16 @@ fn the_broker_may_be_named_before_the_command_or_behind_it() {
 fn a_listener_that_is_no_broker_is_code_4() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
-    let failed = run(&["topic", "list", "-b", &address, "--timeout", "300ms"]).expect(4);
-    assert!(
-        failed
-            .err
-            .contains(&format!("no response from {address} within 0.3 s")),
-        "{}",
-        failed.err
-    );
+    // The timeout also bounds the connecting, which must come first.
+    let mut failures = lengthening(Duration::from_millis(300)).filter_map(|timeout| {
+        let flag = format!("--timeout={}ms", timeout.as_millis());
+        let failed = run(&["topic", "list", "-b", &address, &flag]).expect(4);
+        let said = failed.err.clone();
+        observe(move || said.clone());
+        let expected = format!("no response from {address} within {} s", timeout.as_secs_f64());
+        failed.err.contains(&expected).then_some(failed)
+    });
+    let failed = failures.next().unwrap();
     assert!(
         failed.err.contains("hint: does a Kafka broker listen there"),
         "{}",

@@ -1,7 +1,7 @@
 //! A broker that is slow to accept connections, or mutes them.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::MetadataRequest;
@@ -35,23 +35,38 @@ async fn a_burst_of_requests_shares_the_connections_that_there_are() {
     let cluster = Cluster::start(1, throttled::<1>);
     let router = router(&cluster);
     assert!(succeeds(Arc::clone(&router), MINUTE).await);
+    let began = Instant::now();
     let calls = Vec::from_iter((0..40).map(|_| tokio::spawn(succeeds(Arc::clone(&router), MINUTE))));
     for call in calls {
         assert!(call.await.unwrap());
     }
     let connections = cluster.receivers(ApiKey::ApiVersions).len();
-    assert!(connections < 20, "{connections}");
+    // The pool opens four at once, and four more every 2 s while those hang.
+    let rounds = 1 + began.elapsed().as_secs() as usize / 2;
+    assert!(connections <= 1 + 4 * rounds, "{connections} in {rounds} rounds");
 }
 
 #[tokio::test]
 async fn a_connection_that_comes_too_late_for_its_request_serves_the_next() {
-    let cluster = Cluster::start(1, throttled::<0>);
+    // Only the first connection is ever accepted.
+    let cluster = Cluster::start(1, |asked| {
+        if asked.key == ApiKey::ApiVersions && asked.earlier > 0 {
+            std::thread::sleep(10 * MINUTE);
+        }
+        throttled::<0>(asked)
+    });
     let router = router(&cluster);
-    let mut attempts = 1;
-    while !succeeds(Arc::clone(&router), Duration::from_secs(1)).await {
-        attempts += 1;
-        assert!(attempts < 20, "each attempt waits for a connection of its own");
+    let first = tokio::spawn(succeeds(Arc::clone(&router), MINUTE));
+    while cluster.receivers(ApiKey::ApiVersions).is_empty() {
+        assert!(!first.is_finished(), "the request has opened no connection");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
+    // A timeout drops the request in the same way.
+    first.abort();
+    assert!(
+        succeeds(router, MINUTE).await,
+        "the next request waits for a connection of its own"
+    );
 }
 
 #[tokio::test]

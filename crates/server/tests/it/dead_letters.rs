@@ -24,6 +24,9 @@ pub(crate) async fn prepare(address: SocketAddr, letters: &str) -> Client {
     admin
 }
 
+/// The wait of a Fetch whose member must leave before it has timed out: one that leaves later counts as paused.
+const FETCH_WAIT_MS: i32 = 20_000;
+
 /// Returns the offsets of a `read_uncommitted` response. Like a client, it passes a marker.
 async fn fetched(client: &mut Client, from: i64) -> Vec<i64> {
     fetched_within(client, from, 20).await
@@ -50,8 +53,7 @@ async fn fail_once(server: &impl Endpoint, fails: impl Fn(i64) -> bool) -> Vec<i
             let Some(position) = member.position().await else {
                 continue;
             };
-            // A member that leaves long after its Fetch has timed out counts as paused.
-            let offsets = fetched_within(&mut reader, position.max(0), 4_000).await;
+            let offsets = fetched_within(&mut reader, position.max(0), FETCH_WAIT_MS).await;
             if offsets.iter().any(|offset| fails(*offset)) {
                 member.client.call(1, &request::leave(&member.joined)).await;
                 return offsets;

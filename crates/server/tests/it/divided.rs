@@ -240,16 +240,18 @@ async fn scrapes_stop_reading_the_log_for_a_group_whose_members_were_killed() {
     drop(divided(&server, LIBRDKAFKA).await);
     let mut producer = server.client().await;
     // The broker needs a moment to notice the closed connections. Each round leaves a new record to count.
-    for _ in 0..20 {
-        producer.produce("t", 0, numbered(0..1)).await;
-        let before = read_bytes().await;
-        http_get(server.http(), "/metrics").await;
-        tokio::time::sleep(std::time::Duration::from_millis(250)).await;
-        if read_bytes().await == before {
-            return;
+    promptly(async {
+        loop {
+            producer.produce("t", 0, numbered(0..1)).await;
+            let before = read_bytes().await;
+            http_get(server.http(), "/metrics").await;
+            tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+            if read_bytes().await == before {
+                return;
+            }
         }
-    }
-    panic!("every scrape has read the log");
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -412,18 +412,26 @@ async fn a_server_that_cannot_start_says_why() {
 
 #[tokio::test]
 async fn a_wildcard_listener_tells_clients_what_they_dialled() {
+    let mut families = vec![("0.0.0.0:0", "127.0.0.1")];
+    match std::net::TcpListener::bind("[::1]:0") {
+        Ok(_) => families.push(("[::]:0", "::1")),
+        Err(error) => {
+            let note = format!(
+                "this machine has no ::1 ({error}), so a wildcard listener is tried only with IPv4\n"
+            );
+            // The test harness would hide the output of `eprint!`.
+            std::io::Write::write_all(&mut std::io::stderr(), note.as_bytes()).unwrap();
+        }
+    }
     let server = TestServer::with(|config| {
         config.listeners.clear();
-        *config = config.clone().listen("0.0.0.0:0").listen("[::]:0");
+        for (wildcard, _) in &families {
+            *config = config.clone().listen(*wildcard);
+        }
     })
     .await;
-    for (address, host) in server
-        .running
-        .addresses()
-        .to_vec()
-        .iter()
-        .zip(["127.0.0.1", "::1"])
-    {
+    assert_eq!(server.running.addresses().len(), families.len());
+    for (address, (_, host)) in server.running.addresses().iter().zip(families) {
         let dialled = std::net::SocketAddr::new(host.parse().unwrap(), address.port());
         let mut client = Client::connect(dialled).await;
         let metadata = client.call(9, &MetadataRequest::default()).await;

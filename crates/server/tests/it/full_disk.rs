@@ -8,6 +8,7 @@ use anabranch_server::admin::model::{DiskSpace, Overview};
 use anabranch_server::{Config, Durability, Running, Server};
 use anabranch_store::Disk;
 use anabranch_store::sim_disk::SimDisk;
+use anabranch_testkit::lengthening;
 use tokio::io::AsyncReadExt;
 
 async fn start(disk: &Arc<SimDisk>, durability: Durability) -> (Running, Client) {
@@ -38,16 +39,16 @@ async fn pause() {
 }
 
 /// Takes all free space of a disk with this capacity. A broker that runs short packs its segments, which can free
-/// enough to go on, so it first gets room for that until it has had nothing to free for two rounds of maintenance.
-async fn fill(disk: &SimDisk, mut capacity: u64, running: &Running) {
+/// enough to go on, so it first gets room for that until it has freed nothing for the time `quiet`.
+async fn fill(disk: &SimDisk, capacity: &mut u64, running: &Running, quiet: Duration) {
     let mut leave = |bytes: u64| {
         let taken = disk.free_bytes("/data".as_ref()).unwrap().saturating_sub(bytes);
-        capacity -= taken;
-        disk.set_capacity(capacity);
+        *capacity -= taken;
+        disk.set_capacity(*capacity);
         taken
     };
     let mut full_since = Instant::now();
-    while full_since.elapsed() < Duration::from_secs(2) {
+    while full_since.elapsed() < quiet {
         // Each round frees a little, so only the wait for one round has a deadline.
         soon(async {
             while leave(192 << 10) > 0 || !disk_space(running).await.rejecting_records {
@@ -65,7 +66,8 @@ async fn fill(disk: &SimDisk, mut capacity: u64, running: &Running) {
 async fn a_deletion_brings_a_full_disk_back() {
     for durability in [Durability::Durable, Durability::Relaxed] {
         let disk = Arc::new(SimDisk::new(1));
-        disk.set_capacity(64 << 20);
+        let mut capacity = 64 << 20;
+        disk.set_capacity(capacity);
         let (running, mut client) = start(&disk, durability).await;
         client.create_topic("kept", 1, &[]).await;
         client.create_topic("large", 1, &[]).await;
@@ -75,13 +77,21 @@ async fn a_deletion_brings_a_full_disk_back() {
             assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 0);
         }
         assert!(!disk_space(&running).await.rejecting_records);
-        fill(&disk, 64 << 20, &running).await;
-        assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 56);
-        let ready = http_get(running.http_address().unwrap(), "/readyz?verbose").await;
-        assert!(
-            parts(&ready).0 == 200 && ready.contains("\"rejecting_records\":true"),
-            "{ready}"
-        );
+        let mut kept = 60;
+        // Two rounds of maintenance take two seconds on a quiet machine. A later round may still free space.
+        for quiet in lengthening(Duration::from_secs(2)) {
+            fill(&disk, &mut capacity, &running, quiet).await;
+            let code = client.produce("kept", 0, batch(&["x"])).await.error_code;
+            let ready = http_get(running.http_address().unwrap(), "/readyz?verbose").await;
+            assert!(
+                [0, 56].contains(&code) && parts(&ready).0 == 200,
+                "{code}: {ready}"
+            );
+            kept += i64::from(code == 0);
+            if code == 56 && ready.contains("\"rejecting_records\":true") {
+                break;
+            }
+        }
 
         let delete = request::delete_topic("large");
         assert_eq!(client.call(4, &delete).await.responses[0].error_code, 0);
@@ -93,7 +103,7 @@ async fn a_deletion_brings_a_full_disk_back() {
         .await;
         soon(running.shutdown()).await.unwrap();
         let (running, mut client) = start(&disk, durability).await;
-        assert_eq!(client.fetch("kept", 0, 0, 0).await.high_watermark, 61);
+        assert_eq!(client.fetch("kept", 0, 0, 0).await.high_watermark, kept + 1);
         soon(running.shutdown()).await.unwrap();
     }
 }

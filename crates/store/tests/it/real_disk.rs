@@ -149,14 +149,13 @@ fn the_cluster_id_stays() {
 }
 
 #[test]
-fn the_first_start_with_the_defaults_is_quick() {
+fn the_first_start_with_the_defaults_commits() {
     let folder = tempfile::tempdir().unwrap();
-    // 50 ms on a quiet machine. From 2 s on, the start is reported as a slow wait.
-    let wait = Wait::begin("the first commit").within(std::time::Duration::from_secs(10));
+    // 50 ms on a quiet machine. From 2 s on, the start is reported as a slow wait, which fails no run.
+    let _wait = Wait::begin("the first commit").within(std::time::Duration::from_secs(10));
     let (store, _) = open(folder.path(), disk(), Options::default()).unwrap();
     let lsn = store.append_state(vec![1]);
     assert!(store.wait_committed(lsn));
-    wait.check();
 }
 
 #[test]

@@ -13,7 +13,9 @@ async fn run_jobs(server: &impl Endpoint) {
         let mut member = Member::enter(server, LIBRDKAFKA).await;
         member.follow().await;
         assert_eq!(
-            fetched_within(&mut member.client, start, 4_000).await.len() as i64,
+            fetched_within(&mut member.client, start, FETCH_WAIT_MS)
+                .await
+                .len() as i64,
             RECORDS - start
         );
         member.commit(start + 5).await;

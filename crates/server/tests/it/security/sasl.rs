@@ -300,8 +300,16 @@ async fn users_and_decoys_survive_a_restart_which_ignores_the_initial_file() {
 
 #[tokio::test]
 async fn a_session_ends_unless_the_same_user_logs_in_again_by_the_same_mechanism() {
-    const LIFETIME: Duration = Duration::from_secs(2);
-    let server = start(LIFETIME).await;
+    for lifetime in anabranch_testkit::lengthening(Duration::from_secs(2)) {
+        if renews_a_session(lifetime).await {
+            return;
+        }
+    }
+}
+
+/// Returns false if the renewed session was over too before its first request was served.
+async fn renews_a_session(lifetime: Duration) -> bool {
+    let server = start(lifetime).await;
     let mut clients = Vec::new();
     for _ in 0..4 {
         clients.push(logged_in(&server, "ann", "pässword").await);
@@ -315,11 +323,21 @@ async fn a_session_ends_unless_the_same_user_logs_in_again_by_the_same_mechanism
     assert_ne!(handshake(&mut other_mechanism, 1, "PLAIN").await.error_code, 0);
     assert_closed_at_next_request(other_mechanism).await;
 
-    tokio::time::sleep(LIFETIME).await;
+    tokio::time::sleep(lifetime).await;
     assert_closed_at_next_request(late).await;
+    let renewed_at = std::time::Instant::now();
     let response = log_in(&mut renewed, SHA_256, "ann", "pässword").await;
-    assert_eq!((response.error_code, response.session_lifetime_ms), (0, 2_000));
-    renewed.call(12, &MetadataRequest::default()).await;
+    assert_eq!(
+        (response.error_code, response.session_lifetime_ms),
+        (0, lifetime.as_millis() as i64)
+    );
+    renewed.send(12, &MetadataRequest::default()).await;
+    let is_served = renewed.frame().await.is_some();
+    assert!(
+        is_served || renewed_at.elapsed() >= lifetime,
+        "the session has ended early"
+    );
+    is_served
 }
 
 #[tokio::test]

@@ -104,16 +104,20 @@ async fn a_request_to_kafka_times_out_on_silence_and_not_while_its_response_arri
     direct.create_topic("t", 1, &[]).await;
     direct.produce("t", 0, batch(&[&"v".repeat(4_000)])).await;
     let cluster = Cluster::new(&in_front_of(link.address).bootstrap, Default::default(), 1);
-    for (pause_ms, timeout_ms, arrives) in [(100, 3_000, true), (600_000, 100, false)] {
-        link.set(|faults| faults.fetch_pause = Some(Duration::from_millis(pause_ms)));
-        let (request, timeout) = (fetch("t", 0, 0, 0), Duration::from_millis(timeout_ms));
-        assert_eq!(
-            soon(cluster.call(Target::Any, 12..=12, &request, timeout))
-                .await
-                .is_ok(),
-            arrives
-        );
+    let arrives = async |pause: Duration, timeout: Duration| {
+        link.set(|faults| faults.fetch_pause = Some(pause));
+        let request = fetch("t", 0, 0, 0);
+        soon(cluster.call(Target::Any, 12..=12, &request, timeout))
+            .await
+            .is_ok()
+    };
+    // The response comes in over 40 parts, so it takes longer than the timeout.
+    for timeout in anabranch_testkit::lengthening(Duration::from_secs(3)) {
+        if arrives(timeout / 30, timeout).await {
+            break;
+        }
     }
+    assert!(!arrives(Duration::from_secs(600), Duration::from_millis(100)).await);
 }
 
 #[tokio::test]
