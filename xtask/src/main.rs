@@ -41,6 +41,7 @@ usage: cargo xtask COMMAND [ARGS]
              --changed            reuse what has passed with the same inputs; fails on untracked files
              --resume             the same; with --full it needs a clean checkout, and writes the pages of results
              --keep-going         after a failure, run the steps that do not need the failed one
+             --busy               after the builds, run three busy loops for each core beside the tests
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/standalone/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)

@@ -3,6 +3,7 @@
 //! Each step is a child process (`xtask step NAME`), so that it has a priority and a log of its own. Its output is
 //! printed whole when it ends. The first failure stops all other steps, except with `--keep-going`.
 
+mod busy;
 mod process;
 mod schedule;
 mod slow_waits;
@@ -20,6 +21,8 @@ use crate::checkout::Checkout;
 use crate::results::{Pass, REUSE_VARIABLE, Results, Reuse};
 use crate::setup::{self, Host};
 use crate::step::{command, root, say, target};
+pub(crate) use busy::BUSY_VARIABLE;
+use busy::BusyLoops;
 use process::Process;
 use slow_waits::SlowWaits;
 use steps::{Depth, STEPS, Step};
@@ -62,6 +65,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
         depth: choice.depth,
         reuse: choice.reuse,
         keeps_going: choice.keeps_going,
+        is_busy: choice.is_busy,
         failures: Vec::new(),
         chosen: choice.steps.clone(),
         waiting: choice.steps,
@@ -99,6 +103,7 @@ struct Run {
     depth: Depth,
     reuse: Reuse,
     keeps_going: bool,
+    is_busy: bool,
     failures: Vec<String>,
     chosen: Vec<&'static Step>,
     waiting: Vec<&'static Step>,
@@ -117,7 +122,11 @@ impl Run {
         }
         // Read once: if a step rebuilds xtask, the path of the running program becomes that of a deleted file.
         let xtask = env::current_exe().context("cannot find xtask's own program")?;
+        let mut busy_loops = None;
         while !(self.waiting.is_empty() && self.running.is_empty()) {
+            if self.is_busy && busy_loops.is_none() && self.has_built_all() {
+                busy_loops = Some(BusyLoops::start()?);
+            }
             while let Some(step) = self.next() {
                 self.start(&xtask, step)?;
             }
@@ -139,6 +148,11 @@ impl Run {
         Ok(())
     }
 
+    fn has_built_all(&self) -> bool {
+        let running = self.running.iter().map(|(step, _)| step);
+        !running.chain(&self.waiting).any(|step| busy::is_build(step))
+    }
+
     fn next(&mut self) -> Option<&'static Step> {
         let running: Vec<&Step> = self.running.iter().map(|(step, _)| *step).collect();
         schedule::next(&self.waiting, &running).map(|index| self.waiting.remove(index))
@@ -147,13 +161,16 @@ impl Run {
     fn start(&mut self, xtask: &std::path::Path, step: &'static Step) -> Result<()> {
         let logs = target().join("test-logs");
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+        // At a low priority a step would get next to no CPU time beside the busy loops.
+        let niceness = if self.is_busy {
+            0
+        } else {
+            schedule::niceness(step, &self.chosen)
+        };
         let mut child = command(xtask);
         child
-            .args([
-                "step",
-                step.name,
-                &schedule::niceness(step, &self.chosen).to_string(),
-            ])
+            .envs(self.is_busy.then_some((BUSY_VARIABLE, "1")))
+            .args(["step", step.name, &niceness.to_string()])
             .args((self.depth == Depth::Full).then_some("--full"));
         child.env(REUSE_VARIABLE, self.reuse.name());
         self.slow_waits.collect_from(&mut child);

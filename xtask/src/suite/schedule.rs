@@ -16,6 +16,8 @@ pub(super) struct Choice<'a> {
     pub(super) is_listing: bool,
     pub(super) reuse: Reuse,
     pub(super) keeps_going: bool,
+    /// Whether busy loops run beside the tests.
+    pub(super) is_busy: bool,
     /// The chosen steps and those that they need, in the table's order.
     pub(super) steps: Vec<&'a Step>,
 }
@@ -26,6 +28,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
     let mut is_listing = false;
     let mut reuse = Reuse::Nothing;
     let mut keeps_going = false;
+    let mut is_busy = false;
     let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -36,6 +39,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
             "--changed" => reuse = Reuse::Changed,
             "--resume" => reuse = Reuse::Resume,
             "--keep-going" => keeps_going = true,
+            "--busy" => is_busy = true,
             "--only" => {
                 named = names(table, args.next())?;
                 chosen.retain(|step| named.contains(&step.name));
@@ -47,6 +51,9 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
             other => bail!("unknown argument `{other}`; see `cargo xtask`"),
         }
     }
+    if is_busy && reuse != Reuse::Nothing {
+        bail!("--busy does not go with --changed or --resume: they would reuse the results of a quiet run");
+    }
     chosen.retain(|step| depth == Depth::Full || step.suite == suite || named.contains(&step.name));
     if chosen.is_empty() {
         bail!("--only and --skip leave no step to run");
@@ -56,6 +63,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
         is_listing,
         reuse,
         keeps_going,
+        is_busy,
         steps: with_needs(table, &chosen),
     })
 }
@@ -161,6 +169,7 @@ mod tests {
         let steps = choose(STEPS, &[]).unwrap().steps;
         for tool in steps.iter().flat_map(|step| step.tools) {
             assert!(![JDK, MAVEN, GO, NODE, CHROMIUM].contains(tool), "{}", tool.name);
+            assert_eq!(tool.minimum, None, "an older system may lack that {}", tool.name);
         }
     }
 
@@ -207,6 +216,7 @@ mod tests {
         for (line, expected) in [
             ("--only", "which steps"),
             ("--skip nope", "no step `nope`"),
+            ("--busy --changed", "results of a quiet run"),
             ("--ful", "unknown argument"),
             ("--only fmt --skip fmt", "no step to run"),
         ] {

@@ -14,6 +14,7 @@ use anyhow::{Context, Result};
 use crate::programs::BROKER;
 use crate::results::{Inputs, Results};
 use crate::step::{finish, say, target};
+use crate::suite::BUSY_VARIABLE;
 
 /// So many executables run at once.
 const LANES: usize = 3;
@@ -121,7 +122,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         tests.env("RUST_TEST_THREADS", (2 * cores).to_string());
     }
-    if COMPUTING.contains(&package.as_str()) {
+    if COMPUTING.contains(&package.as_str()) && env::var_os(BUSY_VARIABLE).is_none() {
         rustix::process::nice(COMPUTING_NICENESS).context("cannot lower the priority")?;
     }
     let run = || {
