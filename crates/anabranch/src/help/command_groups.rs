@@ -121,7 +121,9 @@ mod tests {
     fn the_examples_can_be_typed_and_lead_to_a_split() {
         let examples = Cli::command().get_after_help().unwrap().to_string();
         let mut commands = Vec::new();
-        for typed in examples.lines().filter_map(|line| line.split("  ").nth(1)) {
+        // A long command has its explanation on the next line, which is empty in this column.
+        let column = examples.lines().filter_map(|line| line.split("  ").nth(1));
+        for typed in column.filter(|typed| !typed.is_empty()) {
             let matches = Cli::command().try_get_matches_from(typed.split(' ')).unwrap();
             commands.push(matches.subcommand_name().unwrap().to_owned());
         }
