@@ -9,9 +9,9 @@ use super::verdict::Delivery;
 use anyhow::{Context, Result, anyhow, ensure};
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::KafkaError;
 use rdkafka::message::BorrowedMessage;
-use rdkafka::{ClientConfig, ClientContext, Message, TopicPartitionList};
+use rdkafka::{ClientConfig, ClientContext, Message};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -99,8 +99,6 @@ impl Clock {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     deliveries: Mutex<Vec<Delivery>>,
-    /// Whether a commit has failed because the member had no coordinator.
-    has_missed_coordinator: AtomicBool,
 }
 
 impl Journal {
@@ -223,17 +221,6 @@ impl Crew {
     pub(crate) fn take_deliveries(&self) -> Vec<Delivery> {
         let take = |member: &Member| std::mem::take(&mut *Journal::lock(&member.journal.deliveries));
         self.members.iter().flat_map(take).collect()
-    }
-
-    /// Returns whether a commit has failed for want of a coordinator since the last call.
-    pub(crate) fn take_missed_coordinator(&self) -> bool {
-        let take = |member: &&Member| {
-            member
-                .journal
-                .has_missed_coordinator
-                .swap(false, Ordering::Relaxed)
-        };
-        self.members.iter().filter(take).count() > 0
     }
 
     /// All members leave, at once; returns everything that was delivered.
@@ -403,17 +390,6 @@ impl ClientContext for Worker {
 }
 
 impl ConsumerContext for Worker {
-    fn commit_callback(&self, result: KafkaResult<()>, _offsets: &TopicPartitionList) {
-        use RDKafkaErrorCode::{BrokerTransportFailure, NotCoordinator, WaitingForCoordinator};
-        let code = result.err().and_then(|error| error.rdkafka_error_code());
-        if matches!(
-            code,
-            Some(BrokerTransportFailure | NotCoordinator | WaitingForCoordinator)
-        ) {
-            self.journal.has_missed_coordinator.store(true, Ordering::Relaxed);
-        }
-    }
-
     /// What is in work is finished before a partition goes to another member.
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if matches!(rebalance, Rebalance::Revoke(_)) {

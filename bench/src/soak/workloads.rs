@@ -30,8 +30,6 @@ pub(super) struct Counts {
     records: AtomicU64,
     repeats: AtomicU64,
     splits: AtomicU64,
-    /// Backlogs in which a commit has failed for want of a coordinator.
-    missed_coordinators: AtomicU64,
 }
 
 impl Counts {
@@ -47,12 +45,10 @@ impl fmt::Display for Counts {
             records,
             repeats,
             splits,
-            missed_coordinators,
         } = self;
         write!(
             out,
-            "{records:?} records checked, {splits:?} splits, {repeats:?} records repeated in classic rebalances \
-             or in the {missed_coordinators:?} backlogs in which a commit found no coordinator"
+            "{records:?} records checked, {splits:?} splits, {repeats:?} records repeated in classic rebalances"
         )
     }
 }
@@ -98,17 +94,6 @@ impl Cycle<'_> {
         Ok(())
     }
 
-    /// Returns whether a member may have revoked without its commit. As on Kafka, a classic rebalance can reject that
-    /// commit, and librdkafka can fail its commits for seconds after the coordinator has changed.
-    pub(super) fn may_repeat(&self, protocol: Protocol, crew: &Crew) -> bool {
-        let is_at_nodes = self.address != self.log_address;
-        let has_missed = is_at_nodes && crew.take_missed_coordinator();
-        self.counts
-            .missed_coordinators
-            .fetch_add(has_missed.into(), Relaxed);
-        has_missed || protocol != Protocol::Consumer
-    }
-
     /// Waits until the members of a group have got so many records since their start, and the group has no lag.
     pub(super) fn await_commits(&self, name: &str, crew: &Crew, records: u64) -> Result<()> {
         let began = Instant::now();
@@ -147,8 +132,8 @@ impl Cycle<'_> {
             .iter()
             .filter_map(|one| one.journal.first_us())
             .count();
-        let may_repeat = self.may_repeat(protocol, &crew);
-        self.check(&written, crew.finish()?, may_repeat)?;
+        // As on Kafka, a classic rebalance can reject the commit of a member that revokes.
+        self.check(&written, crew.finish()?, protocol != Protocol::Consumer)?;
         Ok(workers)
     }
 }

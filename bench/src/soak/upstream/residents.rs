@@ -125,6 +125,7 @@ fn burst(cycle: &Cycle<'_>, plan: &Plan, crew: &mut Crew, is_takeover: bool) -> 
         crew.leave(newest - MEMBERS as usize)?;
     }
     cycle.await_commits(plan.name, crew, expected)?;
-    let may_repeat = cycle.may_repeat(plan.protocol, crew) || is_takeover;
+    // As on Kafka, a classic rebalance can reject the commit of a member that revokes.
+    let may_repeat = is_takeover || plan.protocol != Protocol::Consumer;
     cycle.check(&written, crew.take_deliveries(), may_repeat)
 }

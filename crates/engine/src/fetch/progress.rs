@@ -136,6 +136,12 @@ impl Progress {
         (self.withheld, self.state) = (withheld, State::Looking);
     }
 
+    /// Moves the deadline of a parked Fetch to now. It still waits for batches that a cache lacks, as at any deadline.
+    #[doc(hidden)]
+    pub fn end_wait(&mut self, now_ms: u64) {
+        self.deadline_ms = self.deadline_ms.min(now_ms);
+    }
+
     /// Returns the latest look.
     pub fn look(&self) -> &Look {
         &self.look

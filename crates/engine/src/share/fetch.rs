@@ -113,6 +113,12 @@ impl ShareFetch {
         }
     }
 
+    /// Moves the deadline to now.
+    #[doc(hidden)]
+    pub fn end_wait(&mut self, now_ms: u64) {
+        self.limits.deadline_ms = self.limits.deadline_ms.min(now_ms);
+    }
+
     /// Returns the request.
     pub fn request(&self) -> &SessionRequest {
         &self.request

@@ -51,6 +51,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
         address: call.peer.addr,
         meter: call.meter.clone(),
         relay: call.relay.clone(),
+        lookups: Arc::clone(&call.peer.lookups),
     };
     let request = session_request(request, version, client.caller.connection);
     let mut to = call.reply_to();

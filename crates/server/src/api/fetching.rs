@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::broker::Broker;
 use crate::broker::fetch_wait::Parked;
 use crate::broker::scan_pool::ScanTurn;
-use crate::net::connection::Close;
+use crate::net::connection::{Close, CoordinatorLookups};
 use crate::net::throttle::Meter;
 use crate::security::{Principal, RelayedClient};
 use crate::support::budget::Permit;
@@ -37,6 +37,7 @@ pub(crate) struct Client {
     pub(crate) address: SocketAddr,
     pub(crate) meter: Option<Arc<Meter>>,
     pub(crate) relay: Option<Arc<dyn RelayedClient>>,
+    pub(crate) lookups: Arc<CoordinatorLookups>,
 }
 
 impl Client {
@@ -89,7 +90,8 @@ pub(crate) struct Done {
     pub(crate) delay: Duration,
 }
 
-/// Does it. At `deadline`, or when one of its slices is revoked, it is answered with what there is.
+/// Does it. At `deadline`, when one of its slices is revoked, or when a FindCoordinator follows it, it is answered with
+/// what there is.
 pub(crate) async fn run(
     broker: &Arc<Broker>,
     client: Client,
@@ -104,6 +106,7 @@ pub(crate) async fn run(
     let now_ms = broker.clock.now().mono_ms;
     let mut progress = Progress::new(Arc::clone(&fetch), read_committed, now_ms, deadline_ms);
     let (backend, mut prepared_at, mut permit) = (&broker.backend, None, None);
+    let mut lookups = Some(&*client.lookups);
     loop {
         while let Some(work) = backend.prepare_fetch(&fetch, client.relay.as_ref(), &mut prepared_at) {
             progress.withhold(work.await?);
@@ -137,7 +140,10 @@ pub(crate) async fn run(
         }
         if let (Step::Park(until_ms), Some(ticket)) = (step, ticket) {
             broker.shared.metrics.fetches_parked.inc();
-            let _ = timeout_at(broker.clock.instant(until_ms) + fraction, ticket.parked.woken()).await;
+            let until = broker.clock.instant(until_ms) + fraction;
+            if ticket.wait(until, &mut lookups).await == Wake::Lookup {
+                progress.end_wait(broker.clock.now().mono_ms);
+            }
         }
     }
 }
@@ -336,6 +342,37 @@ pub(super) struct Ticket<'a> {
     pub(super) broker: &'a Broker,
     pub(super) parked: Arc<Parked>,
     pub(super) logs: Vec<LogId>,
+}
+
+/// Why a parked fetch goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wake {
+    /// One of its logs has moved, or its time has come.
+    Usual,
+    /// A FindCoordinator waits for its response.
+    Lookup,
+}
+
+impl Ticket<'_> {
+    /// Waits until `until` at most. A lookup wakes a fetch only once, and clears `lookups`: the fetch may still have to
+    /// wait for batches that a cache lacks.
+    pub(super) async fn wait(&self, until: Instant, lookups: &mut Option<&CoordinatorLookups>) -> Wake {
+        let watched = *lookups;
+        let lookup = async {
+            match watched {
+                Some(watched) => watched.pending().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = lookup => {
+                *lookups = None;
+                Wake::Lookup
+            }
+            _ = timeout_at(until, self.parked.woken()) => Wake::Usual,
+        }
+    }
 }
 
 impl Drop for Ticket<'_> {

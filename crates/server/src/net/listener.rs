@@ -147,6 +147,7 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
     let mut peer = Peer {
         meter: None,
         forwarding: None,
+        lookups: Arc::default(),
         connection: door.next_connection(),
         addr,
         listener: bound.index,

@@ -1,5 +1,7 @@
 //! Connections that are too many, that are not read from, or that end early: bounded, and no matter of others.
 
+mod coordinator_lookups;
+
 use std::time::Duration;
 
 use crate::common::*;

@@ -39,6 +39,7 @@ impl Call<'_> {
                 session: None,
                 meter: None,
                 forwarding: None,
+                lookups: Arc::clone(&self.peer.lookups),
                 ..*self.peer
             },
             header: self.header.clone(),

@@ -9,9 +9,8 @@ use anabranch_core::limits::reached;
 use anabranch_core::security::QuotaKind;
 use anabranch_engine::share::{Done, Job, Response, ShareFetch, Step};
 use bytes::Bytes;
-use tokio::time::timeout_at;
 
-use crate::api::fetching::{Client, Ticket};
+use crate::api::fetching::{Client, Ticket, Wake};
 use crate::broker::Broker;
 use crate::net::connection::Close;
 use crate::support::budget::Permit;
@@ -37,6 +36,7 @@ pub(super) async fn run(
         .prepare_share_fetch(&mut fetch, client.relay.as_ref())
         .await?;
     let (mut done, mut permit) = (Done::default(), None::<Permit>);
+    let mut lookups = Some(&*client.lookups);
     loop {
         let (step, after, ticket) = advance(broker, client, &mut fetch, std::mem::take(&mut done));
         permit = permit.filter(|_| matches!(step, Step::Respond(_)));
@@ -50,10 +50,11 @@ pub(super) async fn run(
             }
             Step::Park(_, until_ms) => {
                 if let Some(ticket) = ticket {
-                    broker
-                        .backend
-                        .follow_logs(&ticket.logs, broker.clock.instant(until_ms));
-                    let _ = timeout_at(broker.clock.instant(until_ms), ticket.parked.woken()).await;
+                    let until = broker.clock.instant(until_ms);
+                    broker.backend.follow_logs(&ticket.logs, until);
+                    if ticket.wait(until, &mut lookups).await == Wake::Lookup {
+                        fetch.end_wait(broker.clock.now().mono_ms);
+                    }
                 }
             }
             Step::Respond(result) => {

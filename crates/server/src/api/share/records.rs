@@ -161,6 +161,7 @@ fn serve<R: throttle::Response>(
         address: call.peer.addr,
         meter: call.meter.clone(),
         relay: call.relay.clone(),
+        lookups: Arc::clone(&call.peer.lookups),
     };
     Pending::Later(Box::pin(async move {
         let served = fetching::run(&broker, &client, fetch).await?;

@@ -22,6 +22,7 @@
 
 mod close;
 pub(crate) mod login;
+mod lookups;
 mod pipeline;
 mod read_ahead;
 mod reader;
@@ -51,6 +52,7 @@ use crate::support::durable::Durable;
 use crate::support::shutdown::{Phase, Shutdown, Sleeper};
 
 pub(crate) use close::Close;
+pub(crate) use lookups::CoordinatorLookups;
 use pipeline::{Asked, Pipeline};
 pub(crate) use pipeline::{Pending, Reply};
 pub(crate) use read_ahead::ReadAhead;
@@ -79,6 +81,8 @@ pub(crate) struct Peer {
     pub(crate) meter: Option<Arc<Meter>>,
     /// The connections over which the back end forwards its writes.
     pub(crate) forwarding: Option<Arc<dyn std::any::Any + Send + Sync>>,
+    /// Its FindCoordinator requests without a response.
+    pub(crate) lookups: Arc<CoordinatorLookups>,
 }
 
 /// What a connection hands its requests to.
@@ -210,6 +214,7 @@ impl<S: Service> Connection<S> {
             if std::mem::take(&mut self.paused) {
                 self.reader.excuse();
             }
+            let is_new = self.waiting.is_none();
             let next = match self.waiting.take() {
                 None => self.reader.poll_frame(cx, &mut self.stream, &self.shared)?,
                 waiting => Poll::Ready(waiting),
@@ -217,6 +222,9 @@ impl<S: Service> Connection<S> {
             match next {
                 Poll::Ready(Some((frame, permit))) => {
                     let asked = Asked::now(&frame);
+                    if is_new && asked.is_lookup() {
+                        self.peer.lookups.begin();
+                    }
                     if self.pipeline.holds_up(asked) {
                         self.waiting = Some((frame, permit));
                         break;
@@ -244,7 +252,7 @@ impl<S: Service> Connection<S> {
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<bool, Close> {
         let mut progress = false;
         while self.writer.has_room() {
-            match self.pipeline.poll_next(cx, &self.shared)? {
+            match self.pipeline.poll_next(cx, &self.shared, &self.peer.lookups)? {
                 Poll::Ready(Some(answer)) => {
                     self.writer.push(answer);
                     progress = true;

@@ -16,7 +16,7 @@ use anabranch_wire::chunks::Chunks;
 use tokio::time::Sleep;
 
 use super::writer::QUEUED_BYTES_MAX;
-use super::{Close, Shared};
+use super::{Close, CoordinatorLookups, Shared};
 use crate::config::Limits;
 use crate::support::budget::Permit;
 use crate::support::durable::Gate;
@@ -69,6 +69,11 @@ impl Asked {
             api: key.map_or(-1, |key| i16::from_be_bytes(*key)),
             at: Instant::now(),
         }
+    }
+
+    /// Returns whether it is a FindCoordinator.
+    pub(super) fn is_lookup(self) -> bool {
+        self.api == ApiKey::FindCoordinator.number()
     }
 }
 
@@ -237,6 +242,7 @@ impl Pipeline {
         &mut self,
         cx: &mut Context<'_>,
         shared: &Shared,
+        lookups: &CoordinatorLookups,
     ) -> Result<Poll<Option<Reply>>, Close> {
         let Some(front) = self.queue.front_mut() else {
             return Ok(Poll::Ready(None));
@@ -268,6 +274,9 @@ impl Pipeline {
             }) => {
                 self.bytes -= asked.bytes;
                 self.answer_bytes -= answer_bytes;
+                if asked.is_lookup() {
+                    lookups.end();
+                }
                 shared.metrics.answered(asked.api, asked.at.elapsed());
                 Ok(Poll::Ready(Some(reply)))
             }

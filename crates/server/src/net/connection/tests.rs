@@ -111,6 +111,7 @@ async fn world(limits: Limits) -> World {
     let peer = Peer {
         meter: None,
         forwarding: None,
+        lookups: Arc::default(),
         connection: ConnectionId(1),
         addr,
         listener: 0,
