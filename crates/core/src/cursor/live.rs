@@ -404,7 +404,12 @@ impl HandedOut {
         self.block.map_or(0, |block| block.left(self.unsearched(from)))
     }
 
-    /// The pieces changed: the table must be made anew.
+    #[cfg(test)]
+    pub(super) fn has_sieve(&self) -> bool {
+        self.sieve.get().is_some()
+    }
+
+    /// Drops the table, when the pieces have changed or nobody reads the slice. It is made again on demand.
     pub(super) fn drop_sieve(&mut self) {
         self.sieve = OnceLock::new();
     }

@@ -224,8 +224,13 @@ impl<'a> Step<'a> {
                     live.advance(chain, !opened.is_empty());
                 }
             }
+            // Nobody reads a chain that is not held, and it may stay until the group's offsets expire.
+            Edit::State { chain, .. } => {
+                if let Some(live) = self.live.chains.get_mut(chain) {
+                    live.slices.values_mut().for_each(HandedOut::drop_sieve);
+                }
+            }
             Edit::Divide { .. }
-            | Edit::State { .. }
             | Edit::Ceiling { .. }
             | Edit::Plain { .. }
             | Edit::SlotsByOffset

@@ -430,3 +430,17 @@ fn e8_a_member_that_stays_while_hundreds_come_and_go_can_still_be_moved() {
     }
     assert_eq!(replayed, bench.cursor);
 }
+
+#[test]
+fn a_chain_that_is_no_longer_held_keeps_no_sieve() {
+    let ends: [fn(&mut Step<'_>); 2] = [|step| step.give_up("a"), |step| step.dead("a")];
+    for end in ends {
+        let mut bench = Bench::held(&[0, 1, 0]);
+        let has_sieve = |bench: &Bench| bench.live.slice(id(1), id(1)).unwrap().has_sieve();
+        bench.fetch(1, 0, 2);
+        assert!(has_sieve(&bench));
+        bench.step(end);
+        assert_eq!(bench.fetch(1, 2, 1), None);
+        assert!(!has_sieve(&bench));
+    }
+}
