@@ -234,7 +234,7 @@ pub const PROGRAMS: &[Program] = &[
         ..row(
             "Telegraf",
             Safety::Conditional,
-            "each handover repeats up to 1,000 records",
+            "each handover repeats up to 1,000 records for each member",
         )
     },
     Program {
