@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Coordinator;
 use crate::group::history::{Event, History, HistoryChange};
+use crate::group::model::decisions::fair_size;
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -115,18 +116,4 @@ impl Coordinator {
             self.model_mut().edit(step, group).change_history(change);
         }
     }
-}
-
-/// Returns the largest cap on each of `sizes` under which their sum is at most `total`.
-fn fair_size(mut sizes: Vec<usize>, total: usize) -> usize {
-    sizes.sort_unstable();
-    let mut left = total;
-    for (index, size) in sizes.iter().enumerate() {
-        let even = left / (sizes.len() - index);
-        if *size > even {
-            return even;
-        }
-        left -= size;
-    }
-    total
 }

@@ -12,7 +12,9 @@ use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
 use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::pauses::PauseGuard;
-use crate::elastic::{self, Decision, Elastic, Entry, Mode, Reading, Settled, Snapshot, Totals, WhyNot};
+use crate::elastic::{
+    self, Decision, Elastic, Entry, Mode, Reading, Settled, Snapshot, StoredEntry, Totals, WhyNot,
+};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -251,7 +253,15 @@ impl Coordinator {
     }
 
     /// Iterates over a group's decision log, oldest first: id, entry, and how often a refusal was repeated.
+    /// Each entry that is visited stays decoded, at about eight times its bytes.
     pub fn decisions_of(&self, group: &str) -> impl DoubleEndedIterator<Item = (u64, &Entry, u64)> {
+        let all = self.stored_decisions(group);
+        all.map(|(stored, repeats)| (stored.number(), stored.lend(), repeats))
+    }
+
+    /// Iterates over a group's decision log without decoding it: each entry, and how often a refusal was repeated.
+    #[doc(hidden)]
+    pub fn stored_decisions(&self, group: &str) -> impl DoubleEndedIterator<Item = (&StoredEntry, u64)> {
         self.elastic().control.decisions(self.model(), group)
     }
 

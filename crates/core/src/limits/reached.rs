@@ -143,7 +143,7 @@ const UNCOUNTED: &[(&str, &[&str])] = &[
     ("What does not fit is read again.", &["scan.cache.bytes.max", "slice.spill.bytes.max", "admin.views.max"]),
     ("An estimate gets coarser.", &["survey.bytes.max", "tally.bytes.max", "lag.samples.max", "slow.suspects.max"]),
     ("The oldest entry leaves the history.", &[
-        "decisions.per.group.max", "decisions.per.group.bytes.max", "queue.decisions.per.topic.max",
+        "decisions.per.group.max", "decisions.per.group.bytes.max", "decisions.bytes.max", "queue.decisions.per.topic.max",
     ]),
     ("Later records wait, and `group explain` says so.", &["share.look.ahead.partition.max", "share.look.ahead.total.max"]),
     ("Slots move later.", &["chain.slices.max", "chain.closed.ids.max", "handed.out.records.max"]),

@@ -1,6 +1,6 @@
 //! Decisions as documents of the administration API.
 
-use anabranch_core::elastic::{self, Change, Entry, Inputs};
+use anabranch_core::elastic::{self, Change, Entry, Inputs, StoredEntry};
 use anabranch_core::group::Ordered;
 use anabranch_core::queues::{self, Blocked, Why};
 
@@ -11,8 +11,8 @@ use crate::broker::{Broker, Core};
 
 /// A decision where the core keeps it.
 enum Kept<'a> {
-    /// Of a group: its id, the number among all decisions, and how often it was said again since.
-    Group(&'a str, u64, &'a Entry, u64),
+    /// Of a group: its id, and how often it was said again since.
+    Group(&'a str, &'a StoredEntry, u64),
     /// Of the queues of a topic, with its name.
     Queues(&'a str, u64, &'a queues::Decision),
 }
@@ -20,33 +20,38 @@ enum Kept<'a> {
 impl Kept<'_> {
     fn seq(&self) -> u64 {
         match self {
-            Self::Group(_, number, ..) | Self::Queues(_, number, _) => *number,
+            Self::Group(_, stored, _) => stored.number(),
+            Self::Queues(_, number, _) => *number,
         }
     }
 
     /// Returns whether all topics that the decision is about are visible.
     fn is_visible(&self, visible: &Visibility) -> bool {
         match self {
-            Self::Group(_, _, Entry::Decided(decision), _) => shows_decision(visible, decision),
-            Self::Group(_, _, Entry::Refused { refusal, .. }, _) => shows_refusal(visible, refusal),
+            Self::Group(_, stored, _) => match &*stored.decode() {
+                Entry::Decided(decision) => shows_decision(visible, decision),
+                Entry::Refused { refusal, .. } => shows_refusal(visible, refusal),
+            },
             Self::Queues(topic, ..) => visible.topic(topic),
         }
     }
 
     fn to_document(&self, core: &Core, visible: &Visibility) -> Decision {
         match self {
-            Self::Group(id, number, Entry::Decided(decision), _) => {
-                let settled = core.node().groups().settled(id, *number);
-                Decision {
-                    result: settled.map(|settled| settled.ended.code().to_owned()),
-                    handover_ms: settled.map(|settled| settled.handover_ms),
-                    ..decided(id, *number, decision)
+            Self::Group(id, stored, again) => match &*stored.decode() {
+                Entry::Decided(decision) => {
+                    let settled = core.node().groups().settled(id, stored.number());
+                    Decision {
+                        result: settled.map(|settled| settled.ended.code().to_owned()),
+                        handover_ms: settled.map(|settled| settled.handover_ms),
+                        ..decided(id, stored.number(), decision)
+                    }
                 }
-            }
-            Self::Group(id, number, Entry::Refused { refusal, times, .. }, again) => visible.redacted(
-                core.node(),
-                refused(id, *number, refusal, times.saturating_add(*again)),
-            ),
+                Entry::Refused { refusal, times, .. } => visible.redacted(
+                    core.node(),
+                    refused(id, stored.number(), refusal, times.saturating_add(*again)),
+                ),
+            },
             Self::Queues(topic, number, decision) => queue_decision(topic, *number, decision, visible),
         }
     }
@@ -88,8 +93,8 @@ pub(super) fn of_request(core: &Core, visible: &Visibility, group: &str, ordered
 
 /// Returns the visible decisions and refusals about a group, also if only its history is left.
 pub(super) fn of_group(core: &Core, visible: &Visibility, group: &str) -> Vec<Decision> {
-    let entries = core.node().groups().decisions_of(group);
-    let kept = entries.map(|(number, entry, again)| Kept::Group(group, number, entry, again));
+    let entries = core.node().groups().stored_decisions(group);
+    let kept = entries.map(|(stored, again)| Kept::Group(group, stored, again));
     kept.filter(|kept| kept.is_visible(visible))
         .map(|kept| kept.to_document(core, visible))
         .collect()
@@ -129,8 +134,8 @@ pub(super) fn list(
             .groups_with_decisions()
             .filter(|id| group.is_none_or(|group| group == *id) && visible.group(id));
         let of_groups = wanted.flat_map(|id| {
-            let entries = groups.decisions_of(id);
-            entries.map(move |(number, entry, again)| Kept::Group(id, number, entry, again))
+            let entries = groups.stored_decisions(id);
+            entries.map(move |(stored, again)| Kept::Group(id, stored, again))
         });
         let of_queues = kept_of_queues(core).filter(|kept| match kept {
             Kept::Queues(_, _, decision) => {

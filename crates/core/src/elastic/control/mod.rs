@@ -48,7 +48,7 @@ use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode}
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::slot_schemes::slot_scheme;
-use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
+use super::{Change, Decision, DecisionLog, How, Kind, Mode, Reading, Refusal, Snapshot, StoredEntry};
 use crate::cursor::{Cursor, Pieces, SliceOffset};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
@@ -209,7 +209,7 @@ impl Control {
                 }
             }
         }
-        let oldest = log.and_then(|log| log.entries().next()).map(|(number, _)| number);
+        let oldest = log.and_then(|log| log.stored().next()).map(StoredEntry::number);
         let state = self.group_mut(group.id);
         state.revocations.observe(snapshot);
         if snapshot.merge_at.is_empty() {
@@ -375,17 +375,17 @@ impl Control {
         });
     }
 
-    /// Iterates over a group's decision log, oldest first: id, entry, and how often a refusal was repeated.
+    /// Iterates over a group's decision log, oldest first: each entry, and how often a refusal was repeated.
     pub(crate) fn decisions<'a>(
         &'a self,
         model: &'a Model,
         group: &str,
-    ) -> impl DoubleEndedIterator<Item = (u64, &'a Entry, u64)> + use<'a> {
-        let entries = model.decisions().get(group).map(DecisionLog::entries);
+    ) -> impl DoubleEndedIterator<Item = (&'a StoredEntry, u64)> + use<'a> {
+        let entries = model.decisions().get(group).map(DecisionLog::stored);
         let repeats = self.groups.get(group).map(|state| &state.repeats);
-        entries.into_iter().flatten().map(move |(number, entry)| {
-            let repeats = repeats.and_then(|repeats| repeats.get(&number));
-            (number, entry, repeats.copied().unwrap_or(0))
+        entries.into_iter().flatten().map(move |stored| {
+            let repeats = repeats.and_then(|repeats| repeats.get(&stored.number()));
+            (stored, repeats.copied().unwrap_or(0))
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{Ended, Entry, How, Snapshot};
+use crate::elastic::{Snapshot, StoredEntry};
 use crate::group::model::GroupView;
 use crate::group::state::Sharing;
 
@@ -53,14 +53,7 @@ impl Revocations {
 /// Returns the usual time from a decision that revokes to its end, in milliseconds, or `None` if none has ended.
 fn measured_handover_ms(group: GroupView<'_>) -> Option<u64> {
     let log = group.model.decisions().get(group.id)?;
-    let times = log.entries().rev().filter_map(|(number, entry)| {
-        let Entry::Decided(decision) = entry else {
-            return None;
-        };
-        let revokes = matches!(decision.change.moves.first()?.how, How::Divide | How::Regrant);
-        let settled = log.settled(number)?;
-        (revokes && settled.ended == Ended::Done).then_some(settled.handover_ms)
-    });
+    let times = log.stored().rev().filter_map(StoredEntry::revocation_ms);
     let mut times: Vec<u64> = times.take(HANDOVERS_MEASURED).collect();
     times.sort_unstable();
     times.get(times.len().checked_sub(1)? / 2).copied()

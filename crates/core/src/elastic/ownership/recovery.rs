@@ -115,15 +115,15 @@ fn retire_unused_ids(model: &Model, at_ms: i64) -> Vec<GroupChange> {
 fn end_open_handovers(model: &Model, now_ms: i64) -> Vec<GroupChange> {
     let mut changes = Vec::new();
     for (group, log) in model.decisions().iter() {
-        for (number, entry) in log.entries() {
-            if let (Entry::Decided(decision), None) = (entry, log.settled(number)) {
+        for stored in log.stored().filter(|stored| stored.is_open()) {
+            if let Entry::Decided(decision) = &*stored.decode() {
                 let settled = Settled {
                     ended: Ended::Overtaken,
                     handover_ms: u64::try_from(now_ms.saturating_sub(decision.at_ms)).unwrap_or(0),
                 };
                 changes.push(GroupChange::Settled {
                     group: group.clone(),
-                    number,
+                    number: stored.number(),
                     settled,
                 });
             }

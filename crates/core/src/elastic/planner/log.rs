@@ -4,12 +4,16 @@
 //! while reason, partition, owner and the members without work are the same, whatever the numbers are; the entry then has
 //! the newest ones.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-use super::decision::{Decision, Refusal, WhyNot};
-use super::inputs::{DivideInputs, Inputs};
+use super::decision::{Decision, Refusal};
+use super::inputs::Inputs;
+use super::stored::StoredEntry;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::group::model::TopicPartition;
+
+/// What an entry takes in memory beside its bytes. It is a constant, so that every machine forgets the same entries.
+const OVERHEAD_BYTES: usize = 96;
 
 /// Format version of a log in a snapshot; the first did not say what became of decisions.
 const VERSION: u64 = 2;
@@ -98,21 +102,21 @@ impl Settled {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionLog {
     /// Oldest first.
-    entries: VecDeque<Kept>,
+    entries: VecDeque<StoredEntry>,
+    /// For each partition, what the latest entry that has a speed in it says.
+    record_times: BTreeMap<TopicPartition, RecordTime>,
     next: u64,
     bytes: usize,
     entries_max: usize,
     bytes_max: usize,
 }
 
-/// An entry with its number.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Kept {
+/// The time that a record took the slowest holder of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct RecordTime {
+    /// The number of the entry that says so.
     number: u64,
-    /// The decision or refusal as a snapshot has it: one is taken while requests wait, and has all entries of all groups.
-    encoded: Box<[u8]>,
-    entry: Entry,
-    settled: Option<Settled>,
+    micros: u64,
 }
 
 /// What [`DecisionLog::refuse`] did.
@@ -129,6 +133,7 @@ impl DecisionLog {
     pub fn new(entries_max: usize, bytes_max: usize) -> Self {
         Self {
             entries: VecDeque::new(),
+            record_times: BTreeMap::new(),
             next: 0,
             bytes: 0,
             entries_max,
@@ -143,98 +148,80 @@ impl DecisionLog {
 
     /// Adds a decision; its number is larger than that of each entry before it.
     pub fn decide(&mut self, decision: Decision) -> u64 {
-        self.push(decision.encode().into(), Entry::Decided(decision))
+        self.add(&Entry::Decided(decision))
     }
 
     /// Adds a refusal, or counts it if it is among those since the last decision. Only the first of a kind need be durable.
     pub fn refuse(&mut self, refusal: Refusal) -> Noted {
-        let mut recent = self
-            .entries
-            .iter_mut()
-            .rev()
-            .take_while(|kept| matches!(kept.entry, Entry::Refused { .. }));
-        let repeated = recent.find(|kept| match &kept.entry {
-            Entry::Refused { refusal: old, .. } => is_same(old, &refusal),
-            Entry::Decided(_) => false,
-        });
-        let encoded: Box<[u8]> = refusal.encode().into();
-        if let Some(kept) = repeated
-            && let Entry::Refused {
-                refusal: old, times, ..
-            } = &mut kept.entry
-        {
-            *old = refusal;
-            *times = times.saturating_add(1);
-            self.bytes = self.bytes - kept.encoded.len() + encoded.len();
-            kept.encoded = encoded;
-            let number = kept.number;
-            self.forget();
-            return Noted::Repeated(number);
-        }
-        let first_ms = refusal.at_ms;
-        let entry = Entry::Refused {
-            refusal,
-            first_ms,
-            times: 1,
+        let Some(at) = self.repeated(&refusal).and_then(|number| self.position(number)) else {
+            let first_ms = refusal.at_ms;
+            return Noted::New(self.add(&Entry::Refused {
+                refusal,
+                first_ms,
+                times: 1,
+            }));
         };
-        Noted::New(self.push(encoded, entry))
+        let stored = &mut self.entries[at];
+        let number = stored.number();
+        self.bytes -= stored.bytes();
+        stored.repeat(refusal);
+        self.bytes += stored.bytes();
+        self.record_times.clear();
+        for stored in &self.entries {
+            note_record_times(&mut self.record_times, stored.number(), &stored.decode());
+        }
+        self.forget();
+        Noted::Repeated(number)
     }
 
     /// The entry that [`DecisionLog::refuse`] would count up for this refusal.
     pub fn repeated(&self, refusal: &Refusal) -> Option<u64> {
-        let recent = self.entries.iter().rev();
-        let mut recent = recent.take_while(|kept| matches!(kept.entry, Entry::Refused { .. }));
-        let repeated = recent.find(|kept| match &kept.entry {
-            Entry::Refused { refusal: old, .. } => is_same(old, refusal),
-            Entry::Decided(_) => false,
-        });
-        repeated.map(|kept| kept.number)
+        let is_repeated = StoredEntry::repeated_by(refusal);
+        let mut recent = self.stored().rev().take_while(|stored| stored.is_refusal());
+        recent.find(|stored| is_repeated(stored)).map(StoredEntry::number)
     }
 
-    /// The entries, oldest first, with their numbers.
+    /// The entries, oldest first, with their numbers. Each that is visited stays decoded, at about eight times its bytes.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
-        self.entries.iter().map(|kept| (kept.number, &kept.entry))
+        self.stored().map(|stored| (stored.number(), stored.lend()))
+    }
+
+    /// Iterates over the entries as they are kept, oldest first.
+    pub(crate) fn stored(&self) -> impl DoubleEndedIterator<Item = &StoredEntry> {
+        self.entries.iter()
     }
 
     /// Returns the seconds that a record took the slowest holder of a partition, by the latest entry that has measured one.
     pub(in crate::elastic) fn record_s(&self, tp: TopicPartition) -> Option<f64> {
-        self.entries().rev().find_map(|(_, entry)| {
-            let inputs = match entry {
-                Entry::Decided(decision) => &decision.inputs,
-                Entry::Refused { refusal, .. } => &refusal.inputs,
-            };
-            let Inputs::Divide(inputs) = inputs else {
-                return None;
-            };
-            let holders = inputs
-                .candidates
-                .iter()
-                .filter(|holder| (holder.of.topic, holder.of.partition) == tp);
-            Some(holders.filter_map(|holder| holder.record_us).max()? as f64 / 1e6)
-        })
+        Some(self.record_times.get(&tp)?.micros as f64 / 1e6)
     }
 
-    /// The entry of this number, unless it is forgotten.
+    /// The entry of this number, unless it is forgotten. It stays decoded.
     pub fn entry(&self, number: u64) -> Option<&Entry> {
-        self.kept(number).map(|kept| &kept.entry)
+        self.find(number).map(StoredEntry::lend)
     }
 
     /// Notes what became of a decision; nothing if it is forgotten already.
     pub fn settle(&mut self, number: u64, settled: Settled) {
-        let at = self.entries.partition_point(|kept| kept.number < number);
-        if let Some(kept) = self.entries.get_mut(at).filter(|kept| kept.number == number) {
-            kept.settled = Some(settled);
+        if let Some(at) = self.position(number) {
+            self.entries[at].settle(settled);
         }
     }
 
     /// What became of a decision; none: it is on its way, or is none.
     pub fn settled(&self, number: u64) -> Option<Settled> {
-        self.kept(number)?.settled
+        self.find(number)?.settled()
     }
 
-    fn kept(&self, number: u64) -> Option<&Kept> {
-        let at = self.entries.partition_point(|kept| kept.number < number);
-        self.entries.get(at).filter(|kept| kept.number == number)
+    /// Returns the entry of this number as it is kept, unless it is forgotten.
+    pub(crate) fn find(&self, number: u64) -> Option<&StoredEntry> {
+        self.entries.get(self.position(number)?)
+    }
+
+    fn position(&self, number: u64) -> Option<usize> {
+        self.entries
+            .binary_search_by_key(&number, StoredEntry::number)
+            .ok()
     }
 
     /// The number that the next entry will have.
@@ -247,26 +234,42 @@ impl DecisionLog {
         self.bytes
     }
 
-    fn push(&mut self, encoded: Box<[u8]>, entry: Entry) -> u64 {
+    /// Returns the bytes of all entries with their overhead in memory.
+    pub(crate) fn footprint(&self) -> usize {
+        self.bytes + self.entries.len() * OVERHEAD_BYTES
+    }
+
+    /// Forgets the oldest entries until the footprint is at most `bytes`, or one entry is left.
+    pub(crate) fn trim(&mut self, bytes: usize) {
+        self.forget_while(|log| log.footprint() > bytes);
+        self.entries.shrink_to_fit();
+    }
+
+    fn add(&mut self, entry: &Entry) -> u64 {
         let number = self.next;
-        self.next += 1;
-        self.bytes += encoded.len();
-        self.entries.push_back(Kept {
-            number,
-            encoded,
-            entry,
-            settled: None,
-        });
-        self.forget();
+        self.push(StoredEntry::new(number, entry), entry);
         number
     }
 
+    fn push(&mut self, stored: StoredEntry, entry: &Entry) {
+        note_record_times(&mut self.record_times, stored.number(), entry);
+        self.next = stored.number() + 1;
+        self.bytes += stored.bytes();
+        self.entries.push_back(stored);
+        self.forget();
+    }
+
     fn forget(&mut self) {
-        while self.entries.len() > 1 && (self.entries.len() > self.entries_max || self.bytes > self.bytes_max)
+        self.forget_while(|log| log.entries.len() > log.entries_max || log.bytes > log.bytes_max);
+    }
+
+    fn forget_while(&mut self, is_too_long: impl Fn(&Self) -> bool) {
+        while self.entries.len() > 1
+            && is_too_long(self)
+            && let Some(oldest) = self.entries.pop_front()
         {
-            if let Some(kept) = self.entries.pop_front() {
-                self.bytes -= kept.encoded.len();
-            }
+            self.bytes -= oldest.bytes();
+            self.record_times.retain(|_, time| time.number > oldest.number());
         }
     }
 
@@ -274,22 +277,7 @@ impl DecisionLog {
     pub fn put(&self, e: &mut Encoder) {
         e.uvar(VERSION);
         e.uvar(self.next);
-        e.list(&self.entries, |e, kept| {
-            e.uvar(kept.number);
-            match &kept.entry {
-                Entry::Decided(_) => {
-                    e.u8(1);
-                    e.bytes(&kept.encoded);
-                    e.opt(kept.settled.as_ref(), |e, settled| settled.put(e));
-                }
-                Entry::Refused { first_ms, times, .. } => {
-                    e.u8(2);
-                    e.ivar(*first_ms);
-                    e.uvar(*times);
-                    e.bytes(&kept.encoded);
-                }
-            }
-        });
+        e.list(&self.entries, |e, stored| stored.put(e));
     }
 
     /// Reads a log back; the bounds are those of now, not those it was written with.
@@ -308,75 +296,33 @@ impl DecisionLog {
         }
         let next = d.uvar()?;
         let mut log = Self::new(entries_max, bytes_max);
-        let entries = d.list(|d| Ok::<_, CodecError>((d.uvar()?, get_entry(d, found)?)))?;
-        for (number, (encoded, entry, settled)) in entries {
-            if number < log.next || number >= next {
+        for (stored, entry) in d.list(|d| StoredEntry::get(d, found))? {
+            if stored.number() < log.next || stored.number() >= next {
                 return Err(d.invalid("the entries of a decision log are not in order"));
             }
-            log.next = number;
-            log.push(encoded.into(), entry);
-            if let Some(settled) = settled {
-                log.settle(number, settled);
-            }
+            log.push(stored, &entry);
         }
         log.next = next;
         Ok(log)
     }
 }
 
-fn get_entry<'a>(
-    d: &mut Decoder<'a>,
-    version: u64,
-) -> Result<(&'a [u8], Entry, Option<Settled>), CodecError> {
-    match d.u8()? {
-        1 => {
-            let bytes = d.bytes()?;
-            let entry = Entry::Decided(Decision::decode(bytes)?);
-            let settled = match version {
-                1 => None,
-                _ => d.opt(Settled::get)?,
-            };
-            Ok((bytes, entry, settled))
+/// Notes the speeds in an entry, which must be the newest so far.
+fn note_record_times(times: &mut BTreeMap<TopicPartition, RecordTime>, number: u64, entry: &Entry) {
+    let inputs = match entry {
+        Entry::Decided(decision) => &decision.inputs,
+        Entry::Refused { refusal, .. } => &refusal.inputs,
+    };
+    let Inputs::Divide(inputs) = inputs else {
+        return;
+    };
+    for holder in &inputs.candidates {
+        if let Some(micros) = holder.record_us {
+            let new = RecordTime { number, micros };
+            let time = times.entry((holder.of.topic, holder.of.partition)).or_insert(new);
+            if time.number < number || time.micros < micros {
+                *time = new;
+            }
         }
-        2 => {
-            let (first_ms, times) = (d.ivar()?, d.uvar()?);
-            let bytes = d.bytes()?;
-            let refusal = Refusal::decode(bytes)?;
-            let entry = Entry::Refused {
-                refusal,
-                first_ms,
-                times,
-            };
-            Ok((bytes, entry, None))
-        }
-        tag => Err(CodecError::UnknownTag {
-            at: d.position(),
-            tag: u64::from(tag),
-            what: "an entry of a decision log",
-        }),
     }
-}
-
-/// Whether it says the same, but for numbers and times.
-fn is_same(old: &Refusal, new: &Refusal) -> bool {
-    // One reason to exclude a topic or a member can follow another, and each has its own cure.
-    let is_other_exclusion = matches!(old.why_not, WhyNot::Excluded { .. } | WhyNot::Ineligible { .. })
-        && old.why_not != new.why_not;
-    old.why_not.code() == new.why_not.code()
-        && !is_other_exclusion
-        && old.about == new.about
-        && same_askers(&old.inputs, &new.inputs)
-}
-
-fn same_askers(old: &Inputs, new: &Inputs) -> bool {
-    match (old, new) {
-        (Inputs::Divide(old), Inputs::Divide(new)) => askers(old) == askers(new),
-        (Inputs::Grant(old), Inputs::Grant(new)) => old.of == new.of && old.slots == new.slots,
-        (Inputs::Slow(old), Inputs::Slow(new)) => old.offer.of == new.offer.of && old.record == new.record,
-        _ => false,
-    }
-}
-
-fn askers(inputs: &DivideInputs) -> BTreeSet<&str> {
-    inputs.needy.iter().map(|needy| needy.id.as_str()).collect()
 }

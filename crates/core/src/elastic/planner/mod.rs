@@ -64,6 +64,7 @@ mod settings;
 mod slow;
 mod snapshot;
 mod split;
+mod stored;
 mod text;
 mod thresholds;
 mod totals;
@@ -102,6 +103,8 @@ pub use snapshot::{
     PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView,
     Transit,
 };
+#[doc(hidden)]
+pub use stored::StoredEntry;
 pub(super) use text::number;
 pub(super) use thresholds::{goes_by_number, is_worth_splitting};
 pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};

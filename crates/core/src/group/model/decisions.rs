@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use super::Model;
 use crate::codec::{CodecError, Decoder};
-use crate::elastic::DecisionLog;
-use crate::limits::{DECISIONS_PER_GROUP_BYTES_MAX, DECISIONS_PER_GROUP_MAX};
+use crate::elastic::{DecisionLog, Settled};
+use crate::limits::{DECISIONS_BYTES_MAX, DECISIONS_PER_GROUP_BYTES_MAX, DECISIONS_PER_GROUP_MAX};
 
 /// Numbers by the time end here: programs that have only floating numbers tell whole ones apart up to this one.
 const BY_TIME_MAX: u64 = 1 << 53;
+
+/// What is left of all logs when they have exceeded their common bound. The margin makes trimming rare.
+const TRIMMED_BYTES: usize = DECISIONS_BYTES_MAX / 8 * 7;
 
 /// The decision logs of all groups. Durable, as the groups are.
 ///
@@ -15,7 +19,9 @@ const BY_TIME_MAX: u64 = 1 << 53;
 /// whoever reads on behind a number misses none, whatever happens within one millisecond and whatever the clock does.
 #[derive(Debug, Default)]
 pub(crate) struct Decisions {
-    pub(super) logs: BTreeMap<String, DecisionLog>,
+    logs: BTreeMap<String, DecisionLog>,
+    /// The sum of their footprints, in bytes.
+    footprint: usize,
     /// The least number that the next one may have.
     pub(super) next: u64,
 }
@@ -26,17 +32,28 @@ impl Decisions {
         self.logs.get(group)
     }
 
-    /// The same, to note what became of a decision.
-    pub(crate) fn get_mut(&mut self, group: &str) -> Option<&mut DecisionLog> {
-        self.logs.get_mut(group)
+    /// Notes what became of a decision.
+    pub(super) fn settle(&mut self, group: &str, number: u64, settled: Settled) {
+        if let Some(log) = self.logs.get_mut(group) {
+            log.settle(number, settled);
+        }
     }
 
-    /// The log of a group, for an entry of this time.
-    pub(crate) fn log_at(&mut self, group: &str, at_ms: i64) -> &mut DecisionLog {
+    /// Lets `add` add an entry of this time to the log of a group.
+    pub(super) fn add<T>(&mut self, group: &str, at_ms: i64, add: impl FnOnce(&mut DecisionLog) -> T) {
         let number = self.take_number(at_ms);
+        self.edit(group, |log| {
+            log.number_from(number);
+            add(log);
+        });
+    }
+
+    /// Changes the log of a group, which begins empty.
+    fn edit(&mut self, group: &str, change: impl FnOnce(&mut DecisionLog)) {
         let log = self.logs.entry(group.to_owned()).or_insert_with(fresh);
-        log.number_from(number);
-        log
+        self.footprint -= log.footprint();
+        change(log);
+        self.footprint += log.footprint();
     }
 
     /// All logs, by group.
@@ -45,8 +62,21 @@ impl Decisions {
     }
 
     /// Forgets a group.
-    pub(crate) fn remove(&mut self, group: &str) {
-        self.logs.remove(group);
+    pub(crate) fn remove(&mut self, group: &str) -> Option<DecisionLog> {
+        let log = self.logs.remove(group)?;
+        self.footprint -= log.footprint();
+        Some(log)
+    }
+
+    /// Sets the log of a group.
+    pub(super) fn insert(&mut self, group: &str, log: DecisionLog) {
+        self.remove(group);
+        self.footprint += log.footprint();
+        self.logs.insert(group.to_owned(), log);
+    }
+
+    pub(super) fn logs(&self) -> &BTreeMap<String, DecisionLog> {
+        &self.logs
     }
 
     /// The number of the next decision, if it is taken at this time. They begin with the time, so that a broker that
@@ -74,8 +104,48 @@ impl Decisions {
             1 => 0,
             _ => d.uvar()?,
         };
-        Ok(Self { logs, next })
+        let footprint = logs.values().map(DecisionLog::footprint).sum();
+        Ok(Self {
+            logs,
+            footprint,
+            next,
+        })
     }
+}
+
+impl Model {
+    /// Shortens the longest decision logs if all together exceed their bound. Each keeps its newest entry.
+    ///
+    /// It is part of applying a change, so a replay forgets the same entries.
+    pub(super) fn trim_decisions(&mut self) {
+        if self.decisions.footprint <= DECISIONS_BYTES_MAX {
+            return;
+        }
+        let sizes = self.decisions.logs.values().map(DecisionLog::footprint);
+        let bytes_max = fair_size(sizes.collect(), TRIMMED_BYTES);
+        let long = self
+            .decisions
+            .iter()
+            .filter(|(_, log)| log.footprint() > bytes_max && log.stored().nth(1).is_some());
+        for group in Vec::from_iter(long.map(|(group, _)| group.clone())) {
+            self.capture(&group);
+            self.decisions.edit(&group, |log| log.trim(bytes_max));
+        }
+    }
+}
+
+/// Returns the largest cap on each of `sizes` under which their sum is at most `total`.
+pub(crate) fn fair_size(mut sizes: Vec<usize>, total: usize) -> usize {
+    sizes.sort_unstable();
+    let mut left = total;
+    for (index, size) in sizes.iter().enumerate() {
+        let even = left / (sizes.len() - index);
+        if *size > even {
+            return even;
+        }
+        left -= size;
+    }
+    total
 }
 
 fn fresh() -> DecisionLog {

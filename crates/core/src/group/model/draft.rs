@@ -64,9 +64,11 @@ impl GroupsDraft {
 
     fn advance(&mut self, model: &Model, work: &mut usize) -> bool {
         self.groups.advance(&model.groups, work, group_piece)
-            && self.decisions.advance(&model.decisions.logs, work, |group, log| {
-                decisions_piece(group, log)
-            })
+            && self
+                .decisions
+                .advance(model.decisions.logs(), work, |group, log| {
+                    decisions_piece(group, log)
+                })
             && self.histories.as_mut().is_none_or(|histories| {
                 histories.advance(&model.histories, work, |group, history| {
                     history_piece(group, history)

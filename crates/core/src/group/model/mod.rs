@@ -111,22 +111,20 @@ impl Model {
                 changes.iter().for_each(|change| pool.apply(change));
             }
             GroupChange::Decided { group, decision } => {
-                let log = self.decisions.log_at(group, decision.at_ms);
-                log.decide((**decision).clone());
+                self.decisions
+                    .add(group, decision.at_ms, |log| log.decide((**decision).clone()));
+                self.trim_decisions();
             }
             GroupChange::Refused { group, refusal } => {
-                let log = self.decisions.log_at(group, refusal.at_ms);
-                log.refuse((**refusal).clone());
+                self.decisions
+                    .add(group, refusal.at_ms, |log| log.refuse((**refusal).clone()));
+                self.trim_decisions();
             }
             GroupChange::Settled {
                 group,
                 number,
                 settled,
-            } => {
-                if let Some(log) = self.decisions.get_mut(group) {
-                    log.settle(*number, *settled);
-                }
-            }
+            } => self.decisions.settle(group, *number, *settled),
             GroupChange::History { group, change } => self.apply_to_history(group, change),
             // Decisions are part of the history, and stay with it.
             GroupChange::Gone { group } if !self.histories.contains_key(group) => {
@@ -161,8 +159,9 @@ impl Model {
                 number,
                 settled,
             } => {
-                let log = self.decisions.get(group);
-                if let Some(Entry::Decided(decision)) = log.and_then(|log| log.entry(*number)) {
+                if let Some(stored) = self.decisions.get(group).and_then(|log| log.find(*number))
+                    && let Entry::Decided(decision) = &*stored.decode()
+                {
                     self.totals.add_end(decision.change.kind, *settled);
                 }
             }

@@ -31,9 +31,9 @@ impl Model {
         for id in groups {
             part.groups
                 .extend(self.groups.get(id).map(|group| (id.clone(), group.clone())));
-            part.decisions
-                .logs
-                .extend(self.decisions.get(id).map(|log| (id.clone(), log.clone())));
+            if let Some(log) = self.decisions.get(id) {
+                part.decisions.insert(id, log.clone());
+            }
             part.histories.extend(
                 self.histories
                     .get(id)
@@ -57,12 +57,15 @@ impl Model {
             self.custody.remove(id);
             self.reach.suspended.remove(id);
             self.groups.extend(part.groups.remove_entry(id));
-            self.decisions.logs.extend(part.decisions.logs.remove_entry(id));
+            if let Some(log) = part.decisions.remove(id) {
+                self.decisions.insert(id, log);
+            }
             self.histories.extend(part.histories.remove_entry(id));
         }
         self.slice_ids.retain(|key, _| !topics.contains(&key.0));
         self.slice_ids.append(&mut part.slice_ids);
         self.decisions.next = self.decisions.next.max(part.decisions.next);
+        self.trim_decisions();
     }
 }
 

@@ -3,6 +3,9 @@
 use super::fixture::{World, even};
 use crate::codec::{Decoder, Encoder};
 use crate::elastic::planner::*;
+use crate::group::model::Model;
+use crate::group::model::change::GroupChange;
+use crate::limits::{DECISIONS_BYTES_MAX, DECISIONS_PER_GROUP_BYTES_MAX};
 
 fn refusing() -> World {
     World::new().plain(0, "a", even(500)).member("a").member("b")
@@ -137,4 +140,94 @@ fn damaged_logs_are_errors() {
             "{at}"
         );
     }
+}
+
+/// Returns a decision whose candidate needs so long for a record.
+fn timed(record_us: Option<u64>) -> (Decision, crate::group::model::TopicPartition) {
+    let mut decision = decision();
+    let Inputs::Divide(inputs) = &mut decision.inputs else {
+        panic!()
+    };
+    let candidate = &mut inputs.candidates[0];
+    candidate.record_us = record_us;
+    let tp = (candidate.of.topic, candidate.of.partition);
+    (decision, tp)
+}
+
+#[test]
+fn the_time_of_a_record_is_that_of_the_latest_entry_that_has_one() {
+    let mut log = DecisionLog::new(2, 1 << 20);
+    for (record_us, expected) in [
+        (None, None),
+        (Some(500_000), Some(0.5)),
+        (Some(250_000), Some(0.25)),
+        (None, Some(0.25)),
+        (None, None),
+    ] {
+        let (decision, tp) = timed(record_us);
+        log.decide(decision);
+        assert_eq!(log.record_s(tp), expected);
+        assert_eq!(again(&log, 2, 1 << 20), log);
+    }
+}
+
+#[test]
+fn an_entry_is_kept_decoded_only_once_it_is_lent_out() {
+    let mut world = refusing();
+    let mut log = DecisionLog::new(100, 1 << 20);
+    let decided = log.decide(decision());
+    log.refuse(refusal(&mut world));
+    log.refuse(refusal(&mut world));
+    for log in [again(&log, 100, 1 << 20), log] {
+        assert_eq!(log.repeated(&refusal(&mut world)), Some(decided + 1));
+        assert_eq!(*log.find(decided).unwrap().decode(), Entry::Decided(decision()));
+        assert!(!log.stored().any(StoredEntry::is_decoded));
+        assert_eq!(log.entry(decided), Some(&Entry::Decided(decision())));
+        assert_eq!(
+            Vec::from_iter(log.stored().map(StoredEntry::is_decoded)),
+            [true, false]
+        );
+    }
+}
+
+#[test]
+fn all_groups_together_stay_within_their_bound_and_the_longest_logs_give_way() {
+    let decided = |group: &str, decision: &Decision| GroupChange::Decided {
+        group: group.to_owned(),
+        decision: Box::new(decision.clone()),
+    };
+    let mut large = decision();
+    large.change.moves[0].to = "m".repeat(DECISIONS_PER_GROUP_BYTES_MAX / 40);
+    let mut model = Model::default();
+    (0..10).for_each(|_| model.apply(&decided("quiet", &decision())));
+    let groups = Vec::from_iter((0..40).map(|number| format!("busy-{number}")));
+    let bytes = |model: &Model| {
+        model
+            .decisions()
+            .iter()
+            .map(|(_, log)| log.bytes())
+            .sum::<usize>()
+    };
+    let mut restored = Model::default();
+    let mut snapshot = Vec::new();
+    for round in 0..30 {
+        if round == 10 {
+            snapshot = model.encode();
+            restored = Model::decode(&snapshot).unwrap();
+            model.begin_draft();
+        }
+        for group in &groups {
+            model.apply(&decided(group, &large));
+            restored.apply(&decided(group, &large));
+            assert!(bytes(&model) <= DECISIONS_BYTES_MAX);
+        }
+    }
+    assert!(bytes(&model) > DECISIONS_BYTES_MAX / 4 * 3);
+    assert_eq!(model.decisions().get("quiet").unwrap().stored().count(), 10);
+    assert!(restored.encode() == model.encode(), "a replay forgets the same");
+    let draft = model.continue_draft(&mut { usize::MAX }).unwrap();
+    assert!(
+        draft.finish() == snapshot,
+        "a snapshot shows the moment at which it began"
+    );
 }
