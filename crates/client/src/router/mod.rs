@@ -4,6 +4,7 @@
 
 mod connections;
 mod coordinators;
+mod leaders;
 mod pipeline;
 mod pool;
 
@@ -24,6 +25,7 @@ pub use connections::FailedCall;
 use connections::unsent;
 pub(crate) use connections::{Limit, most_telling};
 use coordinators::Coordinators;
+use leaders::Leaders;
 pub use pipeline::{Pipeline, Produce};
 use pool::Pool;
 
@@ -55,9 +57,6 @@ impl Target<'_> {
     }
 }
 
-/// The leader of each partition of a topic; -1 if it has none.
-type Leaders = Arc<BTreeMap<i32, i32>>;
-
 /// What the cluster has said of itself.
 #[derive(Debug, Default)]
 struct Directory {
@@ -68,7 +67,7 @@ struct Directory {
     /// The brokers are looked up again before the next use.
     is_expired: bool,
     controller: i32,
-    leaders: BTreeMap<String, Leaders>,
+    leaders: Leaders,
     coordinators: Coordinators,
 }
 
@@ -225,19 +224,12 @@ impl Router {
             }
         }
         (directory.controller, directory.is_expired) = (response.controller_id, false);
-        for topic in response.topics.iter().filter(|_| request.topics.is_some()) {
-            let Some(name) = &topic.name else { continue };
-            let leaders = topic
-                .partitions
-                .iter()
-                .map(|one| (one.partition_index, one.leader_id));
-            match topic.error_code {
-                0 => directory
-                    .leaders
-                    .insert(name.clone(), Arc::new(leaders.collect())),
-                _ => directory.leaders.remove(name),
-            };
-        }
+        let named: &[_] = if request.topics.is_some() {
+            &response.topics
+        } else {
+            &[]
+        };
+        directory.leaders.learn(named, Instant::now());
     }
 
     /// Returns the leader of each partition, in order. Asks Kafka once for those that are not remembered.
@@ -250,18 +242,15 @@ impl Router {
         partitions: &[(&str, i32)],
         limit: Limit,
     ) -> Vec<Result<i32, FailedCall>> {
-        let known = |directory: &Directory, (topic, index): (&str, i32)| {
-            let leader = directory
-                .leaders
-                .get(topic)
-                .and_then(|all| all.get(&index).copied());
+        let known = |directory: &mut Directory, (topic, index): (&str, i32)| {
+            let leader = directory.leaders.get(topic, index, Instant::now());
             leader.map(|leader| Some(leader).filter(|leader| *leader >= 0))
         };
         let mut missing: Vec<String> = {
-            let directory = lock(&self.directory);
+            let mut directory = lock(&self.directory);
             let unknown = partitions
                 .iter()
-                .filter(|one| known(&directory, **one).flatten().is_none());
+                .filter(|one| known(&mut directory, **one).flatten().is_none());
             unknown.map(|(topic, _)| (*topic).to_owned()).collect()
         };
         missing.sort_unstable();
@@ -276,9 +265,9 @@ impl Router {
             .flat_map(|response| &response.topics)
             .filter_map(|topic| Some((topic.name.as_deref()?, topic.error_code)))
             .collect();
-        let directory = lock(&self.directory);
+        let mut directory = lock(&self.directory);
         let leader = |one: &(&str, i32)| {
-            let code = match (known(&directory, *one), &described, errors.get(one.0)) {
+            let code = match (known(&mut directory, *one), &described, errors.get(one.0)) {
                 (Some(Some(leader)), ..) => return Ok(leader),
                 (_, Err(failed), _) => return Err(failed.clone()),
                 (None, _, Some(0)) => ErrorCode::UnknownTopicOrPartition.code(),
@@ -304,11 +293,7 @@ impl Router {
         match (target, target.coordinator_key()) {
             (_, Some(key)) => directory.coordinators.remove(&key),
             (Target::Controller, _) => directory.controller = -1,
-            (Target::Broker(id), _) => {
-                directory
-                    .leaders
-                    .retain(|_, all| all.values().all(|leader| *leader != id));
-            }
+            (Target::Broker(id), _) => directory.leaders.remove_led_by(id),
             _ => {}
         }
     }
