@@ -80,6 +80,7 @@ pub(super) struct Passage {
     /// Callers that wait for the group to be held.
     pub(super) requests: Vec<Reply>,
     urgent: urgent::UrgentPartitions,
+    /// The latest moment at which the group may have had a direct member.
     direct_seen_at: Option<Instant>,
     /// Since when the group has had both members here and the mark of a release, by the engine's monotonic clock.
     released_since_ms: Option<u64>,
@@ -112,8 +113,11 @@ impl Passage {
     }
 
     fn note_direct(&mut self, now: Instant, count: usize) {
+        // The last one may have left just now: polls are seconds apart, and none counts while members join.
+        if count > 0 || self.direct_members > 0 {
+            self.direct_seen_at = Some(now);
+        }
         self.direct_members = count;
-        self.direct_seen_at = (count > 0).then_some(now).or(self.direct_seen_at);
     }
 }
 

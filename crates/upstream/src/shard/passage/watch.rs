@@ -28,6 +28,14 @@ const DIRECT_MEMBER_TIME: Duration = Duration::from_secs(30);
 const PATIENCE_MIN: Duration = Duration::from_secs(10);
 const PATIENCE_MAX: Duration = Duration::from_secs(320);
 
+impl Passage {
+    /// Returns whether the group had a direct member so lately that it may come back.
+    fn awaits_direct_member(&self, now: Instant) -> bool {
+        self.direct_seen_at
+            .is_some_and(|at| now < at + DIRECT_MEMBER_TIME)
+    }
+}
+
 impl<H: Host> Mirror<H> {
     /// Runs until the group is held, or has no members here.
     pub(in crate::shard) async fn pass(&mut self) -> State {
@@ -175,13 +183,12 @@ impl<H: Host> Mirror<H> {
     /// Reports to the coordinator why the group cannot be taken. Returns whether it is to be taken now.
     fn review(&self, failure: Option<&String>, is_suspended: bool) -> bool {
         let (passage, has_lease) = (lock(&self.lock.passage), self.shard.lease.holds());
-        let is_recent = |at| self.shard.now() < at + DIRECT_MEMBER_TIME;
         let obstacle = if passage.direct_members > 0 {
             Some(format!(
                 "Kafka coordinates the group, since {}",
                 direct_members(passage.direct_members)
             ))
-        } else if passage.direct_seen_at.is_some_and(is_recent) && !is_suspended {
+        } else if passage.awaits_direct_member(self.shard.now()) && !is_suspended {
             let seconds = DIRECT_MEMBER_TIME.as_secs();
             Some(format!(
                 "Kafka coordinates the group until its last direct member has been gone for {seconds} s"
@@ -204,5 +211,24 @@ impl<H: Host> Mirror<H> {
             }
             core.node().groups().is_wanted(&self.group)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_counts_from_the_first_poll_without_a_direct_member() {
+        let began = Instant::now();
+        let at = |seconds| began + Duration::from_secs(seconds);
+        let mut passage = Passage::default();
+        passage.note_direct(at(0), 0);
+        assert!(!passage.awaits_direct_member(at(0)));
+        passage.note_direct(at(5), 3);
+        passage.note_direct(at(25), 0);
+        passage.note_direct(at(30), 0);
+        assert!(passage.awaits_direct_member(at(54)));
+        assert!(!passage.awaits_direct_member(at(55)));
     }
 }
