@@ -4,6 +4,9 @@
 //! clock. So records have none. The exception is a partition that has dated records already: Kafka deletes a segment by its
 //! newest timestamp, and with it the undated records that came later. There a record gets this machine's time, unless that is
 //! before the newest timestamp or Kafka rejects it.
+//!
+//! A dated record still counts for its segment after it was trimmed, when no reader sees it. So a writer also asks Kafka for
+//! the newest timestamp ([`super::retention`]).
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -37,6 +40,11 @@ impl Dating {
             let newest_ms = all.entry(key).or_insert(timestamp_ms);
             *newest_ms = timestamp_ms.max(*newest_ms);
         }
+    }
+
+    /// Returns whether a partition is known to have a dated record.
+    pub(super) fn is_dated(&self, key: Key) -> bool {
+        lock(&self.newest_ms).contains_key(&key)
     }
 
     /// Notes that Kafka has rejected this machine's time. Returns whether it has not done so lately.

@@ -15,6 +15,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause before each lookup of a topic that may have been deleted.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);
 
+/// Asks ListOffsets for the record with the largest timestamp. Before version 7 it gets the first record.
+const MAX_TIMESTAMP: i64 = -3;
+
 /// What Kafka was last seen to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kept {
@@ -59,12 +62,35 @@ impl Partition {
         }
     }
 
+    /// Asks Kafka for the newest timestamp in the partition's segments, which includes records below the log start
+    /// offset. Returns whether it is now known if new records need a date.
+    async fn learn_dating(&self) -> bool {
+        let dating = &self.cluster.shared.dating;
+        let key = (self.topic.id, self.index);
+        if dating.is_dated(key) {
+            return true;
+        }
+        let asked = [((self.topic.name.clone(), self.index), MAX_TIMESTAMP)].into();
+        let Some((_, Ok((_, newest_ms)))) = topics::list_offsets(&self.cluster, &asked, false)
+            .await
+            .pop_first()
+        else {
+            return false;
+        };
+        dating.note_stored(key, newest_ms);
+        true
+    }
+
     async fn report(&self, sender: &watch::Sender<Kept>, warns: bool) {
         let (name, replicas) = (&self.topic.name, self.topic.replicas);
         let (keys, mut reported) = (settings(replicas).map(|setting| setting.key), Configs::new());
+        let mut knows_dating = false;
         loop {
-            self.cluster.runtime.wait(CHECK_INTERVAL).await;
             let mut kept = *sender.borrow();
+            if !knows_dating && kept.retention.time.is_some() {
+                knows_dating = self.learn_dating().await;
+            }
+            self.cluster.runtime.wait(CHECK_INTERVAL).await;
             let described = topics::configs(&self.cluster, std::slice::from_ref(name), &keys).await;
             if let Some(Ok(configs)) = described.ok().and_then(|mut all| all.remove(name)) {
                 kept.retention = Retention::of(&configs);

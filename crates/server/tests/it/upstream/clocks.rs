@@ -73,6 +73,16 @@ async fn a_journal_is_dated_only_where_retention_needs_it_and_the_clock_is_not_b
 }
 
 #[tokio::test]
+async fn a_journal_is_dated_if_its_segment_has_a_dated_record_that_was_trimmed() {
+    let began_ms = wall_ms();
+    let link = Link::start().await;
+    create_state(&link.kafka, None).await;
+    link.set(|faults| faults.trimmed_timestamp_ms = Some(began_ms - 1_000));
+    let _node = link.node().await;
+    until(async || timestamps(&link.kafka, STATE).await.last() >= Some(&began_ms)).await;
+}
+
+#[tokio::test]
 async fn a_journal_is_written_although_kafka_rejects_the_time_of_the_node() {
     let link = Link::start().await;
     create_state(&link.kafka, Some(wall_ms())).await;

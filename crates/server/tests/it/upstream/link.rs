@@ -57,6 +57,8 @@ pub(crate) struct Faults {
     pub(super) tiered: Option<Uuid>,
     /// How far the time that Kafka reports is ahead of this machine's, in milliseconds.
     pub(crate) clock_ahead_ms: Option<i64>,
+    /// The timestamp of a record that was trimmed, and is still in the first segment of every partition.
+    pub(super) trimmed_timestamp_ms: Option<i64>,
     /// Metadata requests that name this topic wait until it is unset, and are counted.
     pub(super) held_topic: Option<&'static str>,
     pub(super) held_requests: usize,
@@ -355,6 +357,18 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                 response.topics[0].partitions[0].leader_epoch = 1;
             })
             .await
+        }
+        (ApiKey::ListOffsets, _) => {
+            let trimmed_ms = faults.trimmed_timestamp_ms?;
+            let request: ListOffsetsRequest = incoming.decode().unwrap();
+            if request.topics[0].partitions[0].timestamp != -3 {
+                return None;
+            }
+            let reveal = |response: &mut ListOffsetsResponse| {
+                let found = &mut response.topics[0].partitions[0];
+                found.timestamp = found.timestamp.max(trimmed_ms);
+            };
+            exchange(kafka, incoming, |_: &mut ListOffsetsRequest| {}, reveal).await
         }
         (ApiKey::OffsetForLeaderEpoch, Some(election)) => {
             let before = |request: &mut OffsetForLeaderEpochRequest| {
