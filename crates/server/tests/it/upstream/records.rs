@@ -227,3 +227,32 @@ async fn a_reader_at_an_end_that_the_node_knows_is_not_told_that_the_partition_e
     direct.produce("t", 0, numbered(0..10)).await;
     assert_eq!(through.fetch("t", 0, 0, 0).await.high_watermark, 10);
 }
+
+#[tokio::test]
+async fn the_topics_of_the_state_are_not_listed() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    let mut direct = kafka.client().await;
+    let mut through = client(&node).await;
+    direct.create_topic("t", 1, &[]).await;
+    direct.create_topic("_anabranch.other.state", 1, &[]).await;
+    let expected = ["__consumer_offsets", "t"];
+    let topics = through.call(12, &request::all_metadata()).await.topics;
+    assert_eq!(
+        Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name)),
+        expected
+    );
+    let all = DescribeTopicPartitionsRequest {
+        response_partition_limit: 100,
+        ..Default::default()
+    };
+    let topics = through.call(0, &all).await.topics;
+    assert_eq!(
+        Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name)),
+        expected
+    );
+    for name in expected {
+        let ends = through.call(7, &request::list_offsets(name, -1)).await;
+        assert_eq!(ends.topics[0].partitions[0].error_code, 0, "{name}");
+    }
+}

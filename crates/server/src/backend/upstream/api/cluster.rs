@@ -22,6 +22,7 @@ use super::{Handled, Resource, Shard, add, lost};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::partitions::PARTITIONS_MAX;
 use crate::api::{CLUSTER_OPERATIONS, check_partitions, operations};
+use crate::config::deployment::RESERVED_PREFIX;
 use crate::net::connection::{Close, Peer};
 
 /// Returns the nodes that run the shard, or any shard of its directory, at the listener that the client has used.
@@ -277,6 +278,11 @@ async fn describe_topics(
         Some(relay) => super::Relay::of(relay).call(10..=12, &request).await?.topics,
         None => shard.node.cluster.metadata(&request).await.map_err(lost)?.topics,
     };
+    if asked.topics.is_none() {
+        // No node serves the topics of the state, and tools ask for the offsets of every topic that is listed.
+        let is_reserved = |name: &String| name.starts_with(RESERVED_PREFIX);
+        described.retain(|topic| !topic.name.as_ref().is_some_and(is_reserved));
+    }
     if let Some(access) = access {
         described.retain_mut(|topic| {
             let Some(name) = topic.name.clone() else {
