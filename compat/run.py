@@ -12,6 +12,11 @@ from runner.jobs import Brokers, Run
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 # Where the results go, by the broker under test, and what such a page says of itself.
 RESULTS = {"anabranch": "RESULTS.md", "kafka": "RESULTS-kafka.md", "upstream": "RESULTS-upstream.md"}
+TITLES = {
+    "anabranch": "Compatibility results on the embedded log",
+    "kafka": "Compatibility results of Apache Kafka",
+    "upstream": "Compatibility results in front of Kafka",
+}
 ABOUT = {
     "anabranch": "",
     "kafka": "The expectations of [RESULTS.md](RESULTS.md), held against Apache Kafka itself: what passes here is how Kafka behaves, too.",
@@ -126,7 +131,7 @@ def main():
         results.results = checkpoint.results()
         options.client = options.scenario = []
         not_run = {(client.name, scenario.name) for client, scenario in selected(options)} - {(r.client, r.scenario) for r in results.results}
-        results.write(page(options), broker, depth(options), len(not_run), ABOUT[options.target])
+        results.write(page(options), broker, depth(options), len(not_run), ABOUT[options.target], TITLES[options.target])
     return table.verdict(results)
 
 

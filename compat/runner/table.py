@@ -14,6 +14,10 @@ PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 REPEATS = "REPEATS"
 _SECOND_TRY = " at the second try; the first: "
 _REMARKS = "These rows failed, needed a second try, passed with a remark, or ran at another commit. The totals count all rows."
+_NOT_RUN = (
+    "A row is one client with one scenario. *Not run* counts the rows that this run did not select; "
+    "[the list of pages](README.md#what-is-where) says which scenarios a page covers."
+)
 _NOT_RIGHT = (
     "These repeated records without a fault. None lost a record or broke key order.\n"
     "Java's cooperative consumer [can repeat its last poll at a revocation](../docs/reference/elastic-groups.md#clients), as on Kafka."
@@ -103,7 +107,7 @@ class Table:
         failed = [result for result in self.results if result.outcome == FAILED]
         return [f"{result.client} {result.scenario}: {result.detail}".replace("\n", "\n        ") for result in failed]
 
-    def write(self, path, target, depth, not_run=0, about=""):
+    def write(self, path, target, depth, not_run=0, about="", title="Compatibility results"):
         """Writes the totals, and the rows that did not simply pass, as a document that says what it is `about`.
 
         It names the commit of most rows; the others name theirs.
@@ -115,13 +119,14 @@ class Table:
         twice = len(self.tried_twice())
         counts = f"{passed} passed{f' ({twice} of them at the second try)' if twice else ''}, {failed} failed, {self.count(REPEATS)} not right"
         lines = [
-            "# Compatibility results",
+            f"# {title}",
             "",
             *([about, ""] if about else []),
             "Written by `cargo xtask compat --write-results`; do not edit.",
             "",
             f"Commit: `{commit}`. Broker: {target}. Depth: {depth}. {counts}, {none} not applicable, {not_run} not run.",
             f"Machine: {os.cpu_count()} cores, {platform.system()} {platform.machine()}, Python {platform.python_version()}.",
+            *(["", _NOT_RUN] if not_run else []),
             "",
             "| client | version | passed | repeats | failed | n/a | seconds |",
             "|---|---|---|---|---|---|---|",
