@@ -1,4 +1,4 @@
-//! Where such systems went wrong, each by name: the planner does not.
+//! Mistakes that a planner could make under churn, hot keys and slow members.
 
 use super::cut::{Keys, workload};
 use super::fixture::{World, divided, even, joined, kinds, per_slot, refusals, shared_by};
@@ -6,7 +6,7 @@ use crate::elastic::planner::*;
 use anabranch_wire::slot::SLOTS;
 
 #[test]
-fn pitfall_1_flapping_costs_one_merge_and_one_split_each() {
+fn flapping_costs_one_merge_and_one_split_each() {
     let mut world = shared_by(3, 60_000);
     let mut seen = Vec::new();
     for _ in 0..10 {
@@ -27,7 +27,7 @@ fn pitfall_1_flapping_costs_one_merge_and_one_split_each() {
 }
 
 #[test]
-fn pitfall_2_a_rolling_restart_of_static_members_changes_nothing() {
+fn a_rolling_restart_of_static_members_changes_nothing() {
     let mut world = shared_by(8, 800_000);
     for number in 0..8 {
         let id = format!("m{number}");
@@ -44,7 +44,7 @@ fn pitfall_2_a_rolling_restart_of_static_members_changes_nothing() {
 }
 
 #[test]
-fn pitfall_2_a_rolling_restart_of_other_members_ends_with_no_extra_split() {
+fn a_rolling_restart_of_other_members_ends_with_no_extra_split() {
     let mut world = shared_by(8, 800_000);
     let (mut splits, mut merges) = (0, 0);
     for number in 0..8 {
@@ -69,7 +69,7 @@ fn pitfall_2_a_rolling_restart_of_other_members_ends_with_no_extra_split() {
 }
 
 #[test]
-fn pitfall_2_one_who_comes_back_before_its_slots_are_given_away_gets_them() {
+fn one_who_comes_back_before_its_slots_are_given_away_gets_them() {
     let mut world = shared_by(4, 400_000);
     world.leave("m1");
     world.join("back");
@@ -82,7 +82,7 @@ fn pitfall_2_one_who_comes_back_before_its_slots_are_given_away_gets_them() {
 }
 
 #[test]
-fn pitfall_3_and_17_nothing_is_decided_about_what_is_on_its_way() {
+fn nothing_is_decided_about_what_is_on_its_way() {
     let plan = joined(shared_by(1, 10_000), |snapshot| {
         let since_ms = snapshot.now.mono_ms;
         let divided = divided(snapshot);
@@ -99,7 +99,7 @@ fn pitfall_3_and_17_nothing_is_decided_about_what_is_on_its_way() {
 }
 
 #[test]
-fn pitfall_4_a_missed_event_is_repaired_by_the_next_plan() {
+fn a_missed_event_is_repaired_by_the_next_plan() {
     let mut world = World::new().plain(0, "a", even(10_000)).member("a");
     world.join("b");
     world.leave("a");
@@ -109,7 +109,7 @@ fn pitfall_4_a_missed_event_is_repaired_by_the_next_plan() {
 }
 
 #[test]
-fn pitfall_5_a_limit_is_reached_and_not_refused_altogether() {
+fn a_limit_is_reached_and_not_refused_altogether() {
     let mut world = World::new().plain(0, "m0", even(100_000)).member("m0");
     world.settings().slices_max = 3;
     for number in 1..8 {
@@ -123,7 +123,7 @@ fn pitfall_5_a_limit_is_reached_and_not_refused_altogether() {
 }
 
 #[test]
-fn pitfall_6_a_refusal_names_who_and_what_is_in_the_way() {
+fn a_refusal_names_who_and_what_is_in_the_way() {
     let mut world = World::new()
         .plain(0, "old", even(100_000))
         .member("old")
@@ -140,7 +140,7 @@ fn pitfall_6_a_refusal_names_who_and_what_is_in_the_way() {
 }
 
 #[test]
-fn pitfall_8_a_share_that_is_done_soon_is_left_alone() {
+fn a_share_that_is_done_soon_is_left_alone() {
     let mut world = shared_by(2, 8_000);
     world.process("m1", u64::MAX);
     world.view("m0").rate = Some(100_000);
@@ -150,7 +150,7 @@ fn pitfall_8_a_share_that_is_done_soon_is_left_alone() {
 }
 
 #[test]
-fn pitfall_9_members_that_arrive_one_by_one_do_not_grind_a_share_to_dust() {
+fn members_that_arrive_one_by_one_do_not_grind_a_share_to_dust() {
     let mut world = World::new().plain(0, "m00", even(20_000)).member("m00");
     for number in 1..60 {
         world.join(&format!("m{number:02}"));
@@ -164,7 +164,7 @@ fn pitfall_9_members_that_arrive_one_by_one_do_not_grind_a_share_to_dust() {
 }
 
 #[test]
-fn pitfall_12_and_o6_a_hot_key_is_isolated_once_named_and_left_alone() {
+fn a_hot_key_is_isolated_once_named_and_left_alone() {
     let records = per_slot(&workload(Keys::OneHeavy, 2000, 100_000, 5));
     let mut world = World::new().plain(0, "a", records).member("a");
     for id in ["b", "c", "d"] {
@@ -187,7 +187,7 @@ fn pitfall_12_and_o6_a_hot_key_is_isolated_once_named_and_left_alone() {
 }
 
 #[test]
-fn pitfall_12_and_o7_one_key_alone_is_never_divided() {
+fn one_key_alone_is_never_divided() {
     let records = per_slot(&workload(Keys::Uniform, 1, 50_000, 9));
     let mut world = World::new().plain(0, "a", records).member("a");
     for id in ["b", "c", "d", "e"] {
@@ -212,7 +212,7 @@ fn two_equal_keys_are_a_split_and_no_hot_key() {
 }
 
 #[test]
-fn o6_keyless_records_reach_all_members_and_four_hot_keys_four() {
+fn keyless_records_reach_all_members_and_four_hot_keys_four() {
     let mut world = World::new().plain(0, "a", even(100_000)).member("a");
     let mut hot = vec![0; SLOTS];
     for number in [100, 101, 102, 103] {
@@ -230,7 +230,7 @@ fn o6_keyless_records_reach_all_members_and_four_hot_keys_four() {
 }
 
 #[test]
-fn pitfall_13_what_was_handed_out_stays_with_its_owner() {
+fn what_was_handed_out_stays_with_its_owner() {
     let mut world = shared_by(1, 10_000);
     let part = world.parts.values_mut().next().unwrap();
     for at in 0..SLOTS {
@@ -250,7 +250,7 @@ fn pitfall_13_what_was_handed_out_stays_with_its_owner() {
 }
 
 #[test]
-fn pitfall_16_an_owner_that_is_done_is_no_victim_and_the_next_one_is() {
+fn an_owner_that_is_done_is_no_victim_and_the_next_one_is() {
     let mut world = World::new()
         .plain(0, "a", even(50_000))
         .plain(1, "b", even(20_000));
@@ -269,7 +269,7 @@ fn pitfall_16_an_owner_that_is_done_is_no_victim_and_the_next_one_is() {
 }
 
 #[test]
-fn pitfall_28_slots_of_a_paused_holder_can_be_taken() {
+fn slots_of_a_paused_holder_can_be_taken() {
     let mut world = shared_by(1, 10_000);
     world.view("m0").state = MemberState::Paused;
     world.join("new");
@@ -278,7 +278,7 @@ fn pitfall_28_slots_of_a_paused_holder_can_be_taken() {
 }
 
 #[test]
-fn pitfall_38_a_slow_member_is_relieved_again_and_again() {
+fn a_slow_member_is_relieved_again_and_again() {
     let mut world = shared_by(2, 64_000);
     let mut steals = 0;
     for _ in 0..60 {
@@ -295,7 +295,7 @@ fn pitfall_38_a_slow_member_is_relieved_again_and_again() {
 }
 
 #[test]
-fn o15_a_member_that_is_stuck_keeps_only_what_it_was_handed() {
+fn a_member_that_is_stuck_keeps_only_what_it_was_handed() {
     let mut world = shared_by(3, 90_000);
     for _ in 0..20 {
         world.process("m1", 20_000);
