@@ -93,7 +93,7 @@ export function groupView(app, name) {
     picture.element.hidden = past.element.hidden = shown.length === 0;
     picture.note(shown.length < group.partitions.length ? `${shown.length} of ${text.count(group.partitions.length)} partitions` : "");
     bands.update(shown, owners, health?.stalls ?? []);
-    memberRows.update(group, owners, loads);
+    memberRows.update(group, owners, loads, health?.keepers?.members ?? []);
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
     else if (upstream.role && group.members.length === 0) put(about, `${IN_KAFKA} ${statusText(group)}`);

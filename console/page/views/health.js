@@ -15,7 +15,7 @@ import { loadRecord } from "./record.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
  */
 
 /** @type {Record<string, string>} */

@@ -2,15 +2,16 @@
 
 import { h, text as put, attribute } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { drainMs, drainWords } from "../lib/load.js";
+import { drainMs, drainWords, nothing, ownedWords } from "../lib/load.js";
 import { say } from "../lib/names.js";
+import { badge } from "../lib/parts.js";
 import { table } from "../lib/table.js";
 import { chip } from "./partitions.js";
 
-/** The table of members: {element, update(group, owners, loads)}. */
+/** The table of members: {element, update(group, owners, loads, keepers)}. `keepers` has member ids. */
 export function memberTable() {
-  const context = { owners: null, loads: new Map() };
-  const load = (row) => context.loads.get(row.member) ?? { unread: 0, slots: 0, partitions: 0 };
+  const context = { owners: null, loads: new Map(), keepers: [] };
+  const load = (row) => context.loads.get(row.member) ?? nothing();
   const grid = table({
     caption: "Members of the group",
     key: (row) => row.member,
@@ -23,11 +24,11 @@ export function memberTable() {
         draw: (cell, row) => name(cell, row, context.owners),
         hover: (row) => row.member,
       },
-      { title: "State", value: (row) => row.state, draw: state },
+      { title: "State", value: (row) => row.state, draw: (cell, row) => state(cell, row, context.keepers.includes(row.member)) },
       { title: "Unread", number: true, value: (row) => load(row).unread, show: (row) => text.count(load(row).unread) },
       { title: "Rate", number: true, value: (row) => row.rate, show: (row) => text.rate(row.rate) },
       { title: "Work", number: true, hover: () => "how long its unread records take, without new ones", value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
-      { title: "Owns", value: (row) => load(row).slots, show: (row) => holds(load(row)) },
+      { title: "Owns", value: (row) => load(row).slots, show: (row) => ownedWords(load(row)) },
       { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet name" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },
     ],
@@ -35,8 +36,8 @@ export function memberTable() {
   const notes = h("p", { class: "explanation", hidden: true });
   return {
     element: h("div", {}, grid.element, notes),
-    update(group, owners, loads) {
-      Object.assign(context, { owners, loads });
+    update(group, owners, loads, keepers) {
+      Object.assign(context, { owners, loads, keepers });
       grid.update(group.members);
       // The group's own reason is already under its name.
       const ineligible = group.members.filter((one) => one.ineligible && !group.elastic.reason?.includes(one.ineligible));
@@ -53,17 +54,11 @@ function name(cell, row, owners) {
   say(cell.lastChild, row.client_id || text.brief(row.member), [row.client_id]);
 }
 
-function state(cell, row) {
-  if (cell.childElementCount === 0) cell.append(h("span"));
+function state(cell, row, isKeeper) {
+  if (cell.childElementCount === 0) cell.append(h("span"), h("span", {}, " ", badge("keeper", "accent")));
+  cell.lastChild.hidden = !isKeeper;
   const words = ["idle", "stuck"].includes(row.state) ? `${row.state} ${text.duration(row.since_ms)}` : row.state;
   put(cell.firstChild, words);
   attribute(cell.firstChild, "class", `state ${row.state}`);
   attribute(cell, "title", `for ${text.duration(row.since_ms)}`);
-}
-
-function holds(load) {
-  if (load.partitions === 0) return "nothing";
-  const whole = load.slots / 4096;
-  if (whole < 1) return whole < 0.01 ? text.plural(load.slots, "slot") : `${Math.round(whole * 100)}% of slots`;
-  return whole === 1 ? "1 partition" : `${whole.toFixed(whole % 1 === 0 ? 0 : 1)} partitions`;
 }
