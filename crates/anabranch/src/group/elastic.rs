@@ -11,7 +11,7 @@ use crate::decisions;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::names::{name_of, with_names};
 use crate::number::{number, slice_offset_note};
-use crate::output::{self, Format, plural};
+use crate::output::{self, Format, grouped, plural};
 
 /// Which part of which group is to be divided or united.
 #[derive(Debug, clap::Args)]
@@ -347,16 +347,25 @@ fn describe(group: &Group) -> Vec<String> {
     lines
 }
 
+/// Returns a count and its noun, with commas as in the broker's sentences beside it: "10,860 records".
+fn grouped_plural(count: u64, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", grouped(count))
+}
+
 fn partition(one: &Partition) -> String {
     let place = format!("{}-{}", one.topic, one.partition);
     match one.form {
-        Form::Plain => format!("{place} is unsplit, {} remaining.", plural(one.lag, "record")),
+        Form::Plain => format!(
+            "{place} is unsplit, {} remaining.",
+            grouped_plural(one.lag, "record")
+        ),
         Form::Divided => {
             // Not the lag: behind a share that stands still, the others may have done nearly all.
             let shares = one.shares.iter().map(|share| share.remaining);
             let transits = one.transits.iter().map(|transit| transit.remaining);
             let loose = one.loose.iter().map(|loose| loose.remaining);
-            let remain = plural(
+            let remain = grouped_plural(
                 shares.chain(transits).chain(loose).fold(0, u64::saturating_add),
                 "record",
             );
@@ -371,7 +380,7 @@ fn partition(one: &Partition) -> String {
             let moving = if moving == 0 {
                 String::new()
             } else {
-                format!(", {} in transit", plural(u64::from(moving), "slot"))
+                format!(", {} in transit", grouped_plural(u64::from(moving), "slot"))
             };
             format!("{place} {holders}, {remain} remaining{moving}.")
         }

@@ -152,13 +152,17 @@ pub(super) fn run(
     } else {
         Signs::of_records(report)
     };
-    let was_enabled = before
+    // The value is empty if the group inherits the order of its topics or of the broker.
+    let former_order = before
         .iter()
-        .any(|one| one.name == "elastic.order" && one.value != "auto");
+        .find(|one| one.name == "elastic.order")
+        .map(|one| one.value.as_str());
+    let may_be_enabled = former_order.is_some_and(|order| order != "auto");
+    let was_enabled = may_be_enabled && former_order != Some("");
     let may_be_split = match &found {
         Ok(None) => false,
         Ok(Some(found)) if crate::advise::has_moved(found) => true,
-        _ => was_enabled || !order_by.is_empty(),
+        _ => may_be_enabled || !order_by.is_empty(),
     };
     let order_change = (needs_order && may_be_split && !args.dry_run)
         .then(|| OrderChange::wait(url, group, Duration::from_millis(args.wait), format));
@@ -182,7 +186,7 @@ pub(super) fn run(
     let lines = if args.dry_run {
         declaration.dry_run_lines()
     } else {
-        declaration.stored_lines(args.strict)
+        declaration.stored_lines(args.strict, was_enabled)
     };
     lines
         .iter()
@@ -311,7 +315,7 @@ fn store(admin: &Admin, args: &Args, order_by: Option<&OrderBy>) -> Outcome {
 
 impl Declaration<'_> {
     /// Returns the result. `--strict` is the step after `advise` or a dry run, which have printed the checklist.
-    fn stored_lines(&self, is_strict: bool) -> Vec<String> {
+    fn stored_lines(&self, is_strict: bool, was_enabled: bool) -> Vec<String> {
         let Self { group, order, .. } = self;
         let id = output::argument(group);
         let mut lines = vec![format!(
@@ -327,7 +331,12 @@ impl Declaration<'_> {
         lines.extend(self.standing_line());
         lines.extend(self.slices_line());
         lines.extend(self.signs.warning_lines());
-        lines.extend(self.order_change.iter().map(|change| change.text.clone()));
+        // At a first enable the operator knows of no other order, so only a wait for one is news.
+        if let Some(change) = &self.order_change
+            && (was_enabled || !change.was_immediate)
+        {
+            lines.push(change.text.clone());
+        }
         lines.push(format!(
             "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
         ));

@@ -342,7 +342,7 @@ fn a_group_is_explained() {
         .as_str(),
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
         "Its partitions may be split.\n",
-        "orders-0 is split among 1 member, 700 records remaining, 2000 slots in transit.\n",
+        "orders-0 is split among 1 member, 700 records remaining, 2,000 slots in transit.\n",
         "no split: one key has 93 % of what worker-1 holds (repeated)\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");

@@ -144,6 +144,17 @@ fn strict_changes_nothing_while_the_records_show_a_sign_or_are_unknown() {
 }
 
 #[test]
+fn a_first_enable_does_not_speak_of_another_order() {
+    let broker = broker_with(keyless);
+    let first = run(&broker, "group enable g").expect(0).text();
+    assert!(!first.contains("This order holds now"), "{first}");
+    let changed = run(&broker, "group enable g --order-by value:/n")
+        .expect(0)
+        .text();
+    assert!(changed.contains("This order holds now"), "{changed}");
+}
+
+#[test]
 fn a_setting_of_groups_is_named_as_one_elsewhere() {
     let broker = broker_with(keyless);
     for line in [

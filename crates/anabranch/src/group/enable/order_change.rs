@@ -17,6 +17,9 @@ pub(super) struct OrderChange {
     /// Waiting is in vain, since the group is suspended or has no members.
     #[serde(default, skip_serializing)]
     needs_operator: bool,
+    /// No partition was split by another order.
+    #[serde(skip)]
+    pub(super) was_immediate: bool,
     pub(super) text: String,
 }
 
@@ -26,6 +29,7 @@ impl OrderChange {
         Self::poll(url, group, patience, format).unwrap_or_else(|failure| Self {
             holds: None,
             needs_operator: false,
+            was_immediate: false,
             text: format!(
                 "A partition that is split by another order keeps that until its slices have merged. The broker could \
                  not be asked whether there is one: {}.",
@@ -86,11 +90,12 @@ impl OrderChange {
                 began.elapsed().as_secs()
             )
         } else {
-            "This order holds now: no partition is split by another.".to_owned()
+            "This order holds now: no partition is split by another order.".to_owned()
         };
         Ok(Self {
             holds: Some(true),
             needs_operator: false,
+            was_immediate: !has_waited,
             text,
         })
     }

@@ -2,6 +2,7 @@
 
 use super::decision::{Change, Decision, How, Kind, Move, Refusal, ShareChange, Why, WhyNot};
 use super::inputs::{IdleMember, Inputs, SlowInputs};
+use super::settings::Mode;
 use crate::elastic::caveats::enable_hint;
 
 /// Most members that a sentence names.
@@ -111,7 +112,7 @@ impl WhyNot {
             Self::Paused => "an operator has paused the planner".to_owned(),
             Self::NothingToServe => "no move would shorten a backlog enough to pay at the moment".to_owned(),
             Self::NoReceiver => "no member can take them at the moment".to_owned(),
-            Self::Waiting { left_ms } => format!("the planner waits for another {left_ms} ms"),
+            Self::Waiting { left_ms } => format!("the planner waits for another {} ms", number(*left_ms)),
             Self::NotQuiet => "one member may not keep up with the partition".to_owned(),
             Self::EvenEnough => "no move would even out the load enough".to_owned(),
             Self::Off => "elastic.mode is off".to_owned(),
@@ -130,7 +131,7 @@ impl WhyNot {
             ),
             Self::Cooldown { left_ms } => {
                 format!(
-                    "keys of this topic or these members were moved recently; the cooldown ends in {left_ms} ms"
+                    "keys of this topic or these members were moved recently; the cooldown ends in {} ms", number(*left_ms)
                 )
             }
             Self::SlicesMax { max } => format!("it already has {max} owners (elastic.slices.max)"),
@@ -280,19 +281,27 @@ fn means(change: &Change, owner: &str) -> String {
 }
 
 /// Returns the reason for a merge. An operator's merge is planned with a delay of 0, whatever the backlog, and gets none.
+///
+/// A decision stores the mode off for every merge that cannot wait, so its reason names each possible cause.
 fn calm(decision: &Decision) -> String {
-    let delay_ms = match &decision.inputs {
+    let (mode, delay_ms) = match &decision.inputs {
         Inputs::Fold(inputs) if inputs.shares.iter().any(|slice| !slice.takes) => {
-            return " because fewer members are to share it".to_owned();
+            return " because the split exceeded elastic.slices.max, did not seem to help, or had to end, as with \
+                    elastic.mode=off"
+                .to_owned();
         }
-        Inputs::Fold(inputs) => inputs.merge_delay_ms,
-        Inputs::Plain(inputs) => inputs.merge_delay_ms,
-        _ => 0,
+        Inputs::Fold(inputs) => (inputs.mode, inputs.merge_delay_ms),
+        Inputs::Plain(inputs) => (inputs.mode, inputs.merge_delay_ms),
+        _ => return String::new(),
     };
-    match (decision.change.why, delay_ms) {
-        (Why::SwitchedOff, _) => " because it may no longer be split".to_owned(),
-        (_, 0) => String::new(),
-        _ => format!(" because it had no backlog for {} ms", number(delay_ms)),
+    match mode {
+        Mode::Off => {
+            " because elastic.mode is off, the group's order has changed, or the topic is now excluded"
+                .to_owned()
+        }
+        Mode::Queues => " because elastic.mode is queues".to_owned(),
+        Mode::Slices if delay_ms == 0 => String::new(),
+        Mode::Slices => format!(" because it had no backlog for {} ms", number(delay_ms)),
     }
 }
 

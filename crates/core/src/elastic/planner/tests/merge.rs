@@ -91,6 +91,28 @@ fn a_topic_that_is_switched_off_flows_together_at_once() {
 }
 
 #[test]
+fn a_merge_that_a_setting_causes_names_the_setting() {
+    for (mode, slices_max, kind, words) in [
+        (Mode::Slices, 2, Kind::Fold, "elastic.slices.max"),
+        (Mode::Off, 64, Kind::Fold, "elastic.mode=off"),
+        (Mode::Queues, 64, Kind::Fold, "elastic.mode is queues"),
+        (Mode::Off, 64, Kind::Plain, "elastic.mode is off"),
+        (Mode::Queues, 64, Kind::Plain, "elastic.mode is queues"),
+    ] {
+        let mut world = shared_by(3, 40_000);
+        world.settings().mode = mode;
+        world.settings().slices_max = slices_max;
+        if kind == Kind::Plain {
+            world.step();
+        }
+        let plan = world.step();
+        assert_eq!(kinds(&plan)[0], kind, "{words}");
+        let sentence = plan.decisions[0].sentence();
+        assert!(sentence.contains(words), "{sentence}");
+    }
+}
+
+#[test]
 fn neither_off_nor_a_maximum_of_one_waits_for_a_member_that_is_away() {
     for (mode, slices_max) in [(Mode::Off, 64), (Mode::Slices, 1)] {
         let mut world = shared_by(3, 40_000);
