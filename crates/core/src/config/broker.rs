@@ -70,6 +70,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::QUEUES_SHRINK_GRACE.broker,
     elastic::QUEUES_WRITE_DELAY.broker,
     elastic::QUIET_WAIT.broker,
+    elastic::REMOVED_WAIT.broker,
     elastic::SLICES_MAX.broker,
     elastic::SPLIT_COOLDOWN.broker,
     elastic::SPLIT_MIN_REMAINING.broker,

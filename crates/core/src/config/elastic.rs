@@ -60,6 +60,10 @@ rows! {
         "How much longer than usual a record of a partition without a backlog may wait for its member's slices, in \
          milliseconds. After such a wait, or if its commits are further apart than this, the group separates: some members \
          read only the quiet partitions, and the others only the backlog. With 0 it always does.";
+    REMOVED_WAIT: "elastic.removed.wait.ms", Long, "-1", Check::AtLeast(-1),
+        "How long a member of a split group with long batches keeps its assignment after it has timed out, in milliseconds, \
+         unless it rejoins or disconnects. It may still be working, so no other member gets its keys meanwhile. -1 stands for \
+         three times its max.poll.interval.ms. With 0 it is removed at once, as on Kafka, and batches are not shortened.";
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
         "The most members that share one partition of a group. If more do, their slices merge at once.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),

@@ -59,6 +59,7 @@ pub const KEYS: &[ConfigKey] = &[
         "Whether the group was given back to Kafka, as `anabranch group release` sets it. A node then has no metrics of the \
          group while it has no members. It applies only while elastic.mode is off, and is removed when that ends, \
          or when members still commit through a node after 30 s."),
+    elastic::REMOVED_WAIT.group,
     share::ORDER,
     share::OUTAGE_LETTERS,
     share::OUTAGE_REJECTIONS,

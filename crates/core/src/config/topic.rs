@@ -52,6 +52,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::QUEUES_SHRINK_GRACE.topic,
     elastic::QUEUES_WRITE_DELAY.topic,
     elastic::QUIET_WAIT.topic,
+    elastic::REMOVED_WAIT.topic,
     elastic::SLICES_MAX.topic,
     elastic::SPLIT_COOLDOWN.topic,
     elastic::SPLIT_MIN_REMAINING.topic,

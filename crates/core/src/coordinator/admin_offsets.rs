@@ -41,6 +41,7 @@ impl Coordinator {
                     Rebalance::NotNeeded
                 })
         });
+        self.inner.review_waits(&step, group);
         (result, step.effects)
     }
 

@@ -283,6 +283,7 @@ impl Coordinator {
 
     /// Runs one planning round. Returns the records to count before the next.
     fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
+        self.inner.review_waits(step, group);
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
             let elastic = self.inner.parts_mut().1;
             elastic.delivery.slow_start.forget_group(group);
@@ -386,6 +387,7 @@ impl Coordinator {
         counts: &dyn Counts,
     ) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
+        let awaited = self.inner.overdue_members(group);
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             // While a client leads, a topic that is created or grows does not raise the group epoch.
             if group
@@ -413,6 +415,11 @@ impl Coordinator {
                     (&elastic.clients, &elastic.ownership, &elastic.steering),
                     &mut snapshot,
                 );
+            }
+            for (member_id, _) in &awaited {
+                if let Some(member) = snapshot.members.get_mut(member_id) {
+                    member.state = elastic::MemberState::Away;
+                }
             }
             snapshot
         }))

@@ -6,9 +6,9 @@ use anabranch_wire::ErrorCode;
 use super::Coordinator;
 use crate::Refused;
 use crate::group::{
-    Caller, CommitAnswer, ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Described, Effects,
-    FetchAnswer, Heartbeat, InheritedOffsets, JoinGroup, LeaveAnswer, LeaveGroup, Listed, MemberView,
-    OffsetCommit, OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
+    Caller, CommitAnswer, Connection, ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
+    Described, Effects, FetchAnswer, Heartbeat, InheritedOffsets, JoinGroup, LeaveAnswer, LeaveGroup, Listed,
+    MemberView, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
 };
 use crate::ids::{Now, TopicId};
 
@@ -58,6 +58,32 @@ impl Coordinator {
         self.inner.leave(now, topics, request)
     }
 
+    /// Handles LeaveGroup with its connection and its reason. Unlike with [`Coordinator::leave`], a member that may have left
+    /// in the middle of a batch can keep its assignment for a while.
+    #[doc(hidden)]
+    pub fn leave_from(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        connection: Connection,
+        request: &LeaveGroup,
+        reason: Option<&str>,
+    ) -> (LeaveAnswer, Effects) {
+        self.inner.leave_from(now, topics, connection, request, reason)
+    }
+
+    /// Returns the members that keep their assignment after a timeout, each with the end of that in monotonic milliseconds.
+    #[doc(hidden)]
+    pub fn overdue_members(&self, group: &str) -> Vec<(String, u64)> {
+        self.inner.overdue_members(group)
+    }
+
+    /// Returns whether such a member uses a connection. Closing that as idle would give its keys to others.
+    #[doc(hidden)]
+    pub fn is_connection_awaited(&self, connection: Connection) -> bool {
+        self.inner.is_connection_awaited(connection)
+    }
+
     /// Handles ConsumerGroupHeartbeat. `fresh` becomes the member id if the client has none (version 0).
     pub fn consumer_heartbeat(
         &mut self,
@@ -81,6 +107,8 @@ impl Coordinator {
         caller: &Caller,
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
+        let completed = self.inner.commit_after_leave(caller.connection, request);
+        let request = completed.as_ref().unwrap_or(request);
         let (response, effects) = self.inner.commit(now, topics, caller, request);
         let (model, elastic) = self.inner.parts_mut();
         let group = model.view(&request.group_id);

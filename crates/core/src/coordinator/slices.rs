@@ -26,13 +26,14 @@ impl Coordinator {
         self.fetch_delayed(now, caller, 0);
     }
 
-    /// Forgets a connection. Call it for every one that closes.
+    /// Forgets a connection. Call it for every one that closes. That can bring [`Coordinator::next_deadline`] nearer.
     pub fn connection_closed(&mut self, connection: Connection) {
         let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(connection);
         elastic.dead_letters.connection_closed(connection);
         elastic.delivery.connection_closed(connection);
         elastic.steering.connection_closed(model, connection);
+        self.inner.stop_awaiting_disconnected();
     }
 
     /// Returns whether any member of a broker-assigned group has an open connection. Members that were killed have

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::Elastic;
-use super::clients::{Certain, Family, Identity};
+use super::clients::{Absence, Certain, Family, Identity, Silence};
 use super::delivery::FetchProgress;
 use super::starts;
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
-use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance};
+use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance, RemovalCause};
 use crate::group::model::client::ClientSoftware;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::offsets::{find, none_committed};
 use crate::group::state::Member;
-use crate::group::{Caller, FetchAnswer, FetchedOffset, GroupChange, OffsetFetch, Topics};
+use crate::group::{Caller, Connection, FetchAnswer, FetchedOffset, GroupChange, OffsetFetch, Topics};
 use crate::ids::TopicId;
 use crate::limits::HEARTBEAT_WHILE_IDLE_MS;
 
@@ -29,6 +29,8 @@ impl Hooks for Elastic {
         self.watch_failures(group, event);
         match event {
             Event::Joined { caller, member_id } => {
+                self.delivery
+                    .member_joined(group, &self.clients, caller.connection, member_id);
                 self.clients.member_joined(group, caller, member_id);
                 self.postponed.told(group.id, member_id);
                 self.steering.started(caller);
@@ -57,9 +59,16 @@ impl Hooks for Elastic {
                 member_id,
                 held,
                 session_expired,
+                due_ms,
             } => {
-                self.delivery
-                    .member_removed(group, &mut self.ownership, member_id, held, session_expired);
+                self.delivery.member_removed(
+                    group,
+                    &mut self.ownership,
+                    member_id,
+                    held,
+                    session_expired,
+                    due_ms,
+                );
                 self.ownership
                     .member_removed(group, member_id, held, session_expired);
                 self.steering.member_removed(group, member_id, held);
@@ -193,6 +202,46 @@ impl Hooks for Elastic {
             && group.member(member_id).is_some_and(|state| {
                 state.member.is_cooperative() && state.member.habits().family == Family::JavaClassic
             })
+    }
+
+    fn is_connected(&self, group: &str, member_id: &str) -> bool {
+        self.clients.is_connected(group, member_id)
+    }
+
+    fn uses_connection(&self, group: &str, member_id: &str, connection: Connection) -> bool {
+        self.clients.bound(connection, group).any(|id| id == member_id)
+    }
+
+    fn removal_wait_ms(&self, group: GroupView<'_>, topics: &dyn Topics, member_id: &str) -> u64 {
+        if !self.clients.is_connected(group.id, member_id) {
+            return 0;
+        }
+        self.delivery.removal_wait_ms(group, topics, member_id)
+    }
+
+    fn removal_due(&mut self, group: &GroupEdit<'_, '_>, member_id: &str, cause: RemovalCause<'_>) -> bool {
+        let view = group.view();
+        let Some(state) = view.member(member_id) else {
+            return false;
+        };
+        let now_ms = group.now().mono_ms;
+        let signs = |tp| {
+            self.steering
+                .signs(view, &self.ownership, &state.member, tp, now_ms)
+        };
+        let fetches = state
+            .current
+            .partitions()
+            .into_iter()
+            .filter_map(|tp| signs(tp).fetched_ms);
+        let since = |at_ms| now_ms.saturating_sub(at_ms);
+        let silence = Silence {
+            fetch_ms: fetches.max().map(since),
+            commit_ms: self.delivery.committed_ms(view.id, member_id).map(since),
+        };
+        let absence = Absence::of(&state.member, cause, silence);
+        self.delivery
+            .member_absent(now_ms, view.id, &state.member, absence)
     }
 
     fn heartbeat_interval_ms(&self, group: GroupView<'_>, topics: &dyn Topics, configured_ms: i32) -> i32 {

@@ -40,7 +40,10 @@ impl Elastic {
         offset: Offset,
         inherited: Option<Plain>,
     ) -> Result<Rebalance, NotSkipped> {
+        let holders = super::delivery::holders_of(group.view(), &self.ownership, tp, offset);
         let rebalance = self.skip_unannounced(group, tp, offset, inherited)?;
+        self.delivery
+            .record_skipped(group.now().mono_ms, group.id, holders);
         let topic = group.topics().by_id(tp.0).map_or("", |topic| topic.name);
         let text = format!(
             "an operator skipped the record at offset {offset} of {topic}-{}",

@@ -109,6 +109,10 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.reset_fences.on_event(self.model.view(group), event);
         self.kept_offsets.on_event(self.model.view(group), event);
         self.hooks.on_event(&mut self.model.edit(step, group), event);
+        // A member that joins takes the connection from the one that its client was before.
+        if matches!(event, Event::Joined { .. }) {
+            self.stop_awaiting_disconnected();
+        }
     }
 
     /// The settings in force.
@@ -223,10 +227,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    /// Returns whether a member has been silent since the recovery, or for longer than between two heartbeats. Kafka advises
-    /// a third of the session for that time at most.
+    /// Returns whether a member is overdue, or has been silent since the recovery or for longer than between two heartbeats.
+    /// Kafka advises a third of the session for that time at most.
     pub(crate) fn awaits_member(&self, now: Now, group: &str) -> bool {
         self.timers.recovered_sessions(group).next().is_some()
+            || self.timers.overdue_in(group).next().is_some()
             || self.model.view(group).members().any(|state| {
                 let session_ms = self.session_timeout_ms(group, &state.member);
                 let left_ms_min = session_ms.saturating_sub(SILENCE_MS_MIN.max(session_ms / 3));
@@ -261,11 +266,14 @@ impl<H: Hooks> GroupCoordinator<H> {
                 self.barrier_timer(&mut step, &key);
             } else if key.kind == TimerKind::Session && self.is_sync_awaited(&key.group, &key.member) {
                 self.restart_session(now.mono_ms, &key.group, &key.member);
-            } else {
-                step.notice(
-                    &key.group,
-                    format!("member {} is expelled: {}", key.member, reason(key.kind)),
-                );
+            } else if !self.outlives_deadline(&mut step, &key) {
+                // A consumer that closes leaves and disconnects, which is no timeout.
+                if key.kind != TimerKind::Leave || self.hooks.is_connected(&key.group, &key.member) {
+                    step.notice(
+                        &key.group,
+                        format!("member {} is expelled: {}", key.member, reason(key.kind)),
+                    );
+                }
                 expelled.entry(key.group).or_default().insert(key.member);
             }
         }
@@ -333,6 +341,7 @@ fn reason(kind: TimerKind) -> &'static str {
         TimerKind::Release => "it did not release its partitions within its rebalance timeout",
         TimerKind::Rejoin => "it had to rejoin and did not within its rebalance timeout",
         TimerKind::Sync => "it joined and did not sync within its rebalance timeout",
+        TimerKind::Leave => "it left, and neither rejoined nor disconnected while it was waited for",
         TimerKind::Pending => "it did not come back with the member id it was given",
         TimerKind::JoinPhase | TimerKind::SyncPhase | TimerKind::Parked => "the rebalance timeout has passed",
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
-use super::api::{Caller, FetchAnswer, OffsetFetch};
+use super::api::{Caller, Connection, FetchAnswer, OffsetFetch};
 use super::assign::{self, Plan, Problem};
 use super::model::change::GroupChange;
 use super::model::client::ClientSoftware;
@@ -82,6 +82,31 @@ pub(crate) trait Hooks {
 
     /// Returns whether a classic member that has joined and not synced stays beyond its session timeout.
     fn awaits_sync(&self, _group: GroupView<'_>, _member_id: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a member has sent a group request on a connection that is still open.
+    fn is_connected(&self, _group: &str, _member_id: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a member has sent a group request on this connection.
+    fn uses_connection(&self, _group: &str, _member_id: &str, _connection: Connection) -> bool {
+        false
+    }
+
+    /// Returns for how many milliseconds a member may keep its assignment after Kafka would have removed it.
+    fn removal_wait_ms(&self, _group: GroupView<'_>, _topics: &dyn Topics, _member_id: &str) -> u64 {
+        0
+    }
+
+    /// Reports that Kafka would remove a member now that has such a wait. Returns whether it is waited for.
+    fn removal_due(
+        &mut self,
+        _group: &GroupEdit<'_, '_>,
+        _member_id: &str,
+        _cause: RemovalCause<'_>,
+    ) -> bool {
         false
     }
 
@@ -166,6 +191,8 @@ pub(crate) enum Event<'a> {
         member_id: &'a str,
         held: &'a Current,
         session_expired: bool,
+        /// When Kafka would have removed it, in monotonic milliseconds. That is now unless it was waited for.
+        due_ms: u64,
     },
     /// A static member came back and took over the assignment of `old`. The two ids may be equal.
     MemberReplaced { old: &'a str, new: &'a str },
@@ -175,6 +202,17 @@ pub(crate) enum Event<'a> {
     DeletingOffsets(&'a [TopicPartition]),
     /// The coordinator is about to record this change.
     Recording(&'a GroupChange),
+}
+
+/// Why Kafka would remove a member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RemovalCause<'a> {
+    /// Its heartbeats have stopped.
+    SessionTimeout,
+    /// It has not rejoined, synced or revoked in time.
+    RebalanceTimeout,
+    /// It has left. Only LeaveGroup has a reason, from version 5 on.
+    Leave { reason: Option<&'a str> },
 }
 
 /// The request that showed which partitions a member owns.

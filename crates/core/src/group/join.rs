@@ -6,9 +6,11 @@ use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
 use super::api::{
-    Caller, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, SyncAnswer, SyncGroup, Token,
+    Caller, Connection, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, SyncAnswer, SyncGroup,
+    Token,
 };
 use super::assign::Assignor;
+use super::broker_assigned::LeaveSender;
 use super::client_assigned::common_protocols;
 use super::coordinator::GroupCoordinator;
 use super::hooks::{Event, Hooks};
@@ -128,6 +130,28 @@ impl<H: Hooks> GroupCoordinator<H> {
         topics: &dyn Topics,
         request: &LeaveGroup,
     ) -> (LeaveAnswer, Effects) {
+        self.handle_leave(now, topics, None, request)
+    }
+
+    /// Handles LeaveGroup from a known connection. A member that sends its own may be waited for.
+    pub(crate) fn leave_from(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        connection: Connection,
+        request: &LeaveGroup,
+        reason: Option<&str>,
+    ) -> (LeaveAnswer, Effects) {
+        self.handle_leave(now, topics, Some(LeaveSender { connection, reason }), request)
+    }
+
+    fn handle_leave(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        sender: Option<LeaveSender<'_>>,
+        request: &LeaveGroup,
+    ) -> (LeaveAnswer, Effects) {
         let mut step = Step::new(now, topics);
         self.review_assigner(&mut step, &request.group_id);
         let answer = match self.check_group_id(&request.group_id) {
@@ -136,7 +160,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 members: Vec::new(),
             },
             Ok(()) if self.is_barrier_occupied(&request.group_id) => self.leave_barrier(&mut step, request),
-            Ok(()) => self.leave_as_classic(&mut step, request),
+            Ok(()) => self.leave_as_classic(&mut step, sender, request),
         };
         (answer, step.effects)
     }

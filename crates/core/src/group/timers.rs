@@ -13,6 +13,8 @@ pub(crate) enum TimerKind {
     Rejoin,
     /// The member joined and did not sync (classic, consumer group).
     Sync,
+    /// The member has left, and is no longer waited for (consumer group). It is only ever overdue.
+    Leave,
     /// A member id was handed out and nobody came with it (barrier group).
     Pending,
     /// The join phase of a barrier group ends.
@@ -51,12 +53,15 @@ pub(crate) struct Timers {
     queue: BTreeSet<(u64, TimerKey)>,
     /// The deadlines that a recovery has set, as it set them. One that is set again is no longer among them.
     recovered: BTreeMap<TimerKey, u64>,
+    /// The deadlines that have passed and were postponed, with when they passed. One that is set again is no longer among them.
+    overdue: BTreeMap<TimerKey, u64>,
 }
 
 impl Timers {
     /// Sets or moves a deadline.
     pub(crate) fn set(&mut self, key: TimerKey, at_ms: u64) {
         self.recovered.remove(&key);
+        self.overdue.remove(&key);
         if let Some(old) = self.at.insert(key.clone(), at_ms) {
             let mut entry = (old, key);
             self.queue.remove(&entry);
@@ -74,11 +79,39 @@ impl Timers {
         }
     }
 
-    /// Sets a deadline unless it runs already and ends sooner.
+    /// Sets a deadline unless it is overdue, or runs already and ends sooner.
     pub(crate) fn set_if_sooner(&mut self, key: TimerKey, at_ms: u64) {
-        if self.get(&key).is_none_or(|old| at_ms < old) {
+        if !self.is_overdue(&key) && self.get(&key).is_none_or(|old| at_ms < old) {
             self.set(key, at_ms);
         }
+    }
+
+    /// Sets a deadline that has passed to `until_ms`. It is overdue since `passed_ms`, unless it was before, and stays so
+    /// until it is set or cancelled.
+    pub(crate) fn postpone(&mut self, key: TimerKey, passed_ms: u64, until_ms: u64) {
+        let since_ms = self.overdue.get(&key).copied().unwrap_or(passed_ms);
+        self.set(key.clone(), until_ms);
+        self.overdue.insert(key, since_ms);
+    }
+
+    pub(crate) fn is_overdue(&self, key: &TimerKey) -> bool {
+        self.overdue.contains_key(key)
+    }
+
+    /// Iterates over the overdue deadlines of all groups.
+    pub(crate) fn overdue(&self) -> impl Iterator<Item = &TimerKey> {
+        self.overdue.keys()
+    }
+
+    /// Iterates over the overdue deadlines of a group, by member.
+    pub(crate) fn overdue_in<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a TimerKey> {
+        self.overdue().filter(move |key| key.group == group)
+    }
+
+    /// Returns when the first of a member's overdue deadlines passed.
+    pub(crate) fn overdue_since_ms(&self, group: &str, member: &str) -> Option<u64> {
+        let own = self.overdue_in(group).filter(|key| key.member == member);
+        own.map(|key| self.overdue[key]).min()
     }
 
     /// Notes that all present deadlines of some groups were set by a recovery.
@@ -110,6 +143,7 @@ impl Timers {
     /// Forgets a deadline.
     pub(crate) fn cancel(&mut self, key: &TimerKey) {
         self.recovered.remove(key);
+        self.overdue.remove(key);
         if let Some(at) = self.at.remove(key) {
             self.queue.remove(&(at, key.clone()));
         }
@@ -140,6 +174,8 @@ impl Timers {
         for key in keys {
             self.cancel(&key);
         }
+        // One that has just run out is still overdue.
+        self.overdue.retain(|key, _| !wanted(key));
     }
 
     /// When a deadline runs out, if it is set.

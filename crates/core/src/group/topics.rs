@@ -113,6 +113,11 @@ pub trait Topics {
     fn quiet_wait_ms(&self, _group: &str, _topic: TopicId) -> u64 {
         u64::MAX
     }
+    /// Returns `elastic.removed.wait.ms` of a topic in a group. `None` stands for a multiple of the member's poll interval.
+    #[doc(hidden)]
+    fn removed_wait_ms(&self, _group: &str, _topic: TopicId) -> Option<u64> {
+        None
+    }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
     /// Returns `elastic.split.transactional` of a group, if it is set.

@@ -186,6 +186,12 @@ impl Topics for Partitions<'_> {
             .quiet_wait_ms()
     }
 
+    fn removed_wait_ms(&self, group: &str, topic: TopicId) -> Option<u64> {
+        let own = self.own_keys(group, topic);
+        own.unwrap_or_else(|| ElasticKeys::new(&NONE, &NONE, self.layers))
+            .removed_wait_ms()
+    }
+
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings {
         let own = self.own_keys(group, topic);
         own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())

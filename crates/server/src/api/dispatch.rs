@@ -291,6 +291,11 @@ impl Service for Dispatch {
     fn closed(&self, connection: Connection) {
         self.broker.connection_closed(connection);
     }
+
+    fn is_awaited(&self, connection: Connection) -> bool {
+        self.broker
+            .with(|core| core.node().groups().is_connection_awaited(connection))
+    }
 }
 
 /// Names the client, so that whoever reads the log knows which one to update: by its software, which old ones do not

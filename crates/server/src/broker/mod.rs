@@ -25,7 +25,7 @@ pub(crate) mod unread;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::group::Connection;
+use anabranch_core::group::{Connection, Effects};
 use anabranch_core::ids::LogId;
 use anabranch_core::security::SecurityState;
 use anabranch_engine::counting::{CountTask, Counted};
@@ -102,7 +102,11 @@ impl Broker {
     /// A connection has ended.
     pub(crate) fn connection_closed(&self, connection: Connection) {
         self.fetch_sessions().connection_closed(connection);
-        self.lock().engine.connection_closed(connection);
+        // As a request, since it can make the removal of a member due.
+        self.group(|groups, _, _| {
+            groups.connection_closed(connection);
+            ((), Effects::default())
+        });
         self.share(|shares| shares.connection_closed(connection));
     }
 

@@ -18,6 +18,10 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "the coordinator, when it chooses keepers",
     ),
     (
+        "elastic.removed.wait.ms",
+        "the coordinator, when a member times out",
+    ),
+    (
         "elastic.connector",
         "the coordinator, when it admits members to slices",
     ),

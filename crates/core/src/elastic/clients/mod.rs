@@ -13,6 +13,7 @@
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
 //! - `throttled`: the clients whose fetches a quota has delayed.
+//! - `timeouts`: what each library sends when a batch is too long.
 //! - `asker`: which member sent an OffsetFetch; `pending_offset_fetch`: which ones the broker still expects.
 //! - `numbering`: the offsets in a response to ListOffsets; `last_fetch`: the slices that a connection has fetched.
 //!
@@ -33,6 +34,7 @@ mod numbering;
 mod pending_offset_fetch;
 mod stateful_groups;
 mod throttled;
+mod timeouts;
 mod transactional;
 
 use std::collections::BTreeMap;
@@ -49,6 +51,7 @@ pub(super) use eligibility::{check_rights, member_eligibility};
 pub(super) use numbering::END_OF_ANY_SLICE;
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
+pub(super) use timeouts::{Absence, Silence};
 pub(super) use transactional::Obstacle;
 
 use crate::cursor::SliceId;

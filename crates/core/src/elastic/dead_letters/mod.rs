@@ -142,6 +142,7 @@ impl Elastic {
     /// Follows the members of a group that has a dead-letter topic. Call it before a departure frees the member's slices.
     pub(super) fn watch_failures(&mut self, group: &mut GroupEdit<'_, '_>, event: Event<'_>) {
         let view = group.view();
+        let now_ms = group.now().mono_ms;
         match event {
             Event::Joined { caller, member_id } | Event::Seen { caller, member_id }
                 if self.review_watch(group) =>
@@ -153,9 +154,15 @@ impl Elastic {
             Event::MemberRemoved {
                 member_id,
                 session_expired,
+                due_ms,
                 ..
-            } => self.member_departed(group, member_id, session_expired && view.passed().is_none()),
-            Event::MemberReplaced { old, .. } => self.member_departed(group, old, true),
+            } => self.member_departed(
+                group,
+                member_id,
+                session_expired && view.passed().is_none(),
+                due_ms,
+            ),
+            Event::MemberReplaced { old, .. } => self.member_departed(group, old, true, now_ms),
             // Kafka assigns the partitions of a dead member to another before the node learns of its removal.
             Event::AssignmentChanged { member_id, before } => {
                 let has_lost = || {
@@ -165,7 +172,7 @@ impl Elastic {
                         .any(|tp| !view.is_owner(*tp, member_id))
                 };
                 if view.passed().is_some() && !self.clients.is_connected(view.id, member_id) && has_lost() {
-                    self.member_departed(group, member_id, true);
+                    self.member_departed(group, member_id, true, now_ms);
                 } else if self.review_watch(group) {
                     self.watch_assignment(group, member_id);
                 }
@@ -227,8 +234,14 @@ impl Elastic {
         }
     }
 
-    /// Adds a departure to the search, and gives up the record that it proves.
-    fn member_departed(&mut self, group: &mut GroupEdit<'_, '_>, member_id: &str, session_expired: bool) {
+    /// Adds a departure to the search, and gives up the record that it proves. `due_ms` is when the member left or timed out.
+    fn member_departed(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        member_id: &str,
+        session_expired: bool,
+        due_ms: u64,
+    ) {
         let has_topic = self.review_watch(group);
         let Some(watch) = self.dead_letters.groups.get_mut(group.id).filter(|_| has_topic) else {
             return;
@@ -247,10 +260,10 @@ impl Elastic {
         let partitions = Vec::from_iter(uncommitted.keys().copied());
         let has_paused = partitions
             .iter()
-            .any(|tp| deliveries.conduct.has_paused(now_ms, *tp, session_expired));
+            .any(|tp| deliveries.conduct.has_paused(due_ms, *tp, session_expired));
         let has_put_off = has_paused || partitions.iter().any(|tp| deliveries.has_gone_back(*tp));
-        let timed_out_ms = deliveries.conduct.timed_out_ms(now_ms).filter(|_| !has_paused);
-        let held = deliveries.conduct.blame(now_ms, uncommitted, session_expired);
+        let timed_out_ms = deliveries.conduct.timed_out_ms(due_ms).filter(|_| !has_paused);
+        let held = deliveries.conduct.blame(due_ms, uncommitted, session_expired);
         // The two failures that prove a record must follow each other, or enough restarts would prove any.
         for search in self.delivery.suspects.of_mut(group.id) {
             let is_excused = |tp| search.suspects.contains_key(tp) && !held.contains_key(tp);
@@ -260,7 +273,7 @@ impl Elastic {
         }
         let stalls = held
             .keys()
-            .filter_map(|tp| self.delivery.stalled_ms(now_ms, group.id, *tp, member_id));
+            .filter_map(|tp| self.delivery.stalled_ms(due_ms, group.id, *tp, member_id));
         let departure = Departure {
             stalled_ms: stalls.max().or(timed_out_ms),
             held,

@@ -115,9 +115,11 @@ impl Delivery {
                     .delivered(now_ms);
             }
             let pace = self.estimators.pace(group.id, chain.member());
+            let limit = self.flows.batch_limit(group.id);
             let flow = self
                 .flows
                 .get_or_start(now_ms, group.id, tp, chain.member(), pace);
+            flow.limit_batches(limit, plan.chain, pace);
             flow.delivered(now_ms, before, pace);
             flow.response_records = delivered as u64;
             if before == 0 {
@@ -143,14 +145,14 @@ impl Delivery {
         let (may_stall, group) = (!group.has_transactional_slices(), group.id);
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let pace = self.estimators.pace(group, member_id);
-        let flow = self.flows.get_or_initial(group, tp, member_id, pace);
+        let mut flow = self.flows.get_or_initial(group, tp, member_id, pace);
+        flow.limit_batches(self.flows.batch_limit(group), plan.chain, pace);
         let is_repeated = split.is_repeated(live, &plan);
         let outstanding = match is_repeated {
             true => 0,
             false => split.outstanding(live, plan.chain),
         };
-        let least_room = self.flows.least_window(group, tp.0).saturating_sub(outstanding);
-        let room = flow.room(outstanding).max(least_room);
+        let room = flow.capped_room(outstanding, self.flows.least_window(group, tp.0));
         let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
         let portion = self
             .suspects

@@ -14,8 +14,12 @@
 //! - A member that does not commit may be slow, stuck, or collecting records for one large commit. It gets what it
 //!   would have processed since its last commit, and the longer that lasts, the less its measured speed counts. A
 //!   client that never commits is held back at first, but not for good.
+//!
+//! After a member of the group has timed out, both windows have a cap (`batch_cap`).
 
-use crate::elastic::estimator::Pace;
+use super::batch_cap::{BatchCap, BatchLimit};
+use crate::cursor::SliceId;
+use crate::elastic::estimator::{Pace, Period};
 use crate::limits::{
     HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START, MEASURED_OVER_MS_MIN,
     SLOW_SEARCH_MS,
@@ -37,6 +41,7 @@ pub(in crate::elastic) struct Flow {
     raised_ms: u64,
     /// The records of the latest response.
     pub(super) response_records: u64,
+    cap: Option<BatchCap>,
 }
 
 /// How a member has used its window since that was last sized.
@@ -72,6 +77,7 @@ impl Flow {
             usage: Usage::new(now_ms, pace),
             raised_ms: now_ms,
             response_records: 0,
+            cap: None,
         };
         flow.window = flow.wanted(0, pace).unwrap_or(flow.window);
         flow
@@ -86,6 +92,31 @@ impl Flow {
         room.max(1)
     }
 
+    /// Returns [`Self::room`] if the window has at least `least_window` records, as far as the cap allows.
+    pub(super) fn capped_room(&self, outstanding: u64, least_window: u64) -> u64 {
+        let room = self
+            .room(outstanding)
+            .max(least_window.saturating_sub(outstanding));
+        self.cap
+            .as_ref()
+            .map_or(room, |cap| room.min(cap.room(outstanding)))
+    }
+
+    /// Starts or ends the cap, for a read of `chain`.
+    pub(super) fn limit_batches(&mut self, limit: Option<BatchLimit>, chain: SliceId, pace: Pace) {
+        let running = self.cap.take().filter(|cap| cap.chain == chain);
+        self.cap = limit.map(|limit| running.unwrap_or_else(|| BatchCap::new(limit, chain, pace.speed)));
+    }
+
+    pub(super) fn cap(&self) -> Option<&BatchCap> {
+        self.cap.as_ref()
+    }
+
+    /// Returns for how many milliseconds a member with uncommitted records has committed none.
+    pub(super) fn silent_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.since_ms)
+    }
+
     /// Notes a delivery to a member that had `before` uncommitted records.
     pub(super) fn delivered(&mut self, now_ms: u64, before: u64, pace: Pace) {
         if before == 0 {
@@ -96,6 +127,13 @@ impl Flow {
 
     /// Notes a commit that lowered the uncommitted records from `before` to `after`. `pace` includes it.
     pub(super) fn committed(&mut self, now_ms: u64, before: u64, after: u64, pace: Pace) {
+        let commit = Period {
+            ms: self.silent_ms(now_ms),
+            records: before.saturating_sub(after),
+        };
+        if let Some(cap) = &mut self.cap {
+            cap.committed(commit);
+        }
         self.since_ms = now_ms;
         self.usage.records = self.usage.records.saturating_add(before.saturating_sub(after));
         let ran_dry = self.room(before) == 0 && after <= before / GRAIN;
@@ -127,10 +165,19 @@ impl Flow {
 
     /// Widens the full window of a member that does not commit. Returns whether it may get more records now.
     pub(super) fn review(&mut self, now_ms: u64, outstanding: u64, pace: Pace) -> bool {
+        let silent_ms = self.silent_ms(now_ms);
+        let is_lifted = self
+            .cap
+            .as_mut()
+            .is_some_and(|cap| cap.review(silent_ms, outstanding));
+        self.widen(now_ms, outstanding, pace) || is_lifted
+    }
+
+    fn widen(&mut self, now_ms: u64, outstanding: u64, pace: Pace) -> bool {
         if self.room(outstanding) > 0 {
             return false;
         }
-        let silent_ms = now_ms.saturating_sub(self.since_ms);
+        let silent_ms = self.silent_ms(now_ms);
         let wanted = match self.wanted(silent_ms, pace) {
             Some(wanted) => wanted,
             None if now_ms.saturating_sub(self.raised_ms.max(self.since_ms)) < HANDED_OUT_AHEAD_MS => {

@@ -8,6 +8,7 @@
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
+//! - `long_batches`: groups in which a member that times out is waited for; `batch_cap` then shortens their batches.
 //! - `queue_limit`: members that read slices beside a quiet partition; `client_queue` has the rules.
 //! - `slow_start`: responses that a member gets through soon, so that it can revoke; `ramp` has their sizes.
 //! - `draining`: members whose commits have to catch up before they revoke.
@@ -17,8 +18,9 @@
 //! - `slow_records`: such records that take a member longer than its group waits.
 //!
 //! It reports assignments, fetches and commits to the members' [estimators](super::estimator).
-//! All its state is volatile, and none of that bears on order or loss.
+//! All its state is volatile. None of it bears on loss, and only `long_batches` on order.
 
+mod batch_cap;
 mod client_queue;
 mod deleted_records;
 mod draining;
@@ -26,6 +28,7 @@ mod fetch;
 mod flow_control;
 mod flow_window;
 mod last_offset_commits;
+mod long_batches;
 mod offset_maps;
 mod pacer;
 mod partition_end;
@@ -47,6 +50,7 @@ pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::Flow;
+pub(super) use long_batches::holders_of;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
 pub(super) use queue_limit::LaneLimits;
@@ -75,6 +79,7 @@ use search::{Departure, Search, Suspects};
 pub(crate) struct Delivery {
     pub(super) estimators: Estimators,
     flows: FlowControl,
+    batches: long_batches::LongBatches,
     queues: queue_limit::ClientQueues,
     pub(super) gaps: GapStalls,
     last_offsets: LastOffsetCommits,
@@ -131,6 +136,14 @@ impl Delivery {
         }
         ownership.note_commit(group.view(), tp, member_id, last);
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
+        if let Some(flow) = self.flows.get(group.id, tp, member_id) {
+            let waited_ms = flow.silent_ms(now_ms);
+            // It has outlasted the poll interval and is still a member, so its commits are not those of single batches.
+            if flow.cap().is_some_and(batch_cap::BatchCap::is_lifted) {
+                self.flows.end_batch_limit(group.id);
+            }
+            self.note_batch(group, member_id, waited_ms);
+        }
         let estimator = self.estimators.get_or_start(now_ms, group.id, member_id);
         estimator.committed(now_ms, before.saturating_sub(after));
         let queue = self.queues.get_mut(group.id, member_id);
@@ -159,6 +172,11 @@ impl Delivery {
         // A member that is alone is measured too, so that the first newcomer need not wait for that.
         if view.member(member_id).is_none() {
             return;
+        }
+        let has_progress = !matches!(view.cursor(tp), Some(Cursor::Plain(before)) if offset <= before.offset);
+        let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
+        if let Some(waited_ms) = estimator.silent_ms(now_ms).filter(|_| has_progress) {
+            self.note_batch(group, member_id, waited_ms);
         }
         let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
         let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
@@ -209,9 +227,11 @@ impl Delivery {
     /// Forgets the estimator of a static member's former process.
     pub(super) fn member_replaced(&mut self, group: &str, old: &str) {
         self.estimators.forget_member(group, old);
+        self.batches.forget_member(group, old);
     }
 
-    /// Forgets a member that was removed. Its first uncommitted records may become suspects.
+    /// Forgets a member that was removed. Its first uncommitted records may become suspects. `due_ms` is
+    /// when it left or timed out.
     pub(super) fn member_removed(
         &mut self,
         group: &GroupEdit<'_, '_>,
@@ -219,19 +239,21 @@ impl Delivery {
         member_id: &str,
         held: &Current,
         session_expired: bool,
+        due_ms: u64,
     ) {
         let (view, now_ms) = (group.view(), group.now().mono_ms);
         // With a dead-letter topic, `watch_failures` has noted one departure from all its partitions.
         if group.topics().dead_letter_limit(view.id).is_none() {
             for tp in held.partitions() {
                 if let Some(departure) =
-                    self.departure(view, ownership, now_ms, tp, member_id, session_expired)
+                    self.departure(view, ownership, due_ms, tp, member_id, session_expired)
                 {
                     self.member_left(now_ms, view.id, ownership, &departure);
                 }
             }
         }
         self.estimators.forget_member(view.id, member_id);
+        self.batches.forget_member(view.id, member_id);
         self.gaps.forget_member(view.id, member_id);
         self.last_offsets.forget_member(view.id, member_id);
     }
@@ -275,6 +297,7 @@ impl Delivery {
     pub(crate) fn limit_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
         self.slow_start.observe(group, snapshot);
         self.flows.note_settings(group.id, snapshot);
+        self.flows.note_backlog(group.id, snapshot);
         self.queues.observe(group.id, snapshot);
         self.gaps.note_settings(group, snapshot);
     }
@@ -347,6 +370,7 @@ impl Delivery {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.estimators.forget_group(group);
         self.flows.forget_group(group);
+        self.batches.forget_group(group);
         self.queues.forget_group(group);
         self.gaps.forget_group(group);
         self.last_offsets.forget_group(group);

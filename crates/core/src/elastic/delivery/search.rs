@@ -134,7 +134,7 @@ impl Search {
     }
 
     /// Returns about the `max.poll.interval.ms` of the last member that left, within bounds.
-    pub(super) fn patience_ms(&self) -> u64 {
+    pub(in crate::elastic) fn patience_ms(&self) -> u64 {
         self.stalled_ms
             .unwrap_or(0)
             .clamp(SLOW_SEARCH_MS, SLOW_WAIT_MS_MAX)

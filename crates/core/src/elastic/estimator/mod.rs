@@ -230,6 +230,11 @@ impl Estimator {
             .max(self.poll_ms)
     }
 
+    /// Returns for how many milliseconds the member has had records and committed none, or `None` if it has none.
+    pub(super) fn silent_ms(&self, now_ms: u64) -> Option<u64> {
+        self.commits.silent_ms(now_ms)
+    }
+
     /// Returns since when the member has had delivered records of a slice, and committed none.
     pub(super) fn uncommitted_since_ms(&self) -> Option<u64> {
         self.commits.uncommitted_since_ms()

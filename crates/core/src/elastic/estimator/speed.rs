@@ -66,7 +66,7 @@ pub(in crate::elastic) struct Period {
 }
 
 impl Period {
-    pub(super) fn plus(self, other: Self) -> Self {
+    pub(in crate::elastic) fn plus(self, other: Self) -> Self {
         Self {
             ms: self.ms.saturating_add(other.ms),
             records: self.records.saturating_add(other.records),

@@ -205,6 +205,11 @@ impl<'a> ElasticKeys<'a> {
         self.count("elastic.quiet.wait.ms")
     }
 
+    /// Returns `elastic.removed.wait.ms`, or `None` if it is -1.
+    pub(crate) fn removed_wait_ms(&self) -> Option<u64> {
+        self.text("elastic.removed.wait.ms").trim().parse().ok()
+    }
+
     /// Returns those that the planner goes by.
     pub fn all(&self) -> ElasticSettings {
         ElasticSettings {

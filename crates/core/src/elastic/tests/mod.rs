@@ -60,6 +60,7 @@ mod starts;
 mod stateful_groups;
 mod steering;
 mod takeover;
+mod timeouts;
 mod transactions;
 
 use super::Change;

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
+use super::LeaveSender;
 use crate::group::api::{
     Caller, Heartbeat, JoinAnswer, JoinGroup, JoinedMember, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer,
     SyncGroup,
@@ -64,6 +65,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 ..JoinAnswer::default()
             });
         }
+        self.finish_leave(step, group, &id);
         self.check_static(group, &id, is_new, request.instance_id.as_deref())?;
         if !is_new && self.member(group, &id).is_none() && !self.pending_ids.take(&id) {
             // It was expelled and has not noticed: its partitions may be somebody else's by now, and others further than it.
@@ -317,7 +319,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             }
         }
         let state = consumer.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
-        if !state.member.is_classic() {
+        if !state.member.is_classic() || self.has_left(group, id) {
             return Err(ErrorCode::UnknownMemberId);
         }
         if state.current.epoch != generation {
@@ -330,6 +332,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn leave_as_classic(
         &mut self,
         step: &mut Step<'_>,
+        sender: Option<LeaveSender<'_>>,
         request: &LeaveGroup,
     ) -> LeaveAnswer {
         let group = request.group_id.as_str();
@@ -350,6 +353,12 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Err(error) => error,
             };
             members.push((leaver.clone(), error));
+        }
+        if let Some(LeaveSender { connection, reason }) = sender {
+            leaving.retain(|id| {
+                let is_own = self.hooks.uses_connection(group, id, connection);
+                !(is_own && self.outlives_leave(step, group, id, reason))
+            });
         }
         self.remove_members(step, group, &leaving);
         LeaveAnswer {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::LEAVE_FOR_A_WHILE;
 use crate::group::coordinator::GroupCoordinator;
-use crate::group::hooks::{Event, Hooks};
+use crate::group::hooks::{Event, Hooks, RemovalCause};
 use crate::group::model::change::GroupChange;
 use crate::group::state::{Current, Member};
 use crate::group::step::Step;
@@ -46,10 +47,16 @@ impl<H: Hooks> GroupCoordinator<H> {
                 continue;
             };
             let session = TimerKey::new(group, member_id, TimerKind::Session);
+            let has_left = leavers.contains(member_id) || self.has_left(group, member_id);
             let removed = Event::MemberRemoved {
                 member_id,
                 held: &held,
-                session_expired: self.timers.get(&session).is_none() && !leavers.contains(member_id),
+                session_expired: self.timers.is_overdue(&session)
+                    || (self.timers.get(&session).is_none() && !has_left),
+                due_ms: self
+                    .timers
+                    .overdue_since_ms(group, member_id)
+                    .unwrap_or(step.now.mono_ms),
             };
             let change = GroupChange::MemberGone {
                 group: group.to_owned(),
@@ -61,6 +68,37 @@ impl<H: Hooks> GroupCoordinator<H> {
             has_removed = true;
         }
         has_removed
+    }
+
+    /// A static member of the consumer protocol leaves for a while. It keeps its partitions, and its epochs start again
+    /// when it comes back.
+    pub(super) fn leave_for_a_while(&mut self, step: &mut Step<'_>, group: &str, member_id: &str) {
+        let Some(before) = self.member(group, member_id).map(|state| state.current.clone()) else {
+            return;
+        };
+        let mut current = Current {
+            epoch: LEAVE_FOR_A_WHILE,
+            previous_epoch: before.epoch,
+            ..before.clone()
+        };
+        for epoch in current.assigned.values_mut().flat_map(|held| held.values_mut()) {
+            *epoch = 0;
+        }
+        // It has released what it was asked to, unless it has left in the middle of a batch.
+        let cause = RemovalCause::Leave { reason: None };
+        if self.wait_for(step, group, member_id, cause).is_none() {
+            current.revoking.clear();
+        }
+        self.timers
+            .cancel(&TimerKey::new(group, member_id, TimerKind::Release));
+        let change = GroupChange::Current {
+            group: group.to_owned(),
+            member_id: member_id.to_owned(),
+            current,
+        };
+        self.record(step, change);
+        let before = &before;
+        self.emit(step, group, Event::AssignmentChanged { member_id, before });
     }
 
     /// A static member came back under a new id: the new one has all that the old one had, at epoch 0.

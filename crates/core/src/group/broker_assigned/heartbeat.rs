@@ -11,7 +11,6 @@ use crate::group::assign::Assignor;
 use crate::group::coordinator::{GroupCoordinator, to_ms};
 use crate::group::hooks::{Event, Hooks, OwnershipReport};
 use crate::group::ids::member_id;
-use crate::group::model::change::GroupChange;
 use crate::group::model::client::ClientFacts;
 use crate::group::state::{Current, Held, Member, MemberState, Partitions, Progress};
 use crate::group::step::{Effects, Step};
@@ -130,6 +129,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatAnswer, Refused> {
         let group = request.group_id.as_str();
+        if request.member_epoch == JOIN {
+            self.finish_leave(step, group, &request.member_id);
+        } else if self.has_left(group, &request.member_id) {
+            let text = format!("member {} has left: join with epoch 0", request.member_id);
+            return Err(Refused::new(ErrorCode::UnknownMemberId, text));
+        }
         let sender = self.member(group, &request.member_id);
         let repeats = sender.is_some_and(MemberState::may_lose_responses);
         if self.is_keep_alive(caller, request) || sender.is_some_and(|state| state.has_lost_epoch(request)) {
@@ -249,6 +254,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             .as_ref()
             .and_then(|instance| self.consumer(group)?.instances.get(instance).cloned());
         match (&request.instance_id, holder) {
+            (Some(_), Some(holder)) if joins && self.has_left(group, &holder) => {
+                self.finish_leave(step, group, &holder);
+                Ok(())
+            }
             (Some(_), Some(holder)) if joins && holder != id => {
                 let released = self.member(group, &holder).is_some_and(|state| {
                     state.member.is_classic() || state.current.epoch == LEAVE_FOR_A_WHILE
@@ -368,33 +377,15 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Some(_) => {}
             }
         }
-        let Some(state) = consumer.members.get(id) else {
+        if !consumer.members.contains_key(id) {
             return Err(Refused::new(
                 ErrorCode::UnknownMemberId,
                 format!("member {id} is not in the group"),
             ));
-        };
+        }
         if request.member_epoch == LEAVE_FOR_A_WHILE {
-            let before = state.current.clone();
-            self.timers.cancel(&TimerKey::new(group, id, TimerKind::Release));
-            self.record(
-                step,
-                GroupChange::Current {
-                    group: group.to_owned(),
-                    member_id: id.to_owned(),
-                    current: resting(&before),
-                },
-            );
-            // What it was asked to release it has released by that.
-            self.emit(
-                step,
-                group,
-                Event::AssignmentChanged {
-                    member_id: id,
-                    before: &before,
-                },
-            );
-        } else {
+            self.leave_for_a_while(step, group, id);
+        } else if !self.outlives_leave(step, group, id, None) {
             self.remove_members(step, group, &BTreeSet::from([id.to_owned()]));
         }
         Ok(ConsumerHeartbeatAnswer {
@@ -426,21 +417,6 @@ impl<H: Hooks> GroupCoordinator<H> {
         } else {
             self.timers.cancel(&key);
         }
-    }
-}
-
-/// A static member that left for a while keeps its partitions; epochs start anew when it comes back.
-fn resting(current: &Current) -> Current {
-    let mut assigned = current.assigned.clone();
-    for epoch in assigned.values_mut().flat_map(|held| held.values_mut()) {
-        *epoch = 0;
-    }
-    Current {
-        epoch: LEAVE_FOR_A_WHILE,
-        previous_epoch: current.epoch,
-        progress: current.progress,
-        assigned,
-        revoking: Held::new(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Groups whose assignment the broker makes: one member state machine for both protocols.
 //!
 //! - `group`: members come, the group epoch grows, the target assignment is made anew; `departures`: members go.
+//! - `deferred_removals`: members that keep their assignment after a timeout.
 //! - `reconcile`: one step of one member towards its target; pure.
 //! - `heartbeat`: members of the consumer protocol (KIP-848); `holds`: when such a member's next step waits.
 //! - `classic`: members of the classic protocol, without a client leader and without a barrier; `rejoin`: when such a
@@ -8,6 +9,7 @@
 //! - `subscription`: from names and regular expressions to topics.
 
 mod classic;
+mod deferred_removals;
 mod departures;
 mod group;
 mod heartbeat;
@@ -22,6 +24,7 @@ mod subscription;
 mod tests;
 
 pub(super) use classic::{by_name, owned_by, to_member};
+pub(super) use deferred_removals::LeaveSender;
 pub(crate) use group::Subscriptions;
 pub(crate) use heartbeat::LEAVE_FOR_A_WHILE;
 pub(super) use heartbeat::{to_partitions, updated};

@@ -374,7 +374,11 @@ impl<H: Hooks> GroupCoordinator<H> {
             TimerKind::Pending => barrier.pending_over(context, &key.member),
             TimerKind::JoinPhase => barrier.join_phase_over(context),
             TimerKind::SyncPhase => barrier.sync_phase_over(context),
-            TimerKind::Release | TimerKind::Rejoin | TimerKind::Sync | TimerKind::Parked => {}
+            TimerKind::Release
+            | TimerKind::Rejoin
+            | TimerKind::Sync
+            | TimerKind::Leave
+            | TimerKind::Parked => {}
         });
     }
 }

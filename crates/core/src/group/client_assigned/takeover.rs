@@ -165,7 +165,10 @@ impl<H: Hooks> GroupCoordinator<H> {
                     .get(&TimerKey::new(group, id, TimerKind::Sync))
                     .is_none()
         };
-        consumer.shared.is_empty() && !self.parked.has_group(group) && consumer.members.iter().all(rests)
+        consumer.shared.is_empty()
+            && !self.parked.has_group(group)
+            && self.timers.overdue_in(group).next().is_none()
+            && consumer.members.iter().all(rests)
     }
 
     /// Ends the barrier of a group that is mirrored or has no members.

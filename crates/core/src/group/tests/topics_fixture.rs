@@ -34,6 +34,8 @@ pub(crate) struct TestTopics {
     pub(crate) needs_no_order: bool,
     /// `elastic.order.by` of all groups.
     pub(crate) order_by: &'static str,
+    /// `elastic.removed.wait.ms` of all groups.
+    pub(crate) removed_wait_ms: Option<u64>,
     made: u8,
 }
 
@@ -132,6 +134,9 @@ impl Topics for TestTopics {
     }
     fn ordering_key(&self, _: &str, topic: TopicId) -> Option<crate::ordering::OrderingKey> {
         crate::ordering::OrderBy::find(self.order_by, self.by_id(topic)?.name)
+    }
+    fn removed_wait_ms(&self, _: &str, _: TopicId) -> Option<u64> {
+        self.removed_wait_ms
     }
     fn splits_transactional(&self, _: &str) -> Option<bool> {
         self.splits_transactional

@@ -14,7 +14,7 @@
 //!
 //! | what | bound by |
 //! |---|---|
-//! | idle | no buffer; closed after `idle_timeout` |
+//! | idle | no buffer; closed after `idle_timeout`, unless the service waits for its client |
 //! | small requests, pipelined | `in_flight_requests_max`, `in_flight_bytes_max`, `receive_buffer_bytes_max` |
 //! | large request | its permit from the request budget, taken between its length and its body |
 //! | answers | [`writer::QUEUED_BYTES_MAX`] and one answer in the writer, the same again in the pipeline |
@@ -93,6 +93,11 @@ pub(crate) trait Service: Send + Sync + 'static {
 
     /// A connection has ended, and with it whatever was parked on it. Comes once for each connection.
     fn closed(&self, connection: ConnectionId);
+
+    /// Returns whether an idle connection stays open, because its end would count as the end of its client's work.
+    fn is_awaited(&self, _connection: ConnectionId) -> bool {
+        false
+    }
 }
 
 /// What all connections share.
@@ -319,10 +324,13 @@ impl<S: Service> Connection<S> {
         }
         while self.timer.as_mut().poll(cx).is_ready() {
             let (at, close) = self.deadline();
-            if at <= Instant::now() {
+            if at > Instant::now() {
+                self.timer.as_mut().reset(at);
+            } else if matches!(close, Close::Idle) && self.service.is_awaited(self.peer.connection) {
+                self.idle_since = Instant::now();
+            } else {
                 return Poll::Ready(close);
             }
-            self.timer.as_mut().reset(at);
         }
         Poll::Pending
     }

@@ -1,0 +1,197 @@
+//! Groups with long batches, in which a split can make a member exceed `max.poll.interval.ms`: the members take turns at a lock,
+//! or one slice has the costly keys.
+//!
+//! In such a group a member that times out is waited for, and the batches get shorter (`batch_cap`). In any other it probably
+//! hangs, and is removed when Kafka would remove it. If it then comes back, its batch was long after all.
+//!
+//! The sign of a long batch is the time for which a member has records before it commits some. A sink that commits rarely shows it
+//! too, and pays with a longer wait when a member hangs. A librdkafka member that commits within its batches does not show it.
+
+use std::collections::BTreeMap;
+
+use super::Delivery;
+use super::batch_cap::BATCH_PARTS;
+use crate::elastic::clients::{Absence, Clients};
+use crate::elastic::ownership::Ownership;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Member;
+use crate::group::{Connection, Topics};
+use crate::ids::Offset;
+
+/// A batch is long if it takes one of so many parts of `max.poll.interval.ms`.
+const LONG_PARTS: u64 = 10;
+
+/// A long batch counts for so many times that interval.
+const MEMORY_INTERVALS: u64 = 10;
+
+/// By default a member is waited for so many times that interval.
+const WAIT_INTERVALS: u64 = 3;
+
+/// What is known of each group's batches. Times are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct LongBatches {
+    groups: BTreeMap<String, Batches>,
+}
+
+#[derive(Debug, Default)]
+struct Batches {
+    /// Until when they count as long.
+    long_until_ms: u64,
+    /// The latest member that timed out while they did not.
+    presumed_hung: Option<String>,
+    /// The members that had a record when an operator skipped it, and when that was.
+    skipped_ms: BTreeMap<String, u64>,
+}
+
+impl LongBatches {
+    fn of(&mut self, group: &str) -> &mut Batches {
+        self.groups.entry(group.to_owned()).or_default()
+    }
+
+    fn note_long(&mut self, now_ms: u64, group: &str, member: &Member) {
+        self.of(group).long_until_ms = now_ms.saturating_add(MEMORY_INTERVALS * member.poll_interval_ms());
+    }
+
+    fn are_long(&self, now_ms: u64, group: &str) -> bool {
+        self.groups
+            .get(group)
+            .is_some_and(|batches| now_ms < batches.long_until_ms)
+    }
+
+    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(batches) = self.groups.get_mut(group) {
+            batches.skipped_ms.remove(member_id);
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}
+
+impl Delivery {
+    /// Notes that a member has had records for `waited_ms`, and is about to commit some.
+    pub(super) fn note_batch(&mut self, group: &GroupEdit<'_, '_>, member_id: &str, waited_ms: u64) {
+        let Some(state) = group.view().member(member_id) else {
+            return;
+        };
+        let now_ms = group.now().mono_ms;
+        let estimator = self.estimators.get(group.id, member_id);
+        // Java fetches only when its application polls, so no batch is longer than the time between its fetches.
+        let gap_ms = estimator.and_then(|estimator| estimator.poll_gaps.longest_ms(now_ms));
+        if waited_ms.min(gap_ms.unwrap_or(u64::MAX)) >= state.member.poll_interval_ms() / LONG_PARTS {
+            self.batches.note_long(now_ms, group.id, &state.member);
+        }
+    }
+
+    /// Returns for how many milliseconds a member of a split group may keep its assignment after a timeout.
+    pub(in crate::elastic) fn removal_wait_ms(
+        &self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        member_id: &str,
+    ) -> u64 {
+        let is_split = group
+            .consumer()
+            .is_some_and(|consumer| !consumer.shared.is_empty() || group.split_topics().next().is_some());
+        let Some(state) = group.member(member_id).filter(|_| is_split) else {
+            return 0;
+        };
+        let batches = self.batches.groups.get(group.id);
+        let skipped_ms = batches.and_then(|batches| batches.skipped_ms.get(member_id).copied());
+        if skipped_ms.is_some() && skipped_ms >= self.committed_ms(group.id, member_id) {
+            return 0;
+        }
+        let default_ms = WAIT_INTERVALS * state.member.poll_interval_ms();
+        let held = state.current.assigned.keys().chain(state.current.revoking.keys());
+        held.map(|topic| topics.removed_wait_ms(group.id, *topic).unwrap_or(default_ms))
+            .min()
+            .unwrap_or(0)
+    }
+
+    /// Returns when a member last committed a record, in monotonic milliseconds.
+    pub(in crate::elastic) fn committed_ms(&self, group: &str, member_id: &str) -> Option<u64> {
+        self.estimators.get(group, member_id)?.commits().last_ms
+    }
+
+    /// Notes that a member of a split group has left or missed a deadline. Returns whether it is to be waited for.
+    pub(in crate::elastic) fn member_absent(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member: &Member,
+        absence: Absence,
+    ) -> bool {
+        let interval_ms = member.poll_interval_ms();
+        let estimator = self.estimators.get(group, &member.member_id);
+        let silent_ms = estimator
+            .and_then(|estimator| estimator.silent_ms(now_ms))
+            .unwrap_or(0);
+        let has_timed_out = match absence {
+            Absence::Unrelated => return false,
+            Absence::InBatch => true,
+            Absence::Unclear => silent_ms >= interval_ms / BATCH_PARTS,
+            Absence::AfterBatch => silent_ms.max(self.estimators.longest_wait_ms(group)) >= interval_ms,
+        };
+        // It has committed within the batch that is too long, so it does not hang.
+        let committed_ms = self.committed_ms(group, &member.member_id);
+        if absence == Absence::InBatch && committed_ms.is_some_and(|at_ms| now_ms < at_ms + interval_ms / 2) {
+            self.batches.note_long(now_ms, group, member);
+        }
+        let are_long = self.batches.are_long(now_ms, group);
+        if has_timed_out && are_long {
+            self.flows.shorten_batches(now_ms, group, interval_ms);
+        } else if has_timed_out {
+            self.batches.of(group).presumed_hung = Some(member.member_id.clone());
+        }
+        are_long && absence != Absence::AfterBatch
+    }
+
+    /// Notes a join, before `clients` binds its connection to the member.
+    pub(in crate::elastic) fn member_joined(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        clients: &Clients,
+        connection: Connection,
+        member_id: &str,
+    ) {
+        let is_back = |hung: &mut String| {
+            hung.as_str() == member_id || clients.bound(connection, group.id).any(|id| id == hung.as_str())
+        };
+        let batches = self.batches.groups.get_mut(group.id);
+        let returned = batches.and_then(|batches| batches.presumed_hung.take_if(is_back));
+        if let Some(state) = returned.and_then(|_| group.view().member(member_id)) {
+            let now_ms = group.now().mono_ms;
+            self.batches.note_long(now_ms, group.id, &state.member);
+            self.flows
+                .shorten_batches(now_ms, group.id, state.member.poll_interval_ms());
+        }
+    }
+
+    /// Notes that an operator has skipped a record that these members had. They are not waited for until they commit again.
+    pub(in crate::elastic) fn record_skipped(&mut self, now_ms: u64, group: &str, holders: Vec<String>) {
+        for member_id in holders {
+            self.batches.of(group).skipped_ms.insert(member_id, now_ms);
+        }
+    }
+}
+
+/// Returns the members that may be working on a record.
+pub(in crate::elastic) fn holders_of(
+    group: GroupView<'_>,
+    ownership: &Ownership,
+    tp: TopicPartition,
+    offset: Offset,
+) -> Vec<String> {
+    let has_record = |member_id: &&String| {
+        let Some((split, live)) = ownership.split(group, tp) else {
+            return true;
+        };
+        // A client that commits on delivery is at the next offset already.
+        group.held_chain(tp, member_id).is_some_and(|(name, chain)| {
+            split.is_in_hand(live, name, offset) || chain.position().offset == offset + 1
+        })
+    };
+    let owners = group.owners(tp).into_iter().flatten();
+    owners.filter(has_record).cloned().collect()
+}

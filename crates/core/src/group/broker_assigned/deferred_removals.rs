@@ -1,0 +1,163 @@
+//! Members that stay in their group after a missed deadline or a leave, because they may still be working on a batch.
+//!
+//! Such a member keeps its assignment, so that no other member gets its keys. The deadline that it has missed is *overdue*:
+//! it is set again, to the end of the wait. A leave counts as a deadline that nothing meets. The wait ends when the member
+//!
+//! - meets that deadline, and so stays a member;
+//! - joins again after a leave, or under a new member id on the same connection;
+//! - has no connection any more;
+//! - has been overdue for [`Hooks::removal_wait_ms`].
+//!
+//! The wait is volatile. After a restart of the broker the member has one session timeout, like all others.
+
+use std::collections::BTreeSet;
+
+use crate::group::api::{Connection, OffsetCommit};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::{Hooks, RemovalCause};
+use crate::group::step::Step;
+use crate::group::timers::{TimerKey, TimerKind};
+
+/// The sender of a LeaveGroup, which may be the member or an operator's tool.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::group) struct LeaveSender<'a> {
+    pub(in crate::group) connection: Connection,
+    /// The reason that it gives, from version 5 on.
+    pub(in crate::group) reason: Option<&'a str>,
+}
+
+impl<H: Hooks> GroupCoordinator<H> {
+    /// Handles a deadline of a member that has just passed. Returns whether the member stays for now.
+    pub(in crate::group) fn outlives_deadline(&mut self, step: &mut Step<'_>, key: &TimerKey) -> bool {
+        if self.timers.is_overdue(key) {
+            return false;
+        }
+        let cause = match key.kind {
+            TimerKind::Session => RemovalCause::SessionTimeout,
+            _ => RemovalCause::RebalanceTimeout,
+        };
+        self.has_left(&key.group, &key.member) || self.defer_removal(step, key, cause)
+    }
+
+    /// Handles a member's own leave. Returns whether it keeps its assignment for now.
+    pub(super) fn outlives_leave(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        member_id: &str,
+        reason: Option<&str>,
+    ) -> bool {
+        let key = TimerKey::new(group, member_id, TimerKind::Leave);
+        self.defer_removal(step, &key, RemovalCause::Leave { reason })
+    }
+
+    fn defer_removal(&mut self, step: &mut Step<'_>, key: &TimerKey, cause: RemovalCause<'_>) -> bool {
+        let Some(wait_ms) = self.wait_for(step, &key.group, &key.member, cause) else {
+            return false;
+        };
+        let now_ms = step.now.mono_ms;
+        let earlier_ms = self.timers.overdue_since_ms(&key.group, &key.member);
+        let until_ms = earlier_ms.unwrap_or(now_ms).saturating_add(wait_ms);
+        self.timers.postpone(key.clone(), now_ms, until_ms);
+        if earlier_ms.is_none() {
+            let what = match cause {
+                RemovalCause::Leave { .. } => "has left",
+                RemovalCause::SessionTimeout | RemovalCause::RebalanceTimeout => "has timed out",
+            };
+            let text = format!(
+                "member {} {what} and may still be working on a batch; it keeps its assignment until it rejoins or \
+                 disconnects, for at most {wait_ms} ms (elastic.removed.wait.ms)",
+                key.member
+            );
+            step.notice(&key.group, text);
+        }
+        true
+    }
+
+    /// Reports to the hooks that Kafka would take a member's partitions now. Returns for how many milliseconds it may keep
+    /// them, or `None` if not at all.
+    pub(super) fn wait_for(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        member_id: &str,
+        cause: RemovalCause<'_>,
+    ) -> Option<u64> {
+        let wait_ms = self
+            .hooks
+            .removal_wait_ms(self.model.view(group), step.topics, member_id);
+        let is_awaited = wait_ms > 0
+            && self.with_hooks(step, group, |hooks, group| {
+                hooks.removal_due(group, member_id, cause)
+            });
+        is_awaited.then_some(wait_ms)
+    }
+
+    /// Returns whether a member has left, and is only waited for.
+    pub(in crate::group) fn has_left(&self, group: &str, member_id: &str) -> bool {
+        self.timers
+            .is_overdue(&TimerKey::new(group, member_id, TimerKind::Leave))
+    }
+
+    /// Removes a member that has left and now joins again. Its batch is over, and it begins as a new member.
+    pub(super) fn finish_leave(&mut self, step: &mut Step<'_>, group: &str, member_id: &str) {
+        if self.has_left(group, member_id) {
+            self.remove_members(step, group, &BTreeSet::from([member_id.to_owned()]));
+        }
+    }
+
+    /// Makes the removal of each member due that is waited for and has no connection.
+    pub(crate) fn stop_awaiting_disconnected(&mut self) {
+        let is_gone = |key: &&TimerKey| !self.hooks.is_connected(&key.group, &key.member);
+        for key in Vec::from_iter(self.timers.overdue().filter(is_gone).cloned()) {
+            self.timers.postpone(key, 0, 0);
+        }
+    }
+
+    /// Moves the ends of a group's waits to where the hooks want them now.
+    pub(crate) fn review_waits(&mut self, step: &Step<'_>, group: &str) {
+        for key in Vec::from_iter(self.timers.overdue_in(group).cloned()) {
+            let view = self.model.view(group);
+            let wait_ms = self.hooks.removal_wait_ms(view, step.topics, &key.member);
+            if let Some(since_ms) = self.timers.overdue_since_ms(group, &key.member) {
+                self.timers
+                    .postpone(key, since_ms, since_ms.saturating_add(wait_ms));
+            }
+        }
+    }
+
+    /// Returns the members of a group that are waited for, each with the end of its wait in monotonic milliseconds.
+    pub(crate) fn overdue_members(&self, group: &str) -> Vec<(String, u64)> {
+        let keys = self.timers.overdue_in(group);
+        let mut members =
+            Vec::from_iter(keys.filter_map(|key| Some((key.member.clone(), self.timers.get(key)?))));
+        members.dedup_by(|later, first| later.0 == first.0);
+        members
+    }
+
+    /// Returns whether a member that is waited for uses a connection.
+    pub(crate) fn is_connection_awaited(&self, connection: Connection) -> bool {
+        self.timers
+            .overdue()
+            .any(|key| self.hooks.uses_connection(&key.group, &key.member, connection))
+    }
+
+    /// Adds the member id to a commit that lacks it and comes from a member that has left. librdkafka sends its last commit
+    /// so if it closes during a revocation. Returns `None` for any other commit.
+    pub(crate) fn commit_after_leave(
+        &self,
+        connection: Connection,
+        request: &OffsetCommit,
+    ) -> Option<OffsetCommit> {
+        if !request.member_id.is_empty() || request.generation_or_epoch < 0 {
+            return None;
+        }
+        let key = self.timers.overdue_in(&request.group_id).find(|key| {
+            key.kind == TimerKind::Leave && self.hooks.uses_connection(&key.group, &key.member, connection)
+        })?;
+        Some(OffsetCommit {
+            member_id: key.member.clone(),
+            ..request.clone()
+        })
+    }
+}
