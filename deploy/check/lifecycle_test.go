@@ -56,6 +56,21 @@ func TestTheTestPodNamesTheResourcesThatAQuotaRequires(t *testing.T) {
 			}
 		}
 	}
+	// A LimitRange that admits the broker's requests admits these.
+	for values, wanted := range map[string][2]string{
+		"{}": {"500m", "512Mi"},
+		"{resources: {requests: {cpu: 0.25, memory: 300M}}}":                 {"0.25", "300M"},
+		"{resources: {requests: {cpu: 8, memory: 16Gi}}}":                    {"500m", "512Mi"},
+		"{resources: {requests: null, limits: {cpu: 200m, memory: 0.25Gi}}}": {"200m", "0.25Gi"},
+		"{resources: {requests: null, limits: null}}":                        {"", ""},
+	} {
+		found := resources(values)
+		for _, kind := range []string{"requests", "limits"} {
+			if found[kind]["cpu"] != wanted[0] || found[kind]["memory"] != wanted[1] {
+				t.Errorf("%s: %v", values, found)
+			}
+		}
+	}
 	if found := resources("{test: {resources: {limits: {memory: 1Gi}}}}"); found["limits"]["memory"] != "1Gi" {
 		t.Errorf("test.resources gives %v", found)
 	}

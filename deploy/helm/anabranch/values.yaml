@@ -117,7 +117,7 @@ resources:
 
 # The pod of `helm test`.
 test:
-  # Empty: 100m of CPU and 128Mi of memory, as requests and as limits.
+  # Empty: the broker's requests, up to 500m of CPU and 512Mi of memory, as requests and as limits.
   resources: {}
 
 # Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not read their responses.

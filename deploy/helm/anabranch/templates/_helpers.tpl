@@ -179,3 +179,26 @@ admin.token.file = "/etc/anabranch-token/{{ .Values.http.tokenSecret.key }}"
 {{ hasPrefix "upstream." $key | ternary (quote $key) $key }} = {{ $json }}
 {{- end }}
 {{- end -}}
+
+{{/* A Kubernetes quantity as a plain number. */}}
+{{- define "anabranch.quantity" -}}
+{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $unit := regexFind "[A-Za-z]+$" (toString .) -}}
+{{- mulf (trimSuffix $unit (toString .) | float64) (get $units $unit | default 1) -}}
+{{- end -}}
+
+{{/*
+The CPU and memory of the pod of `helm test`, as JSON. They are the broker's requests, which the namespace's LimitRange and
+ResourceQuota have admitted, up to their defaults: a large broker must not need its room twice.
+*/}}
+{{- define "anabranch.test.amounts" -}}
+{{- $broker := get .Values "resources" | default dict -}}
+{{- $amounts := dict -}}
+{{- range $name, $most := dict "cpu" "500m" "memory" "512Mi" -}}
+{{- with get (get $broker "requests" | default dict) $name | default (get (get $broker "limits" | default dict) $name) -}}
+{{- $isLess := lt (include "anabranch.quantity" . | float64) (include "anabranch.quantity" $most | float64) -}}
+{{- $_ := set $amounts $name (ternary (toString .) $most $isLess) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $amounts -}}
+{{- end -}}

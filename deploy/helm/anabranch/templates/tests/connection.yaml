@@ -38,8 +38,9 @@ spec:
       {{- with get .Values "test" | default dict | dig "resources" dict }}
       resources: {{- toYaml . | nindent 8 }}
       {{- else }}
+      {{- $amounts := include "anabranch.test.amounts" . }}
       resources:
-        requests: {cpu: 100m, memory: 128Mi}
-        limits: {cpu: 100m, memory: 128Mi}
+        requests: {{ $amounts }}
+        limits: {{ $amounts }}
       {{- end }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
