@@ -1,6 +1,6 @@
 //! `anabranch group config` and `anabranch cluster config`: show and change the settings that a running broker stores.
 
-use anabranch_core::config::Source;
+use anabranch_core::config::{GroupPattern, Source};
 use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
@@ -88,6 +88,11 @@ pub(crate) fn run(admin: &Admin, owner: ConfigOwner<'_>, changes: &Changes, form
         inherit(admin, &mut rows)?;
     }
     rows.sort_by(|a, b| a.name.cmp(&b.name));
+    for row in &rows {
+        if let Some(warning) = GroupPattern::warning_for(&row.name, &row.value) {
+            output::note(&format!("warning: {warning}"), format);
+        }
+    }
     match format {
         Format::Json => output::print_json(&rows),
         Format::Text => {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{finish, program, run};
+use crate::support::{Broker, finish, program, run};
 use tempfile::TempDir;
 
 #[test]
@@ -249,4 +249,19 @@ fn the_login_of_a_registry_url_is_not_shown() {
         "{text}"
     );
     assert!(!text.contains("ses@me"), "{text}");
+}
+
+#[test]
+fn leaving_every_group_out_of_the_metrics_is_accepted_with_a_warning() {
+    let broker = Broker::start_with(&[]);
+    for (pattern, is_warned) in [("^ci-|", true), ("^ci-", false)] {
+        let setting = format!("metrics.group.exclude={pattern}");
+        let changed = broker.run(&["cluster", "config", &setting]).expect(0);
+        assert_eq!(
+            changed.err.contains("matches every group"),
+            is_warned,
+            "{}",
+            changed.err
+        );
+    }
 }

@@ -8,6 +8,15 @@ pub(crate) const EXCLUDE: &str = "metrics.group.exclude";
 /// The most memory of a compiled pattern.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
+/// A pattern that matches all of these ids is taken to match every group.
+const UNLIKE_IDS: [&str; 5] = [
+    "a",
+    "7",
+    "Z",
+    "orders.eu-west_1",
+    "3f2b8c1e-5a47-4d09-b6e3-0c9d1f4e7a52",
+];
+
 /// A regular expression that may match anywhere in a group id, as `--group.exclude` of `kafka_exporter` does. The
 /// default matches no group.
 #[doc(hidden)]
@@ -21,7 +30,9 @@ impl GroupPattern {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let built = RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
+        let built = RegexBuilder::new(&with_ascii_classes(text))
+            .size_limit(COMPILED_BYTES_MAX)
+            .build();
         built.map(|regex| Self(Some(regex))).map_err(|error| {
             // The lines before the last draw the pattern.
             let error = error.to_string();
@@ -35,6 +46,45 @@ impl GroupPattern {
     pub fn matches(&self, group: &str) -> bool {
         self.0.as_ref().is_some_and(|regex| regex.is_match(group))
     }
+
+    /// Returns a warning, without a full stop, if the pattern matches every group.
+    pub fn warning(&self) -> Option<String> {
+        UNLIKE_IDS.iter().all(|id| self.matches(id)).then(|| {
+            format!(
+                "{EXCLUDE} matches every group, so no group has metrics or alerts; if that is a mistake, look for an \
+                 empty alternative, as in ^ci-|"
+            )
+        })
+    }
+
+    /// Returns the [`Self::warning`] for the value of a broker setting; `None` for other settings and invalid values.
+    pub fn warning_for(name: &str, value: &str) -> Option<String> {
+        (name == EXCLUDE).then(|| Self::parse(value).ok()?.warning())?
+    }
+}
+
+/// Gives `\w`, `\d`, `\s` and their opposites the meaning that they have in Go. Unicode's classes are so large that a
+/// few dozen of them exceed the size limit.
+fn with_ascii_classes(pattern: &str) -> String {
+    let mut translated = String::new();
+    let mut chars = pattern.chars();
+    while let Some(next) = chars.next() {
+        if next != '\\' {
+            translated.push(next);
+            continue;
+        }
+        // Within a class these are nested classes.
+        match chars.next() {
+            Some('w') => translated.push_str("[[:word:]]"),
+            Some('W') => translated.push_str("[[:^word:]]"),
+            Some('d') => translated.push_str("[[:digit:]]"),
+            Some('D') => translated.push_str("[[:^digit:]]"),
+            Some('s') => translated.push_str("[[:space:]]"),
+            Some('S') => translated.push_str("[[:^space:]]"),
+            other => translated.extend(std::iter::once(next).chain(other)),
+        }
+    }
+    translated
 }
 
 #[cfg(test)]
@@ -51,6 +101,12 @@ mod tests {
             ("^ci-", "my-ci-7", false),
             (r"^(pod|ci)-\d+$", "ci-7", true),
             ("(?i)^CI", "ci-7", true),
+            (r"^\w{8}-\w{4}-\w{4}-\w{4}-\w{12}$", UNLIKE_IDS[4], true),
+            (r"^[\w-]{36}$", UNLIKE_IDS[4], true),
+            (r"^[\w-.]{1,249}$", "a.b-c", true),
+            (r"^[^\W\d]+\S$", "ci7", true),
+            (r"^\w+$", "grüppe", false),
+            (r"^a\\w$", r"a\w", true),
         ];
         for (pattern, group, is_match) in cases {
             assert_eq!(
@@ -58,6 +114,16 @@ mod tests {
                 is_match,
                 "{pattern}"
             );
+        }
+    }
+
+    #[test]
+    fn a_pattern_that_matches_every_group_is_accepted_with_a_warning() {
+        for pattern in ["^ci-|", "|^ci-", "a||b", ".*", ".+", "^", "x*", r"\w"] {
+            assert!(GroupPattern::warning_for(EXCLUDE, pattern).is_some(), "{pattern}");
+        }
+        for pattern in ["", "^$", "^ci-|^$", "[a-z]", "^[0-9a-f-]{36}$"] {
+            assert_eq!(GroupPattern::warning_for(EXCLUDE, pattern), None, "{pattern}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_core::config::{ConfigKey, Effect};
+use anabranch_core::config::{ConfigKey, Effect, GroupPattern};
 
 use super::data_dir::DataDir;
 use super::item::Item;
@@ -175,6 +175,9 @@ impl<'a> Building<'a> {
             let why = key.doc.trim_start_matches("Accepted without effect: ");
             self.warn(format!("{origin}: {} has no effect here: {why}", key.name));
         }
+        self.report
+            .warnings
+            .extend(GroupPattern::warning_for(key.name, &value));
         self.settings.server.broker.insert(key.name.to_owned(), value);
         self.origins.insert(key.name.to_owned(), origin.clone());
     }
