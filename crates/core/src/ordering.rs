@@ -4,6 +4,8 @@ use std::fmt;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
 pub use anabranch_ordering::{OrderBy, OrderingKey, PackedKey, SETTING, slot_of};
+#[doc(hidden)]
+pub use anabranch_ordering::{Part, Source};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 

@@ -9,13 +9,14 @@ use anabranch_core::group::{
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{LogEffect, Node};
+use anabranch_core::ordering::OrderingKey;
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::security::SecurityChange;
 use anabranch_core::txn::Ending;
 use anabranch_store::Store;
 
 use crate::journal::{Appender, Journal};
-use crate::split_topics::SplitTopics;
+use crate::split_topics::{ProtobufDelivery, SplitTopics};
 
 /// What the owner of the engine has to pass on after a call.
 #[derive(Debug)]
@@ -112,6 +113,24 @@ impl<J: Appender> Engine<J> {
     #[doc(hidden)]
     pub fn split_topics(&self) -> &SplitTopics {
         &self.split_topics
+    }
+
+    /// Takes the offsets that slices have delivered under a Protobuf ordering key since the last call, by group and partition.
+    #[doc(hidden)]
+    pub fn take_protobuf_deliveries(&mut self) -> Vec<(String, (TopicId, i32), ProtobufDelivery)> {
+        self.split_topics.take_protobuf()
+    }
+
+    /// Counts records of such a delivery as lacking their ordering key. The offsets ascend.
+    #[doc(hidden)]
+    pub fn add_missing_keys(
+        &mut self,
+        group: &str,
+        key: (TopicId, i32),
+        by: &OrderingKey,
+        offsets: &[Offset],
+    ) {
+        self.split_topics.add_missing(group, key, by, offsets);
     }
 
     /// Drops from [`Self::split_topics`] the deleted topics, and the groups of which not even a history is left.

@@ -2,12 +2,16 @@
 //!
 //! Such records have a slot to themselves, and a response lists the slots of its records anyway. So nothing is parsed
 //! again, and only the responses of the one slice with that slot are looked through. The counts are volatile.
+//!
+//! A Protobuf field is found by its number, which another message may use otherwise. Only the server can judge that, so it
+//! takes the offsets that were delivered under such a key, and adds what it finds.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::ids::{Offset, TopicId};
-use anabranch_core::ordering::{OrderingKey, slot_of};
+use anabranch_core::ordering::{OrderingKey, Source, slot_of};
 use anabranch_core::sieve::Sieve;
 
 /// The records of a split topic that were delivered without their ordering key.
@@ -23,8 +27,20 @@ pub struct MissingKeys {
     pub latest: (i32, Offset),
 }
 
+/// The offsets between which slices of a partition have been delivered, under an ordering key with a Protobuf field.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct ProtobufDelivery {
+    /// The ordering key.
+    pub key: OrderingKey,
+    /// The log offsets.
+    pub offsets: Range<Offset>,
+}
+
 #[derive(Debug, Default)]
 struct SplitTopic {
+    /// By partition, since they were last taken.
+    protobuf: BTreeMap<i32, ProtobufDelivery>,
     missing: Option<MissingKeys>,
     /// By partition: the offset of the last record that was counted.
     counted: BTreeMap<i32, Offset>,
@@ -49,6 +65,37 @@ impl SplitTopics {
             let lacking = records.iter().filter(|record| record.slot == slot);
             topic.count(ordering_key, key.1, lacking.map(|record| record.offset));
         }
+        if let Some(ordering_key) = sieve.scheme().ordering_key()
+            && let Some((first, last)) = records.first().zip(records.last())
+        {
+            topic.note_protobuf(ordering_key, key.1, first.offset..last.offset + 1);
+        }
+    }
+
+    pub(crate) fn take_protobuf(&mut self) -> Vec<(String, (TopicId, i32), ProtobufDelivery)> {
+        let mut taken = Vec::new();
+        for (group, topics) in &mut self.0 {
+            for (id, topic) in topics {
+                for (partition, delivery) in std::mem::take(&mut topic.protobuf) {
+                    taken.push((group.clone(), (*id, partition), delivery));
+                }
+            }
+        }
+        taken
+    }
+
+    /// Adds records that have a value for their ordering key, but in a field that means something else.
+    pub(crate) fn add_missing(
+        &mut self,
+        group: &str,
+        key: (TopicId, i32),
+        by: &OrderingKey,
+        offsets: &[Offset],
+    ) {
+        let topic = self.0.get_mut(group).and_then(|topics| topics.get_mut(&key.0));
+        if let Some((topic, last)) = topic.zip(offsets.last()) {
+            topic.add(by, offsets.len() as u64, (key.1, *last));
+        }
     }
 
     /// Iterates over the groups and topics, each with the records that lacked their ordering key, if any did.
@@ -63,6 +110,14 @@ impl SplitTopics {
     /// Returns the records of a group's topic that lacked their ordering key; `None` if none did.
     pub fn missing(&self, group: &str, topic: TopicId) -> Option<&MissingKeys> {
         self.0.get(group)?.get(&topic)?.missing.as_ref()
+    }
+
+    /// Returns whether a group has been delivered slices of a topic.
+    #[doc(hidden)]
+    pub fn contains(&self, group: &str, topic: TopicId) -> bool {
+        self.0
+            .get(group)
+            .is_some_and(|topics| topics.contains_key(&topic))
     }
 
     /// Forgets the pairs of a group and a topic that do not exist.
@@ -83,6 +138,25 @@ impl SplitTopic {
             return;
         };
         self.counted.insert(partition, last);
+        self.add(key, records, (partition, last));
+    }
+
+    fn note_protobuf(&mut self, key: &OrderingKey, partition: i32, mut offsets: Range<Offset>) {
+        if !key
+            .sources()
+            .iter()
+            .any(|source| matches!(source, Source::Protobuf(..)))
+        {
+            return;
+        }
+        if let Some(before) = self.protobuf.get(&partition).filter(|before| before.key == *key) {
+            offsets = offsets.start.min(before.offsets.start)..offsets.end.max(before.offsets.end);
+        }
+        let key = key.clone();
+        self.protobuf.insert(partition, ProtobufDelivery { key, offsets });
+    }
+
+    fn add(&mut self, key: &OrderingKey, records: u64, latest: (i32, Offset)) {
         let before = self.missing.take();
         self.missing = Some(MissingKeys {
             total: records + before.as_ref().map_or(0, |before| before.total),
@@ -91,7 +165,7 @@ impl SplitTopic {
                     .filter(|before| before.key == *key)
                     .map_or(0, |before| before.records),
             key: key.clone(),
-            latest: (partition, last),
+            latest,
         });
     }
 }

@@ -12,6 +12,7 @@ mod cache;
 mod field_path;
 mod framing;
 mod http;
+mod message_type;
 mod protobuf;
 mod settings;
 mod subject;
@@ -26,6 +27,8 @@ use cache::Cache;
 pub use field_path::FieldPath;
 use framing::Frame;
 use http::{Api, Failure, Sources};
+#[doc(hidden)]
+pub use message_type::{MessageType, NamedField};
 pub use settings::{Settings, URL_PROPERTY};
 use subject::Lookup;
 pub use url::hide_logins;

@@ -179,6 +179,11 @@ fn protobuf_names_become_numbers_and_avro_fields_are_rejected() {
         &format!("--dry-run --order-by rows=value:/account/ownId {protobuf}"),
     );
     assert_eq!(resolved["order_by"], "rows=value:#2.3");
+    let unchecked = resolved["records_unchecked"].to_string();
+    assert!(
+        unchecked.contains("a message type that comes later"),
+        "{unchecked}"
+    );
     assert_eq!(resolved["ordering_keys"][0]["distinct_values"], 10);
     assert_fails(
         &broker,

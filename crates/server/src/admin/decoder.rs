@@ -28,6 +28,14 @@ pub(super) fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> 
     }
 }
 
+pub(super) fn last_header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
+    let headers = record.headers.into_iter().flatten();
+    headers
+        .filter(|header| header.key == name.as_bytes())
+        .last()?
+        .value
+}
+
 impl Decoder {
     pub(super) fn new(registry: Option<Arc<Registry>>, topic: &str) -> Self {
         Self {
@@ -47,13 +55,7 @@ impl Decoder {
         if self.spent.get() >= TIME_MAX {
             return Some(Err(format!("this request has already decoded for {TIME_MAX:?}")));
         }
-        let header = |name: &str| {
-            let headers = record.headers.into_iter().flatten();
-            headers
-                .filter(|header| header.key == name.as_bytes())
-                .last()?
-                .value
-        };
+        let header = |name: &str| last_header(record, name);
         let began = Instant::now();
         let decoded = registry.decode_in(&self.topic, part, bytes, header);
         self.spent.set(self.spent.get() + began.elapsed());

@@ -2,9 +2,12 @@
 //! and in `group explain`. It changes nothing else in a group, and its state is volatile.
 //!
 //! - Records that slices have delivered without their ordering key. The engine counts them.
+//! - Records of a second Protobuf message, in which the ordering key's field number means something else (`message_types`).
 //! - Topics that a group subscribes to after its ordering keys were set.
 //! - The signs in the next records of such a topic, and of each topic at its first split in this process.
 //! - Records without a key in a group that is split without having been enabled.
+
+mod message_types;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -28,6 +31,7 @@ use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
 use crate::support::on_thread;
+use message_types::{Discovery, MessageTypes};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -97,6 +101,8 @@ struct WatchedTopic {
     was_split: bool,
     /// Sentences without the last full stop.
     findings: Vec<String>,
+    /// The same of the first unrelated Protobuf message, which no later sample takes back.
+    second_message: Option<String>,
 }
 
 /// A topic of which a sample is due.
@@ -117,6 +123,7 @@ type Reported = BTreeMap<(String, TopicId), (Instant, u64)>;
 /// Watches for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     let mut reported = Reported::new();
+    let mut message_types = MessageTypes::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let is_idle = broker.with(|core| {
@@ -130,9 +137,13 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
         let broker = Arc::clone(&broker);
         let round = move || {
             admin.order_watch().review(&broker);
-            report_missing(&broker, &reported)
+            for discovery in message_types.review(&broker, admin.registry()) {
+                report(&broker, &discovery.group, &discovery.topic, &discovery.text);
+                admin.order_watch().remember(discovery);
+            }
+            (report_missing(&broker, &reported), message_types)
         };
-        reported = on_thread(round).await.unwrap_or_default();
+        (reported, message_types) = on_thread(round).await.unwrap_or_default();
     }
 }
 
@@ -179,7 +190,7 @@ impl OrderWatch {
         let topics = groups.get(group).into_iter().flat_map(|group| &group.topics);
         let findings = topics
             .filter(|(name, topic)| topic.is_read && visible.topic(name))
-            .flat_map(|(_, topic)| &topic.findings);
+            .flat_map(|(_, topic)| topic.second_message.iter().chain(&topic.findings));
         let mut sentences = findings.map(|text| {
             let (first, rest) = text.split_at(text.ceil_char_boundary(1));
             format!("{}{rest}.", first.to_uppercase())
@@ -192,6 +203,16 @@ impl OrderWatch {
             ));
         }
         shown
+    }
+
+    /// Keeps a discovery for `group explain`, unless the topic has another ordering key by now.
+    fn remember(&self, discovery: Discovery) {
+        if let Some(group) = self.groups().get_mut(&discovery.group)
+            && group.order_by.of_topic(&discovery.topic) == Some(&discovery.key)
+            && let Some(topic) = group.topics.get_mut(&discovery.topic)
+        {
+            topic.second_message.get_or_insert(discovery.text);
+        }
     }
 
     /// Runs one round. May block.

@@ -105,6 +105,10 @@ impl Admin {
         Decoder::new(self.0.registry.clone(), topic)
     }
 
+    pub(super) fn registry(&self) -> Option<&Registry> {
+        self.0.registry.as_deref()
+    }
+
     pub(super) fn monitor(&self) -> &Monitor {
         &self.0.monitor
     }

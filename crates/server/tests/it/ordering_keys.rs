@@ -140,6 +140,47 @@ async fn check_later(server: &impl Endpoint, http: SocketAddr) {
     }
 }
 
+/// Splits Protobuf records by their first field. Every hundredth is the second message of its schema.
+async fn check_second_message(server: &impl Endpoint, http: SocketAddr) {
+    let mut client = Client::connect(server.endpoint()).await;
+    client.create_topic("t", 1, &[]).await;
+    let mut batch = BatchBuilder::new();
+    for number in 0..divided::RECORDS {
+        let indexes: &[u8] = if number % 100 == 50 { &[2, 2] } else { &[0] };
+        let id = format!("{:03}", number % 500);
+        let value = [&[0_u8, 0, 0, 0, 1][..], indexes, &[10, 3], id.as_bytes()].concat();
+        batch.append(0, None, Some(&value), &[]);
+    }
+    client.produce("t", 0, batch.finish().unwrap()).await;
+    order_by(&mut client, "value:#1").await;
+    for (member, at) in &mut divided::split_backlog(server, LIBRDKAFKA).await {
+        let delivered = divided::values_at(&mut member.client, at.to_wire(), 20_000).await;
+        assert!(!delivered.is_empty());
+    }
+    let sentence = "has a second Protobuf message type for the ordering key value:#1";
+    until(async || {
+        get(http, "health").await["ordering"]
+            .to_string()
+            .contains(sentence)
+    })
+    .await;
+    assert!(order_entries(http).await.concat().contains(sentence));
+    let metric = "anabranch_group_missing_ordering_key_records_total{consumergroup=\"g\",topic=\"t\"} ";
+    let page = http_get(http, "/metrics").await;
+    let counted = page
+        .lines()
+        .find_map(|line| line.strip_prefix(metric)?.parse().ok());
+    assert!(
+        counted.is_some_and(|count: i64| (1..=divided::RECORDS / 100).contains(&count)),
+        "{counted:?}"
+    );
+}
+
+#[tokio::test]
+async fn records_of_a_second_protobuf_message_count_as_lacking_the_ordering_key() {
+    crate::losses::on_both(async |address, http| check_second_message(&address, http).await).await;
+}
+
 #[tokio::test]
 async fn missing_keys_and_later_topics_leave_a_trace() {
     let server = TestServer::with_http().await;

@@ -1,10 +1,15 @@
 //! Samples the records of the group that is being enabled.
 
-use anabranch_ordering::OrderBy;
+use anabranch_ordering::{OrderBy, Source};
 
 use crate::client::{Admin, Connection, GroupDescription};
 use crate::evidence::{self, Evidence, RecordReport, SAMPLE_BYTES, Scope, topics_of};
 use crate::failure::Outcome;
+
+/// What no sample can show of an ordering key with Protobuf field numbers.
+const LATER_MESSAGES: &str = "the ordering key has Protobuf field numbers, and a message type that comes later may use them \
+    for other fields, so that its records are misordered. The broker reports such a type only if it is in the same schema, \
+    or if the broker has schema.registry.url. Order by a header if a topic may get another type";
 
 /// The sample of a group's topics, and of those that its ordering keys name.
 pub(super) struct GroupRecords {
@@ -73,6 +78,10 @@ impl GroupRecords {
             .iter()
             .map(|topic| format!("--order-by names topic {topic}, which the group does not read"));
         report.signs.extend(unread);
+        let mut sources = order_by.entries().flat_map(|(_, key)| key.sources());
+        if sources.any(|source| matches!(source, Source::Protobuf(..))) {
+            report.records_unchecked.insert(0, LATER_MESSAGES.to_owned());
+        }
         if let Some(why) = &self.unknown {
             let mut text = format!("the group's topics are not known: {why}");
             if order_by.entries().any(|(topic, _)| topic.is_none()) {
