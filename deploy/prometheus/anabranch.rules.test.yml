@@ -274,6 +274,30 @@ tests:
         alertname: AnabranchGroupWithoutMembers
         exp_alerts: []
 
+  - name: two stopped groups with lag in a topic that they no longer read, and one of them in its own too
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="idle"}'
+        values: "0x20"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="idle",topic="old"}'
+        values: "90x20"
+      - series: 'anabranch_group_unprocessed_records{job="anabranch",instance="a:9099",consumergroup="idle",topic="old"}'
+        values: "0x20"
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="g"}'
+        values: "0x20"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="g",topic="old"}'
+        values: "90x20"
+      - series: 'anabranch_group_unprocessed_records{job="anabranch",instance="a:9099",consumergroup="g",topic="old"}'
+        values: "0x20"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "7x20"
+      - series: 'anabranch_group_unprocessed_records{job="anabranch",instance="a:9099",consumergroup="g",topic="t"}'
+        values: "7x20"
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: AnabranchGroupWithoutMembers
+        exp_alerts: *service_is_down
+
   - name: one alert for each broker, whether it has the kafka_* series (0.5.1), ours or both
     interval: 1m
     input_series:

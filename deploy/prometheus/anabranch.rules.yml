@@ -163,8 +163,9 @@ groups:
       # This rule falls back too. anabranch_build_info keeps out the series of a kafka_exporter.
       # last_over_time carries the alert through a restart of the broker.
       # A group whose members stayed for less than 30 minutes is left out. An enabled one has no such series, nor has a broker before 0.7.0.
+      # So is one whose lag is all in topics that it no longer reads: it has no unprocessed records.
       - alert: AnabranchGroupWithoutMembers
-        expr: (last_over_time(anabranch_group_members[5m]) or (last_over_time(kafka_consumergroup_members[5m]) and on (job, instance) last_over_time(anabranch_build_info[5m]))) == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_lag_records[5m]) or last_over_time(kafka_consumergroup_lag_sum[5m])) > 0 unless on (job, instance, consumergroup) last_over_time(anabranch_group_longest_stay_seconds[5m]) < 1800
+        expr: (last_over_time(anabranch_group_members[5m]) or (last_over_time(kafka_consumergroup_members[5m]) and on (job, instance) last_over_time(anabranch_build_info[5m]))) == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_lag_records[5m]) or last_over_time(kafka_consumergroup_lag_sum[5m])) > 0 unless on (job, instance, consumergroup) last_over_time(anabranch_group_longest_stay_seconds[5m]) < 1800 unless on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_unprocessed_records[5m])) == 0
         for: 15m
         labels:
           severity: warning

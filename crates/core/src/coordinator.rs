@@ -14,6 +14,7 @@
 //! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
 //! - `slot_schemes`: how the records of each partition get their slots.
+//! - `reading`: which topics a group reads, and where it stands without a commit.
 //! - `history`: what has happened to each group.
 //! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
@@ -31,6 +32,7 @@ mod lanes;
 mod moves;
 mod pauses;
 mod planning;
+mod reading;
 mod requests;
 mod restore;
 mod slices;

@@ -93,8 +93,12 @@ pub enum Occupants {
 /// The placeholder of one group.
 pub struct Placeholder {
     member: Member,
-    /// What its subscription and assignment list. Kafka does not expire the offsets of these topics.
+    /// What its subscription and assignment list, but for `omitted`. Kafka neither expires nor deletes those offsets.
     listed: Partitions,
+    /// The topics that the group no longer reads.
+    omitted: BTreeSet<String>,
+    /// Whether Kafka may have another subscription, since the last change has failed.
+    must_join: bool,
     has_dropped_metadata: bool,
 }
 
@@ -114,6 +118,8 @@ impl Placeholder {
         Self {
             member,
             listed: Partitions::new(),
+            omitted: BTreeSet::new(),
+            must_join: false,
             has_dropped_metadata: false,
         }
     }
@@ -136,7 +142,8 @@ impl Placeholder {
         for (topic, indexes) in partitions {
             listed.entry(topic.clone()).or_default().extend(indexes);
         }
-        let assigned = listed.iter().map(|(topic, indexes)| TopicPartition {
+        let subscribed = || listed.iter().filter(|(topic, _)| !self.omitted.contains(*topic));
+        let assigned = subscribed().map(|(topic, indexes)| TopicPartition {
             topic: topic.clone(),
             partitions: indexes.iter().copied().collect(),
         });
@@ -147,7 +154,7 @@ impl Placeholder {
             user_data,
         };
         let subscription = ConsumerProtocolSubscription {
-            topics: listed.keys().cloned().collect(),
+            topics: subscribed().map(|(topic, _)| topic.clone()).collect(),
             // Changed metadata makes Kafka ask for the assignment again.
             owned_partitions: assignment.assigned_partitions.clone(),
             ..Default::default()
@@ -171,6 +178,30 @@ impl Placeholder {
         self.member.sync(Vec::from_iter(assigns.then_some(own))).await?;
         self.listed = listed;
         Ok(())
+    }
+
+    /// Subscribes to only those of the topics it has listed that `is_read` selects, and joins again if that is a change.
+    pub(crate) async fn subscribe(&mut self, is_read: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        let omitted = BTreeSet::from_iter(self.listed.keys().filter(|topic| !is_read(topic)).cloned());
+        // Without an id the join would replace a successor's placeholder.
+        if (omitted == self.omitted && !self.must_join) || self.member.id.is_empty() {
+            return Ok(());
+        }
+        self.omitted = omitted;
+        let joined = self.join(&Partitions::new()).await;
+        self.must_join = joined.is_err();
+        joined
+    }
+
+    /// Returns the partitions that it leaves out of its subscription.
+    pub(crate) fn omitted(&self) -> Partitions {
+        let omitted = self
+            .listed
+            .iter()
+            .filter(|(topic, _)| self.omitted.contains(*topic));
+        omitted
+            .map(|(topic, indexes)| (topic.clone(), indexes.clone()))
+            .collect()
     }
 
     /// Commits offsets, or sends a heartbeat if there are none.

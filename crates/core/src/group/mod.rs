@@ -52,6 +52,7 @@ mod settings;
 pub(crate) mod step;
 mod timers;
 mod topics;
+mod topics_read;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -79,6 +80,8 @@ pub use settings::GroupSettings;
 pub use state::Kind;
 pub use step::{Effects, Notice};
 pub use topics::{TopicView, Topics};
+#[doc(hidden)]
+pub use topics_read::TopicsRead;
 
 pub use crate::coordinator::{Coordinator, PlanningPass};
 

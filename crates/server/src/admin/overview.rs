@@ -20,7 +20,7 @@ use super::state::Admin;
 use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
-use crate::broker::progress;
+use crate::broker::progress::GroupProgress;
 use crate::broker::recalling::with_estimates;
 use crate::broker::{Broker, Core, ShareView};
 use crate::support::clock::wall_ms;
@@ -236,10 +236,10 @@ fn groups(
         let split = snapshot.as_ref().filter(|_| row.divided > 0);
         let counts = split.map(|_| admin.unread().of(id)).unwrap_or_default();
         let unread = |lag, counts: &GroupCounts, visible| {
-            split.map_or(lag, |split| unread(core, split, counts, visible).min(lag))
+            split.map_or(lag, |split| unread(core, id, split, counts, visible).min(lag))
         };
         let done = |counts: &GroupCounts| {
-            done.saturating_add_unsigned(row.lag - unread(row.lag, counts, &Visibility::All))
+            done.saturating_add_unsigned(row.unread - unread(row.unread, counts, &Visibility::All))
         };
         seen.numbers.groups.insert(id.clone(), done(&GroupCounts::new()));
         if !counts.is_empty() && counts.values().all(|count| count.is_exact) {
@@ -255,7 +255,7 @@ fn groups(
             seen.hidden_rates.insert(id.clone());
             (row, _) = group(core, now, &listed, visible);
         }
-        row.unread = unread(row.lag, &counts, visible);
+        row.unread = unread(row.unread, &counts, visible);
         let stalls = admin.monitor().stalls(core.node(), id, snapshot.as_ref());
         let stall = stalls
             .iter()
@@ -313,7 +313,7 @@ fn share_group(mut view: ShareView, seen: &mut Seen, filter: &Filter<'_>) {
     }
 }
 
-/// The row of a group, and the sum of its committed offsets.
+/// The row of a group, and the sum of its committed offsets. Its unread records do not allow for splits yet.
 fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (GroupRow, i64) {
     let node = core.node();
     let groups = node.groups();
@@ -335,7 +335,14 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
     };
     let mut names = BTreeSet::new();
     let mut done = 0_i64;
-    for progress in progress::of(node, id, ..).filter(|one| visible.topic(&one.topic.name)) {
+    let reading = GroupProgress::new(node, id, now);
+    for progress in reading.within(..).filter(|one| visible.topic(&one.topic.name)) {
+        if progress.basis.is_read() {
+            row.unread = row.unread.saturating_add(progress.lag());
+        }
+        if !progress.basis.is_committed() {
+            continue;
+        }
         if !names.contains(&progress.topic.name) {
             names.insert(progress.topic.name.clone());
         }
@@ -381,12 +388,13 @@ fn rate_bounds(snapshot: &Snapshot) -> Option<RangeInclusive<f64>> {
     )
 }
 
-fn unread(core: &Core, snapshot: &Snapshot, counts: &GroupCounts, visible: &Visibility) -> u64 {
+fn unread(core: &Core, group: &str, snapshot: &Snapshot, counts: &GroupCounts, visible: &Visibility) -> u64 {
+    let read = core.node().groups().topics_read(group);
     let (logs, mut sum) = (core.node().partitions(), 0_u64);
     for (id, topic) in snapshot
         .topics
         .iter()
-        .filter(|(_, topic)| visible.topic(&topic.name))
+        .filter(|(_, topic)| visible.topic(&topic.name) && read.contains(&topic.name))
     {
         for (partition, view) in &topic.partitions {
             sum = sum.saturating_add(match counts.get(&(*id, *partition)) {

@@ -16,7 +16,7 @@ rows! {
     OFFSET_SUM: Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup", "topic"] "Sum of the committed offsets of the topic's partitions";
     LAG: Gauge "kafka_consumergroup_lag" ["consumergroup", "topic", "partition"] "Records from the committed offset to the end of the partition";
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
-    UNPROCESSED: Gauge "anabranch_group_unprocessed_records" ["consumergroup", "topic"] "The lag without the records that faster slices have committed; for split partitions an estimate, by how their records were last seen to be spread over the slots";
+    UNPROCESSED: Gauge "anabranch_group_unprocessed_records" ["consumergroup", "topic"] "The lag without the records that faster slices have committed, and with those that wait for a partition's first commit; for split partitions an estimate, by how their records were last seen to be spread over the slots; 0 in a topic that the group no longer reads";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a slice of one";
     STAY: Gauge "anabranch_group_longest_stay_seconds" ["consumergroup"] "Of a group with offsets and without members, the longest time for which it has had members, through gaps of up to 10 minutes; absent if the group is enabled, or if its history does not show that time";
     DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set, and as many while it is suspended; 0 if there is nothing to read";
@@ -24,8 +24,8 @@ rows! {
     SUSPENDED: Gauge "anabranch_group_suspended" ["consumergroup"] "1 while an operator has suspended the group; else absent";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
     GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
-    LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
-    STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, or members that keep returning and leaving, as seen by scrapes; of the partition where that is longest";
+    LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read, and in a topic that the group no longer reads; absent until it is known";
+    STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, or members that keep returning and leaving, as seen by scrapes; of the partition where that is longest, also before its first commit; 0 in a topic that the group no longer reads";
     HOTTEST: Gauge "anabranch_group_hottest_slot_share" ["consumergroup", "topic"] "Part of the unread records of a split partition that lies in its fullest slot, which one member must read alone: 0 to 1; of the partition where it is largest, as counted after the scrape before; absent below 100 records";
     SHARING: Gauge "anabranch_group_sharing_members" ["consumergroup", "topic", "partition"] "Members that share a split partition; absent while it is unsplit";
     MOVING: Gauge "anabranch_group_moving_slots" ["consumergroup", "topic", "partition"] "Of the 4,096 slots of a split partition, those in transit from one member to another";
@@ -35,7 +35,7 @@ rows! {
 /// Lists the groups that the broker holds up.
 pub(super) fn find_bottlenecks(broker: &Broker, scrape: &Scrape, outlook: &mut Outlook) {
     for group in scrape.groups.iter().filter(|group| group.members > 0) {
-        let lags = group.places.iter().map(|place| PartitionLag {
+        let lags = group.read_places().map(|place| PartitionLag {
             log: place.log,
             records: place.lag.unsigned_abs(),
             is_split: place.division.is_some(),
@@ -50,7 +50,7 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let all = scrape
         .groups
         .iter()
-        .map(|group| group.places.len())
+        .map(|group| group.committed_places().count())
         .sum::<usize>();
     reached::METRIC_SERIES_MAX.when(all > METRIC_SERIES_MAX);
     let shown = all.min(METRIC_SERIES_MAX);
@@ -127,7 +127,7 @@ fn places(row: &'static Row, scrape: &Scrape, value: impl Fn(&Place) -> Option<V
     let all = scrape
         .groups
         .iter()
-        .flat_map(|group| group.places.iter().map(move |place| (group, place)));
+        .flat_map(|group| group.committed_places().map(move |place| (group, place)));
     row.with(all.take(METRIC_SERIES_MAX).filter_map(|(group, place)| {
         let labels = vec![group.id.clone(), place.topic.clone(), place.partition.to_string()];
         Some((labels, value(place)?))
@@ -147,7 +147,7 @@ fn of_topics(row: &'static Row, outlook: &Outlook, value: impl Fn(&OfTopic) -> O
 fn sums(row: &'static Row, scrape: &Scrape, value: impl Fn(&Place) -> i64) -> Family {
     let mut sums = BTreeMap::<(&str, &str), i64>::new();
     for group in &scrape.groups {
-        for place in &group.places {
+        for place in group.committed_places() {
             let sum = sums.entry((&group.id, &place.topic)).or_default();
             *sum = sum.saturating_add(value(place));
         }

@@ -39,6 +39,8 @@ const RECORDS_MIN: u64 = 100;
 pub(crate) struct Insight {
     trends: Mutex<Trends>,
     is_looking: AtomicBool,
+    /// Whether the last scrape has left every group out.
+    excludes_all: AtomicBool,
     /// What was last counted for each of at most [`GROUPS_MAX`] groups.
     counted: Mutex<BTreeMap<String, Vec<CountTask>>>,
 }
@@ -54,6 +56,11 @@ impl Insight {
 
     /// Compares a scrape with those before it, and has looked up what it lacked.
     pub(super) fn look(self: Arc<Self>, broker: &Arc<Broker>, scrape: &Scrape) -> Outlook {
+        let warning = scrape.excluded.warning();
+        let has_warned = self.excludes_all.swap(warning.is_some(), Ordering::Relaxed);
+        if let Some(warning) = warning.filter(|_| !has_warned) {
+            tracing::warn!("{warning}");
+        }
         let left = Cell::new(METRIC_SERIES_MAX);
         let timestamp = |place: &Place| {
             left.set(left.get().checked_sub(1)?);
@@ -94,7 +101,7 @@ impl Drop for Done<'_> {
 /// The groups with divided partitions, most unread records first.
 fn divided(scrape: &Scrape) -> Vec<String> {
     let unread = |group: &super::scrape::Group| {
-        let divided = group.places.iter().filter(|place| place.division.is_some());
+        let divided = group.read_places().filter(|place| place.division.is_some());
         let lags: Vec<i64> = divided.map(|place| place.lag).collect();
         let sum = lags.iter().fold(0, |sum: i64, lag| sum.saturating_add(*lag));
         (!lags.is_empty()).then_some((std::cmp::Reverse(sum), group.id.clone()))

@@ -1,7 +1,7 @@
 //! One look at topics and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::ControlFlow;
 
 use anabranch_core::config::GroupPattern;
@@ -18,7 +18,7 @@ use anabranch_core::slots::SlotSet;
 use super::unprocessed::{SlotLag, slot_lags};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
-use crate::broker::progress::{self, Progress};
+use crate::broker::progress::{Basis, GroupProgress, Progress};
 use crate::broker::{Broker, Core};
 
 /// What was seen.
@@ -75,7 +75,7 @@ pub(super) struct Group {
     pub(super) member_per_s: Option<f64>,
     /// The members that read only quiet partitions, and so do not help with a backlog.
     pub(super) keepers: u64,
-    /// What it has a committed offset in.
+    /// The partitions in which it has a committed offset, or records that wait for the first one.
     pub(super) places: Vec<Place>,
 }
 
@@ -86,6 +86,7 @@ pub(super) struct Place {
     pub(super) partition: i32,
     /// The committed offset that others see.
     pub(super) committed: i64,
+    pub(super) basis: Basis,
     /// Records from there to the high watermark; never negative.
     pub(super) lag: i64,
     /// First offset that is there, and high watermark.
@@ -108,7 +109,7 @@ pub(super) struct Place {
 /// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
 #[derive(Default)]
 struct Position {
-    /// In the last group: the cursor after which it goes on, if it has more.
+    /// In the last group: the partition after which it goes on, if it has more.
     cursor: Option<(TopicId, i32)>,
     has_all_groups: bool,
     /// The last topic, if it has more partitions.
@@ -145,7 +146,10 @@ impl Scrape {
         });
         // After the cursors: the back end copies an offset before the engine drops it.
         for (id, offsets) in broker.backend.offsets_of_empty_groups() {
-            broker.with(|core| scrape.add_offsets_in_kafka(core.node(), id, &offsets));
+            broker.with(|core| {
+                let now = core.group_clock.now(broker.clock.now());
+                scrape.add_offsets_in_kafka(core.node(), now, &id, &offsets);
+            });
         }
         scrape.excluded = broker.with(|core| core.node().excluded_groups());
         scrape.groups.retain(|group| !scrape.excluded.matches(&group.id));
@@ -161,15 +165,15 @@ impl Scrape {
     }
 
     /// Adds the partitions in which a group had no cursor, and the group if the engine has forgotten it.
-    fn add_offsets_in_kafka(&mut self, node: &Node, id: String, offsets: &KafkaOffsets) {
-        let found = self.groups.binary_search_by(|group| group.id.cmp(&id));
+    fn add_offsets_in_kafka(&mut self, node: &Node, now: Now, id: &str, offsets: &KafkaOffsets) {
+        let found = self.groups.binary_search_by(|group| group.id.as_str().cmp(id));
         let index = found.unwrap_or_else(|index| {
             self.groups.insert(
                 index,
                 Group {
-                    brakes: node.groups().brakes(&id),
-                    longest_stay_ms: longest_stay_ms(node, &id),
-                    id,
+                    brakes: node.groups().brakes(id),
+                    longest_stay_ms: longest_stay_ms(node, id),
+                    id: id.to_owned(),
                     idle: Some(0),
                     ..Group::default()
                 },
@@ -177,10 +181,18 @@ impl Scrape {
             index
         });
         let group = &mut self.groups[index];
-        let logs = BTreeSet::from_iter(group.places.iter().map(|place| place.log));
+        let stored = Vec::from_iter(GroupProgress::new(node, id, now).in_kafka(offsets));
         let mut topics = BTreeSet::from_iter(group.places.iter().map(|place| place.topic.clone()));
-        for progress in progress::in_kafka(node, offsets).filter(|progress| !logs.contains(&progress.log)) {
-            if topics.insert(progress.topic.name.clone()) {
+        let stored_logs = BTreeSet::from_iter(stored.iter().map(|progress| progress.log));
+        group
+            .places
+            .retain(|place| place.basis.is_committed() || !stored_logs.contains(&place.log));
+        let logs = BTreeSet::from_iter(group.places.iter().map(|place| place.log));
+        for progress in stored
+            .into_iter()
+            .filter(|progress| !logs.contains(&progress.log))
+        {
+            if progress.basis.is_read() && topics.insert(progress.topic.name.clone()) {
                 group.add_room(node, progress.topic.id);
             }
             group.places.push(place(node, &group.id, progress));
@@ -221,33 +233,36 @@ impl Scrape {
                 ..Group::default()
             });
         }
-        let Some((state, group)) = self
+        let Some((id, group)) = self
             .groups
             .last_mut()
-            .and_then(|group| Some((all.get(&group.id)?, group)))
+            .and_then(|group| Some((all.get_key_value(&group.id)?.0, group)))
         else {
             return done;
         };
-        let from = after.map_or(Unbounded, Excluded);
-        let (mut last, mut cursors) = (after, 0);
-        for (key, _) in state.cursors.range((from, Unbounded)).take(work) {
-            if last.replace(*key).is_none_or(|(topic, _)| topic != key.0) {
-                group.add_room(node, key.0);
+        let reading = GroupProgress::new(node, id, now);
+        let keys = (after.map_or(Unbounded, Excluded), Unbounded);
+        let mut partitions = 0;
+        for progress in reading.within(keys).take(work) {
+            partitions += 1;
+            position.cursor = (partitions == work).then_some(progress.key());
+            if progress.basis == Basis::Assignment {
+                continue;
             }
-            cursors += 1;
-        }
-        position.cursor = last.filter(|_| cursors == work);
-        let keys = (from, position.cursor.map_or(Unbounded, Included));
-        for progress in progress::of(node, &group.id, keys) {
-            let waiting =
-                node.groups()
-                    .awaiting_turn(now, &group.id, (progress.topic.id, progress.partition));
+            let is_new_topic = group
+                .places
+                .last()
+                .is_none_or(|last| last.topic != progress.topic.name);
+            if is_new_topic && progress.basis.is_read() {
+                group.add_room(node, progress.topic.id);
+            }
+            let waiting = node.groups().awaiting_turn(now, id, progress.key());
             let mut place = place(node, &group.id, progress);
             place.awaits_turn = waiting.len() >= place.division.map_or(1, |(holders, _)| holders.max(1));
             done += place.slot_lags.len() * GROUP_UNITS;
             group.places.push(place);
         }
-        done + cursors
+        done + partitions
     }
 
     /// Looks at the next topic, or at more of the last, and at up to `work` of its partitions. Returns the work done; `None`
@@ -299,6 +314,16 @@ impl Scrape {
 }
 
 impl Group {
+    /// Iterates over the partitions with a committed offset, which Kafka's tools show too.
+    pub(super) fn committed_places(&self) -> impl Iterator<Item = &Place> {
+        self.places.iter().filter(|place| place.basis.is_committed())
+    }
+
+    /// Iterates over the partitions whose lag is work for the group.
+    pub(super) fn read_places(&self) -> impl Iterator<Item = &Place> {
+        self.places.iter().filter(|place| place.basis.is_read())
+    }
+
     fn add_room(&mut self, node: &Node, topic: TopicId) {
         let more = room(node, &node.partitions(), &self.id, topic, self.members == 0);
         let limit = node.groups().downstream_limit(&self.id);
@@ -340,6 +365,7 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         topic: progress.topic.name.clone(),
         partition: progress.partition,
         committed: progress.committed,
+        basis: progress.basis,
         lag: i64::try_from(progress.lag()).unwrap_or(i64::MAX),
         start: progress.start,
         end: progress.end,

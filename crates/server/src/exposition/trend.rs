@@ -13,6 +13,7 @@ use super::scrape::{Group, Place, Scrape};
 use super::stall_clock::StallClock;
 use super::unprocessed::fraction;
 use crate::broker::bottleneck::Bottleneck;
+use crate::broker::progress::Basis;
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
 const WINDOW_MS: u64 = 15_000;
@@ -163,6 +164,12 @@ impl Trends {
             let sampled_ms = trend.speed.sampled_ms().saturating_sub(before.speed.sampled_ms());
             let mut demand = Demand::default();
             for place in &group.places {
+                if !place.basis.is_read() {
+                    // Its series stay, at 0.
+                    let labels = (group.id.clone(), place.topic.clone());
+                    outlook.topics.entry(labels).or_default();
+                    continue;
+                }
                 let key = (place.topic.clone(), place.partition);
                 let split_log = place.log.filter(|_| place.division.is_some());
                 let counts = split_log.and_then(|log| before.counts.remove(&log));
@@ -238,6 +245,10 @@ impl Demand {
     fn add(&mut self, place: &Place, trend: &OfPlace, counts: Option<&SlotCounts>) -> u64 {
         let unprocessed = place.unprocessed(None, counts);
         self.unprocessed = self.unprocessed.saturating_add(unprocessed);
+        if place.basis == Basis::Start {
+            // No member can relieve the owner before its first commit.
+            return unprocessed;
+        }
         if trend.stall.is_some_and(StallClock::is_crash_loop) {
             self.stalled_per_s += trend.arrivals_per_s;
         } else if let Some(slots) = place.stalled.as_deref() {
@@ -348,10 +359,11 @@ impl Speed {
     }
 
     fn after(mut self, now_ms: u64, group: &Group) -> Self {
-        let sum = |value: fn(&Place) -> i64| group.places.iter().map(value).fold(0, i64::saturating_add);
+        let places = || group.places.iter().filter(|place| place.basis == Basis::Commit);
+        let sum = |value: fn(&Place) -> i64| places().map(value).fold(0, i64::saturating_add);
         let now = Sample {
             at_ms: now_ms,
-            places: group.places.len(),
+            places: places().count(),
             committed: sum(|place| place.committed),
             end: sum(|place| place.end),
             lag: sum(|place| place.lag),
@@ -403,8 +415,7 @@ impl Speed {
             return Some(group.members as u64);
         }
         let lag = group
-            .places
-            .iter()
+            .read_places()
             .map(|place| place.lag)
             .fold(0, i64::saturating_add);
         if lag <= 0 && self.arrivals_per_s <= 0.0 {

@@ -47,6 +47,7 @@ mod share;
 mod slice_bounds;
 mod slice_ids;
 mod slice_long_polls;
+mod topics_read;
 mod transactions;
 mod unread_records;
 mod upkeep;

@@ -46,6 +46,9 @@ const JOIN_TIME: Duration = Duration::from_secs(3);
 /// The longest that a group's first member waits for the bounds of its logs. Then it joins without them.
 pub(super) const REFRESH_TIME: Duration = Duration::from_millis(500);
 
+/// How long a request waits for a round of the group's mirror.
+const MIRROR_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// After a refusal Kafka is asked again no sooner than this.
 pub(super) const REFUSAL_TIME: Duration = Duration::from_millis(500);
 
@@ -141,6 +144,17 @@ impl Entered {
     /// Returns whether the group's offsets are the shard's.
     pub fn is_held(&self) -> bool {
         *self.guard
+    }
+
+    /// Waits for the next round of a held group's mirror, after which the placeholder subscribes to what the members do.
+    #[doc(hidden)]
+    pub async fn await_mirror(&self, shard: &Shard<impl Host>) {
+        if self.is_held() {
+            let (flushing, mut flushed) = mpsc::channel(1);
+            lock(&self.lock.flushes).push(flushing);
+            self.lock.wake.notify_one();
+            shard.runtime.within(MIRROR_WAIT_MAX, flushed.recv()).await;
+        }
     }
 
     /// Keeps a held group held while it has members. `why` says why Kafka could not coordinate them.

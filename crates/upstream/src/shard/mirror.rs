@@ -96,6 +96,8 @@ pub(super) struct Mirror<H> {
     pub(super) mirrored: Offsets,
     pub(super) confirmed_at: Instant,
     pub(super) warned_at: Option<Instant>,
+    /// When Kafka's offsets of the topics that the group no longer reads were last checked.
+    pub(super) checked_at: Option<Instant>,
     /// Since when the group has had no members, and its last commit has failed.
     failing_since: Option<Instant>,
     /// Whether a join has seen the placeholder in Kafka's group.
@@ -114,6 +116,7 @@ impl<H: Host> Mirror<H> {
             mirrored: Offsets::new(),
             confirmed_at: shard.now(),
             warned_at: None,
+            checked_at: None,
             failing_since: None,
             has_locked: false,
         }
@@ -198,6 +201,7 @@ impl<H: Host> Mirror<H> {
             return Ok(State::Releasing);
         }
         self.failing_since = None;
+        self.follow_subscriptions().await?;
         self.mirror().await.map(|_| State::Held)
     }
 

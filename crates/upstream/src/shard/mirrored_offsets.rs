@@ -49,7 +49,7 @@ impl<H: Host> Mirror<H> {
     }
 
     /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
-    fn offsets(&self) -> (Offsets, Lsn) {
+    pub(super) fn offsets(&self) -> (Offsets, Lsn) {
         let breaks = |rule| self.shard.runtime.breaks(rule);
         self.shard.read(|node| {
             let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));

@@ -21,6 +21,7 @@ mod adoption;
 pub mod bounds;
 pub mod data_format;
 pub mod empty_groups;
+mod former_topics;
 pub mod group_lock;
 mod lease;
 mod letters;

@@ -4,6 +4,7 @@ use super::Steering;
 use crate::elastic::delivery::PartitionRequest;
 use crate::group::model::TopicPartition;
 use crate::group::state::Member;
+use crate::ids::Offset;
 
 impl Steering {
     /// Returns the Fetch with which a member started, if all connections that may be its own started at that offset.
@@ -19,5 +20,23 @@ impl Steering {
             .iter()
             .all(|start| start.offset == latest.offset)
             .then_some(latest)
+    }
+
+    /// Returns when a connection that may be a member's last fetched a partition, in monotonic milliseconds.
+    pub(crate) fn last_fetch_ms(&self, member: &Member, tp: TopicPartition) -> Option<u64> {
+        let fetches = self
+            .readers
+            .like(member, tp)
+            .filter_map(|(_, watched)| watched.fetch);
+        fetches.map(|(request, _)| request.arrived_ms).max()
+    }
+
+    /// Returns the offset of a member's latest Fetch, if it has looked that up as the end. It then wants no earlier record.
+    pub(crate) fn fetched_end(&self, member: &Member, tp: TopicPartition) -> Option<Offset> {
+        let ends = self.readers.like(member, tp).filter_map(|(_, watched)| {
+            let (request, _) = watched.fetch?;
+            watched.is_end(request.offset).then_some(request.offset)
+        });
+        ends.max()
     }
 }

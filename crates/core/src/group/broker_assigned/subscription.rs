@@ -61,6 +61,14 @@ impl Regexes {
         })
     }
 
+    /// Returns a compiled pattern, and does not keep it; `None` if it cannot be compiled.
+    pub(crate) fn compiled(&self, pattern: &str, settings: &GroupSettings) -> Option<Regex> {
+        match self.by_pattern.get(pattern) {
+            Some((regex, _)) => regex.clone(),
+            None => compile(pattern, settings).ok(),
+        }
+    }
+
     /// How many patterns are kept.
     pub(crate) fn len(&self) -> usize {
         self.by_pattern.len()

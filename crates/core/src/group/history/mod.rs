@@ -3,12 +3,14 @@
 //! - `event`: one entry, and its bytes.
 //! - `owners`: which members have owned a record, from those entries.
 //! - `stays`: for how long the group has had members.
+//! - `subscriptions`: what its last members have subscribed to.
 //!
 //! The model writes the entries as it changes (`model/chronicle.rs`). No rule of the coordinator reads them.
 
 mod event;
 mod owners;
 mod stays;
+mod subscriptions;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use crate::limits::HISTORY_PER_GROUP_BYTES_MAX;
 
 pub use event::{Event, EventKind, Extent};
 pub use owners::{OwnerTrace, Term, TermEnd, TermStart};
+pub(crate) use subscriptions::SubscribedTopics;
 
 /// The memory of an event beside its bytes.
 const OVERHEAD_BYTES: usize = 48;

@@ -6,7 +6,7 @@ use super::change::GroupChange;
 use super::state::{Generation, Kind};
 use super::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::cursor::{ChainState, Cursor, Divided, Live};
-use crate::group::history::{Event, EventKind, Extent, History, HistoryChange};
+use crate::group::history::{Event, EventKind, Extent, History, HistoryChange, SubscribedTopics};
 use crate::ids::{Offset, TopicId};
 use crate::security::host_of_origin;
 use crate::slots::SlotSet;
@@ -132,6 +132,31 @@ fn members_beyond(
     beyond.map(move |(id, member)| membership(kind, id, &client(&member.client_id, &member.client_host)))
 }
 
+/// Returns the entry of a leaving member's subscription, unless another member has a part of it.
+fn ending_subscription(view: GroupView<'_>, member_id: &str) -> Option<Event> {
+    let leaving = SubscribedTopics::of_members([&view.member(member_id)?.member]);
+    let mut others = view.members().filter(|state| state.member.member_id != member_id);
+    if others.any(|state| leaving.overlaps(&state.member)) {
+        return None;
+    }
+    leaving.into_event()
+}
+
+/// Does what [`ending_subscription`] does, for the members of a generation that the next one lacks.
+fn ending_subscription_of_generation(former: &Generation, next: &Generation) -> Option<Event> {
+    let gone = former
+        .members
+        .iter()
+        .filter(|(id, _)| !next.members.contains_key(*id));
+    let leaving = SubscribedTopics::of_generation(&former.protocol_type, gone.map(|(_, member)| member))
+        .filter(|leaving| !leaving.is_empty())?;
+    let staying = SubscribedTopics::of_generation(&next.protocol_type, next.members.values())?;
+    if !leaving.names.is_disjoint(&staying.names) {
+        return None;
+    }
+    leaving.into_event()
+}
+
 /// What the history needs of the state before a change.
 #[derive(Default)]
 pub(super) struct Prior {
@@ -154,6 +179,7 @@ impl Prior {
             }
             GroupChange::MemberGone { member_id, .. } => {
                 prior.watch(view(), view().member(member_id)?.current.partitions());
+                prior.events.extend(ending_subscription(view(), member_id));
                 prior.events.push(membership(
                     EventKind::Leave,
                     member_id,
@@ -173,6 +199,9 @@ impl Prior {
                     Some(Kind::Classic(former)) => former,
                     _ => &Generation::default(),
                 };
+                prior
+                    .events
+                    .extend(ending_subscription_of_generation(former, generation));
                 prior
                     .events
                     .extend(members_beyond(EventKind::Leave, former, generation));
@@ -345,9 +374,11 @@ impl GroupEdit<'_, '_> {
             return;
         }
         event.at_ms = self.now().wall_ms.max(history.map_or(i64::MIN, History::ends_ms));
-        event
-            .text
-            .truncate(event.text.floor_char_boundary(TEXT_BYTES_MAX));
+        if !event.is_subscription() {
+            event
+                .text
+                .truncate(event.text.floor_char_boundary(TEXT_BYTES_MAX));
+        }
         let id = history.map_or(0, History::next_id);
         self.change_history(HistoryChange::Append {
             id,

@@ -4,8 +4,9 @@ use anabranch_core::group::elastic::Limiter;
 
 use crate::admin::model::Health;
 use crate::admin::visibility::Visibility;
+use crate::broker::Broker;
 use crate::broker::bottleneck::{Bottleneck, PartitionLag};
-use crate::broker::{Broker, progress};
+use crate::broker::progress::GroupProgress;
 
 pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibility, limiter: Option<Limiter>) {
     // Members that get no records look stalled.
@@ -13,7 +14,11 @@ pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibilit
         return;
     }
     let lags = broker.with(|core| {
-        let shown = progress::of(core.node(), &health.group, ..).filter(|one| visible.topic(&one.topic.name));
+        let now = core.group_clock.now(broker.clock.now());
+        let reading = GroupProgress::new(core.node(), &health.group, now);
+        let shown = reading
+            .within(..)
+            .filter(|one| one.basis.is_read() && visible.topic(&one.topic.name));
         Vec::from_iter(shown.map(PartitionLag::from))
     });
     let Some(bottleneck) = broker.bottleneck(limiter, lags) else {

@@ -96,6 +96,8 @@ pub(super) struct Facts {
     /// The records at which the owners of such partitions started. They are no proof of a stall: some groups never commit.
     pub(super) uncommitted_starts: Vec<Stall>,
     pub(super) unread: u64,
+    /// Those of them in partitions without a committed offset.
+    pub(super) before_first_commit: u64,
     /// Uncommitted records after the last stable offsets.
     pub(super) unstable: u64,
     /// Whether the planner sees no member behind, and a stream has brought all unread records since their commits.
@@ -253,8 +255,9 @@ impl Facts {
             .work_ms
             .map(|ms| format!(", about {} of work at its members' rates", duration(ms)))
             .unwrap_or_default();
-        let is_short =
-            self.unread == 0 || self.keeps_up || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
+        let is_short = self.unread == self.before_first_commit
+            || self.keeps_up
+            || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
         if is_short
             && let Some(start) = self.uncommitted_starts.first()
             && let Some(member) = &start.member

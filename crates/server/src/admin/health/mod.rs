@@ -9,6 +9,7 @@ mod checked_items;
 mod diagnosis;
 mod failing_records;
 mod fetch_limits;
+mod former_topics;
 mod hot_keys;
 mod keepers;
 mod ordering;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use anabranch_core::elastic::{MemberState, Mode, PartitionView, Reading, Snapshot};
 use anabranch_core::group::Topics;
 use anabranch_core::group::history::EventKind;
-use anabranch_core::ids::TopicId;
+use anabranch_core::ids::{Now, TopicId};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -35,9 +36,10 @@ use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
 use super::visibility::Visibility;
-use super::{custody, groups, offsets, view};
+use super::{custody, groups, view};
 use crate::broker::backend::KafkaOffsets;
-use crate::broker::{Broker, Core, progress, unread};
+use crate::broker::progress::{Basis, GroupProgress};
+use crate::broker::{Broker, Core, unread};
 use diagnosis::{Facts, Pace, Splitting};
 pub(super) use diagnosis::{key_words, plural};
 use fetch_limits::TopicLimit;
@@ -105,7 +107,9 @@ pub(super) async fn take(
     let in_kafka = broker.backend.stored_offsets(&group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
     unread::search_in_memory(&broker, &group, &in_kafka);
-    let mut fullest = groups::fullest(&broker, &group, |topic| visible.topic(topic), usize::MAX);
+    let read = broker.with(|core| core.node().groups().topics_read(&group));
+    let is_wanted = |topic: &str| visible.topic(topic) && read.contains(topic);
+    let mut fullest = groups::fullest(&broker, &group, is_wanted, usize::MAX);
     // Split partitions are counted anyway.
     let mut unsplit = 0..HOT_PARTITIONS_MAX;
     fullest.retain(|one| one.count.is_none() || unsplit.next().is_some());
@@ -119,7 +123,7 @@ pub(super) async fn take(
             &visible,
             snapshot.as_ref(),
             &in_kafka,
-            broker.clock.now().mono_ms,
+            broker.clock.now(),
         );
         facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
         Some(facts)
@@ -189,6 +193,8 @@ pub(super) async fn take(
         failing_records::describe(&mut health, core.node(), &visible);
         checked_items::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
+        let now = core.group_clock.now(broker.clock.now());
+        former_topics::describe(&mut health, core.node(), now, &visible, &in_kafka);
         slice_ids::describe(&mut health, core.node(), &visible);
         if core.node().has_drill(&health.group) {
             let drill = "A drill (`anabranch group drill`) pauses the planner and holds slices back on purpose. Wait for its end.";
@@ -263,12 +269,30 @@ fn add_backlog(
     visible: &Visibility,
     snapshot: Option<&Snapshot>,
     in_kafka: &KafkaOffsets,
-    now_ms: u64,
+    now: Now,
 ) {
+    let now = core.group_clock.now(now);
+    let now_ms = now.mono_ms;
     let (node, group) = (core.node(), facts.group.clone());
     let logs = node.partitions();
-    for one in progress::of(node, &group, ..).filter(|one| visible.topic(&one.topic.name)) {
+    let reading = GroupProgress::new(node, &group, now);
+    for one in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
+        facts.has_offsets |= one.basis.is_committed();
+        match one.basis {
+            Basis::Commit => {}
+            Basis::Start => {
+                facts.unread += one.lag();
+                facts.before_first_commit += one.lag();
+                continue;
+            }
+            Basis::FormerCommit | Basis::Assignment => continue,
+        }
         let (topic, partition) = (one.topic.id, one.partition);
+        if node.groups().cursor_of(&group, one.key()).is_none() {
+            // The planner does not know Kafka's offset.
+            facts.unread += one.lag();
+            continue;
+        }
         let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
         let unstable = logs
             .records_between(
@@ -283,13 +307,6 @@ fn add_backlog(
         });
         facts.unstable += unstable;
         facts.is_split |= one.split.is_some();
-        facts.has_offsets = true;
-    }
-    for place in offsets::places_in_kafka(core, &group, in_kafka) {
-        if visible.topic(&place.topic) {
-            facts.unread += place.lag;
-            facts.has_offsets = true;
-        }
     }
     let Some(snapshot) = snapshot else { return };
     // The unread records of each owner, and the topic with the most.
@@ -297,7 +314,7 @@ fn add_backlog(
     for (id, topic) in snapshot
         .topics
         .iter()
-        .filter(|(_, topic)| visible.topic(&topic.name))
+        .filter(|(_, topic)| visible.topic(&topic.name) && reading.reads(&topic.name))
     {
         for (partition, view) in &topic.partitions {
             fullest = fullest.max(Some((view.remaining(), *id)));
@@ -333,7 +350,7 @@ fn add_backlog(
         }
     }
     loads.retain(|_, unread| *unread > 0);
-    let is_all_owned = loads.values().sum::<u64>() >= facts.unread;
+    let is_all_owned = loads.values().sum::<u64>() >= facts.unread - facts.before_first_commit;
     facts.keeps_up = is_all_owned
         && loads.iter().all(|(member, unread)| {
             let progress = snapshot.members.get(*member).map(|one| &one.progress);

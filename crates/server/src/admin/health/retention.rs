@@ -9,8 +9,9 @@ use crate::admin::model::Health;
 use crate::admin::routes::Rejection;
 use crate::admin::visibility::Visibility;
 use crate::broker::backend::KafkaOffsets;
+use crate::broker::progress::{Basis, GroupProgress};
 use crate::broker::retention::{RetentionLimits, Uncommitted};
-use crate::broker::{Broker, progress, unread};
+use crate::broker::{Broker, unread};
 
 /// A group is warned from this fraction of the retention on, as by the alert `AnabranchGroupNearRetention`.
 const USED_MIN: f64 = 0.8;
@@ -66,15 +67,10 @@ pub(super) async fn describe(
     in_kafka: &KafkaOffsets,
 ) -> Result<(), Rejection> {
     let mut lagging = broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
         let node = core.node();
-        let has_cursor = |topic, partition| {
-            node.groups()
-                .resume_offset(&health.group, (topic, partition))
-                .is_some()
-        };
-        let stored =
-            progress::in_kafka(node, in_kafka).filter(|one| !has_cursor(one.topic.id, one.partition));
-        let all = progress::of(node, &health.group, ..).chain(stored);
+        let reading = GroupProgress::new(node, &health.group, now);
+        let all = reading.all(in_kafka).filter(|one| one.basis == Basis::Commit);
         Vec::from_iter(all.filter_map(|one| {
             let log = one
                 .log

@@ -26,9 +26,10 @@ use anabranch_engine::counting::Counted;
 use super::model::{LagSample, Stall};
 use super::state::Admin;
 use super::visibility::Visibility;
+use crate::broker::Broker;
 use crate::broker::portions::SHORT_PORTION;
+use crate::broker::progress::{GroupProgress, Progress};
 use crate::broker::unread::{self, OldestUnread};
-use crate::broker::{Broker, progress};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
 use history::{GroupSample, History};
@@ -89,7 +90,7 @@ pub(super) struct Monitor {
 #[derive(Default)]
 struct Round {
     /// When it began, by the groups' clock.
-    at_ms: u64,
+    at: Now,
     waits: BTreeMap<String, Waits>,
     /// The groups with lag in split partitions, the most first.
     split_groups: Vec<String>,
@@ -151,10 +152,11 @@ impl Monitor {
 
     /// Returns where a group does not advance. Without a snapshot the owners of unsplit partitions are not known.
     pub(super) fn stalls(&self, node: &Node, group: &str, snapshot: Option<&Snapshot>) -> Vec<Stall> {
-        self.latest()
-            .waits
-            .get(group)
-            .map_or_else(Vec::new, |waits| stalls::current(node, group, waits, snapshot))
+        let round = self.latest();
+        let waits = round.waits.get(group);
+        waits.map_or_else(Vec::new, |waits| {
+            stalls::current(node, round.at, group, waits, snapshot)
+        })
     }
 
     /// Runs one round. May block.
@@ -174,18 +176,18 @@ impl Monitor {
         let first = (self.member_hasher.hash_one(now.mono_ms) as usize).checked_rem(groups.len());
         groups.rotate_left(first.unwrap_or(0));
         let mut round = Round {
-            at_ms: now.mono_ms,
+            at: now,
             ..Round::default()
         };
         for (id, group) in groups.iter_mut().filter(|(_, group)| !group.backlogs.is_empty()) {
             let known = |place: &Place| before.waits.get(id.as_str())?.get(place).copied();
-            let mut waits = group.waits(known, now.mono_ms.saturating_sub(before.at_ms));
+            let mut waits = group.waits(known, now.mono_ms.saturating_sub(before.at.mono_ms));
             for (place, wait) in &mut waits {
                 if let FirstRecord::NotBefore(from) = wait.record
                     && wait.waited_ms >= STALL_MS_MIN
                     && may_read()
                 {
-                    wait.record = stalls::search(broker, id, *place, from).unwrap_or(wait.record);
+                    wait.record = stalls::search(broker, now, id, *place, from).unwrap_or(wait.record);
                 }
             }
             group.date(broker, &mut waits, |place| known(place).is_some(), &mut may_read);
@@ -244,8 +246,8 @@ impl Monitor {
                 let Some((id, group)) = groups.last_mut() else {
                     break;
                 };
-                for progress in progress::of(node, id, (after.take().map_or(Unbounded, Excluded), Unbounded))
-                {
+                let reading = GroupProgress::new(node, id, now);
+                for progress in reading.within((after.take().map_or(Unbounded, Excluded), Unbounded)) {
                     done += group.add(node, id, &progress, &mut followed);
                     if broker.ends_portion(done) {
                         after = Some((progress.topic.id, progress.partition));
@@ -266,7 +268,7 @@ impl Monitor {
             let seen = BTreeSet::from_iter(group.backlogs.iter().map(|backlog| backlog.key));
             broker.with(|core| {
                 let node = core.node();
-                for progress in progress::in_kafka(node, &offsets) {
+                for progress in GroupProgress::new(node, &id, now).in_kafka(&offsets) {
                     let key = (progress.topic.id, progress.partition);
                     if !seen.contains(&key) && node.groups().cursor_of(&id, key).is_none() {
                         group.add(node, &id, &progress, &mut followed);
@@ -280,13 +282,10 @@ impl Monitor {
 
 impl Observed {
     /// Adds a partition, and its positions to `followed`. Returns the units of work.
-    fn add(
-        &mut self,
-        node: &Node,
-        group: &str,
-        progress: &progress::Progress<'_>,
-        followed: &mut usize,
-    ) -> usize {
+    fn add(&mut self, node: &Node, group: &str, progress: &Progress<'_>, followed: &mut usize) -> usize {
+        if !progress.basis.is_read() {
+            return 1;
+        }
         let (lag, mut holders) = (progress.lag(), 0);
         if let Some(split) = progress.split {
             holders = split

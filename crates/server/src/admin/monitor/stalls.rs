@@ -9,14 +9,14 @@ use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Pieces};
 use anabranch_core::elastic::{MemberView, Reading, Snapshot};
-use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::node::Node;
 use anabranch_core::slots::SlotSet;
 
 use crate::admin::model::Stall;
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
-use crate::broker::progress::{self, Progress};
+use crate::broker::progress::{GroupProgress, Progress};
 
 /// The shortest stall that is reported: three of Kafka's default commit intervals.
 pub(in crate::admin) const STALL_MS_MIN: u64 = 15_000;
@@ -124,21 +124,36 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
 }
 
 /// Returns the positions that are at a place now. Slices that have not started since a split are at the same one.
-fn positions_at(node: &Node, group: &str, (key, offset): Place) -> Vec<Position> {
-    let all = progress::of(node, group, key..=key).flat_map(|progress| positions(node, group, &progress));
+fn positions_at(
+    node: &Node,
+    group: &str,
+    reading: &GroupProgress<'_>,
+    (key, offset): Place,
+) -> Vec<Position> {
+    let read = reading
+        .within(key..=key)
+        .filter(|progress| progress.basis.is_read());
+    let all = read.flat_map(|progress| positions(node, group, &progress));
     all.filter(|position| position.offset == offset).collect()
 }
 
 /// Continues the search for the record of a position at `from`. Returns `None` if the log cannot be read. May block.
-pub(super) fn search(broker: &Broker, group: &str, place: Place, from: Offset) -> Option<FirstRecord> {
+pub(super) fn search(
+    broker: &Broker,
+    now: Now,
+    group: &str,
+    place: Place,
+    from: Offset,
+) -> Option<FirstRecord> {
     let (reader, positions, scheme, skipped) = broker.with(|core| {
         let (node, key) = (core.node(), place.0);
         let state = node.groups().groups().get(group)?;
-        state.cursors.get(&key)?;
+        let positions = positions_at(node, group, &GroupProgress::new(node, group, now), place);
+        positions.first()?;
         let skipped = state.skipped.get(&key).cloned().unwrap_or_default();
         Some((
             LogReader::of(node, key)?,
-            positions_at(node, group, place),
+            positions,
             node.groups().slot_scheme(&node.partitions(), group, key),
             skipped,
         ))
@@ -165,7 +180,14 @@ pub(super) fn search(broker: &Broker, group: &str, place: Place, from: Offset) -
 }
 
 /// Returns the waits that are stalls now, those of stalled members and the longest first.
-pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<&Snapshot>) -> Vec<Stall> {
+pub(super) fn current(
+    node: &Node,
+    now: Now,
+    group: &str,
+    waits: &Waits,
+    snapshot: Option<&Snapshot>,
+) -> Vec<Stall> {
+    let reading = GroupProgress::new(node, group, now);
     let mut stalls = Vec::new();
     for (place @ ((topic, partition), _), wait) in waits {
         let (Some(offset), Some(named)) = (wait.stalled_at(), node.topic_by_id(*topic)) else {
@@ -175,14 +197,7 @@ pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<
             Reading::Plain(unsplit) => unsplit.holder.clone(),
             Reading::Divided(_) => None,
         };
-        // The offsets of a topic outlive the subscriptions to it.
-        let is_abandoned = snapshot.is_some_and(|all| {
-            !all.members.is_empty() && !all.members.values().any(|member| member.topics.contains(topic))
-        });
-        for position in positions_at(node, group, *place)
-            .into_iter()
-            .filter(|_| !is_abandoned)
-        {
+        for position in positions_at(node, group, &reading, *place) {
             let member = position.slice.map_or_else(whole_owner, |(holder, _)| holder);
             let owner = snapshot.and_then(|all| Some((all.members.get(member.as_ref()?)?, all.now.mono_ms)));
             let commits_elsewhere = owner.is_some_and(|(owner, now_ms)| {

@@ -215,7 +215,10 @@ pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: OffsetDeleteReq
         );
         let entered = group_lock::enter(&shard, id).await.map_err(Failure::Rejected);
         let response = match &entered {
-            Ok(_) => cluster.call(Target::Group(id), 0..=0, &request, TIMEOUT).await,
+            Ok(entered) => {
+                entered.await_mirror(&shard).await;
+                cluster.call(Target::Group(id), 0..=0, &request, TIMEOUT).await
+            }
             Err(failure) => Err(failure.clone()),
         };
         let mut response = response.unwrap_or_else(|failure| OffsetDeleteResponse {

@@ -1,0 +1,46 @@
+//! What a group reads, as far as its committed offsets do not show that. It decides no delivery.
+
+use super::Coordinator;
+use crate::group::TopicsRead;
+use crate::group::model::TopicPartition;
+use crate::ids::{Now, Offset};
+
+/// An owner that has not fetched a partition for so long has paused it, or is blocked.
+const SILENCE_MS_MIN: u64 = 30_000;
+
+impl Coordinator {
+    /// Returns the topics that a group's members subscribe to. A group without members keeps those of its last ones.
+    #[doc(hidden)]
+    pub fn topics_read(&self, group: &str) -> TopicsRead {
+        self.inner.topics_read(group)
+    }
+
+    /// Returns where the owner of a partition without a commit has begun, if its records can be taken as unprocessed.
+    ///
+    /// Some applications store their offsets elsewhere. So this is `None` unless the group has committed in another
+    /// partition of the topic, or the owner has stopped fetching this one.
+    #[doc(hidden)]
+    pub fn start_without_commit(&self, now: Now, group: &str, key: TopicPartition) -> Option<Offset> {
+        let view = self.model().view(group);
+        let state = view.state.filter(|_| view.cursor(key).is_none())?;
+        // Only this shows that the owner found no offset: at a node, Kafka may have one.
+        let end_at_assignment = *state.starts.offsets.get(&key)?;
+        let owner = &view.member(view.owners(key)?.first()?)?.member;
+        let steering = &self.elastic().steering;
+        let mut in_topic = state.cursors.range((key.0, i32::MIN)..=(key.0, i32::MAX));
+        let is_silent = || {
+            let fetched_ms = steering.last_fetch_ms(owner, key);
+            fetched_ms.is_some_and(|at_ms| now.mono_ms.saturating_sub(at_ms) >= SILENCE_MS_MIN)
+        };
+        if in_topic.next().is_none() && !is_silent() {
+            return None;
+        }
+        let first = steering.first_fetch(owner, key);
+        let start = first.map_or(end_at_assignment, |first| first.offset);
+        Some(
+            steering
+                .fetched_end(owner, key)
+                .map_or(start, |end| end.max(start)),
+        )
+    }
+}
