@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn the_wait_counts_from_the_first_poll_without_a_direct_member() {
-        let began = Instant::now();
+        let began = crate::kafka::Runtime::default().now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let mut passage = Passage::default();
         passage.note_direct(at(0), 0);
