@@ -11,7 +11,7 @@ use crate::group::model::TopicPartition;
 use crate::group::state::MemberState;
 use crate::group::step::Step;
 use crate::group::{Brakes, Effects, Topics};
-use crate::ids::{Now, Offset};
+use crate::ids::{Now, Offset, TopicId};
 
 /// The most members that a sentence names.
 const NAMED_MAX: usize = 4;
@@ -200,12 +200,24 @@ impl Coordinator {
         self.inner.kept_offsets.has_group(group)
     }
 
-    /// Returns whether a member's commit only repeats an offset from before a reset, and must not reach Kafka.
+    /// Notes a member's commit, and returns the offsets in it that only repeat one from before a reset. They must not
+    /// reach Kafka.
     #[doc(hidden)]
-    pub fn is_kept_offset(&self, group: &str, member_id: &str, key: TopicPartition, offset: Offset) -> bool {
-        self.inner
-            .kept_offsets
-            .ignores(self.model().view(group), member_id, key, offset)
+    pub fn note_repeats(
+        &mut self,
+        now: Now,
+        group: &str,
+        member_id: &str,
+        offsets: &[(TopicPartition, Offset)],
+    ) -> BTreeSet<(TopicPartition, Offset)> {
+        self.inner.note_repeats(now.mono_ms, group, member_id, offsets)
+    }
+
+    /// Returns the topics that a group has yet to replay after a reset. Its node must serve their fetches.
+    #[doc(hidden)]
+    pub fn replayed_topics(&self, group: &str) -> BTreeSet<TopicId> {
+        let view = self.model().view(group);
+        self.inner.kept_offsets.replayed_topics(view).collect()
     }
 
     /// Returns whether a group has fetched so much that it would have to revoke for this rate limit.

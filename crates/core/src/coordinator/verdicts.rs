@@ -11,9 +11,13 @@ use crate::group::elastic::{
     FetchAttempt, FetchLimit, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch,
 };
 use crate::group::model::TopicPartition;
+use crate::group::offsets::replay::ReplayLimit;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, PartitionRequest, Topics};
 use crate::ids::{Now, Offset};
+
+/// How often a Fetch that waits at the beginning of a replay looks for its member's commit, in milliseconds.
+const REPLAY_RETRY_MS: u64 = 100;
 
 impl Coordinator {
     /// Returns how much each partition of a Fetch gets, and why no more, in the order of the request. A partition
@@ -43,6 +47,7 @@ impl Coordinator {
                 verdict.records_max = self.response_limit(now, topics, caller, request);
                 verdict.limiter = verdict.records_max.map(|_| Limiter::SlowStart);
             }
+            self.limit_replay(&step, fetch, &mut verdict);
             let is_as_on_kafka = verdict.screening == Screening::Serve
                 && verdict.limiter.is_none()
                 && request.offset < SliceOffset::OFFSET_END;
@@ -112,6 +117,21 @@ impl Coordinator {
     pub fn fetch_delayed(&mut self, now: Now, caller: &Caller, delay_ms: u64) {
         let clients = &mut self.inner.parts_mut().1.clients;
         clients.throttled.note(now.mono_ms, caller, delay_ms);
+    }
+
+    fn limit_replay(&mut self, step: &Step<'_>, fetch: FetchAttempt<'_>, verdict: &mut FetchVerdict) {
+        let PartitionRequest { key, offset, .. } = verdict.request;
+        if verdict.screening != Screening::Serve || !(0..SliceOffset::OFFSET_END).contains(&offset) {
+            return;
+        }
+        match self.inner.replay_limit(step, fetch.caller, key, offset) {
+            Some(ReplayLimit::FirstRecord) => verdict.count_up_to(1, Limiter::Replay),
+            Some(ReplayLimit::Nothing) => {
+                verdict.withhold(fetch.caller, Limiter::Replay);
+                verdict.retry_ms = Some(fetch.real_ms.saturating_add(REPLAY_RETRY_MS));
+            }
+            None => {}
+        }
     }
 
     fn limit_by_search(&mut self, step: &Step<'_>, caller: &Caller, verdict: &mut FetchVerdict) {

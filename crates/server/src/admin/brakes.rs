@@ -237,10 +237,6 @@ pub(super) async fn end_suspension(
     Path(group): Path<String>,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     require_known(&broker, &group)?;
-    // Only the node that serves the fetches sees that a member has been sent its records again.
-    if broker.with(|core| core.node().groups().has_kept_offsets(&group)) {
-        broker.backend.gather_topics(&group).await;
-    }
     apply(&broker, &group, &[(Brakes::SUSPENDED, None)]).await
 }
 

@@ -31,7 +31,7 @@ pub struct Keepers {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HeldBack {
     /// `position`, `draining`, `lull`, `failing-record`, `slow-start`, `window`, `slow-record`, `gaps`, `drill`,
-    /// `rate-limit`, `prefetch-limit`, `quota`, `suspension` or `separation`.
+    /// `rate-limit`, `prefetch-limit`, `quota`, `suspension`, `separation` or `replay`.
     pub reason: String,
     /// Whether they got no record at all.
     pub withheld: bool,

@@ -1,10 +1,12 @@
 //! Members that commit their old offsets again after the reset of a suspended group.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::common::group::*;
 use crate::common::*;
 use crate::share::consumer::configure;
+use crate::upstream::spread::{leaders, spreading};
 use crate::upstream::{kafka, node};
 
 async fn write_records(server: &TestServer) {
@@ -17,12 +19,7 @@ async fn post(http: SocketAddr, verb: &str) {
     assert_eq!(parts(&response).0, 200, "{response}");
 }
 
-/// Returns the member of a suspended group with the mode `off` that was reset from one offset to another.
-async fn reset(server: &impl Endpoint, http: SocketAddr, from: i64, to: i64) -> Member {
-    let mut tool = Client::connect(server.endpoint()).await;
-    assert_eq!(configure(&mut tool, "elastic.mode", "off").await, 0);
-    let mut member = Member::enter(server, LIBRDKAFKA).await;
-    member.commit(from).await;
+async fn suspend(member: &mut Member, http: SocketAddr) {
     post(http, "suspend").await;
     until(async || {
         member.follow().await;
@@ -31,6 +28,15 @@ async fn reset(server: &impl Endpoint, http: SocketAddr, from: i64, to: i64) -> 
             .contains(r#""stopped":true"#)
     })
     .await;
+}
+
+/// Returns the member of a suspended group with the mode `off` that was reset from one offset to another.
+async fn reset(server: &impl Endpoint, http: SocketAddr, from: i64, to: i64) -> Member {
+    let mut tool = Client::connect(server.endpoint()).await;
+    assert_eq!(configure(&mut tool, "elastic.mode", "off").await, 0);
+    let mut member = Member::enter(server, LIBRDKAFKA).await;
+    member.commit(from).await;
+    suspend(&mut member, http).await;
     let response = tool.call(7, &request::commit("g", 0, to)).await;
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
     member
@@ -41,23 +47,29 @@ async fn stored_after(member: &mut Member, offset: i64) -> i64 {
     member.position().await.unwrap()
 }
 
-async fn replay_in_one_poll(server: &impl Endpoint, member: &mut Member) {
+async fn replay(server: &impl Endpoint, member: &mut Member) {
     assert_eq!(stored_after(member, 100).await, 20);
     let mut outsider = SARAMA.connect(server).await;
-    assert!(!values(&outsider.fetch("t", 0, 20, ENDLESS_MS).await).is_empty());
+    assert!(values(&outsider.fetch("t", 0, 20, ENDLESS_MS).await).len() >= 80);
     assert_eq!(stored_after(member, 100).await, 20);
-    assert!(!values(&member.client.fetch("t", 0, 20, ENDLESS_MS).await).is_empty());
+    assert_eq!(
+        values(&member.client.fetch("t", 0, 20, ENDLESS_MS).await).len(),
+        1
+    );
+    assert_eq!(stored_after(member, 100).await, 20);
+    assert_eq!(stored_after(member, 21).await, 21);
+    assert!(!values(&member.client.fetch("t", 0, 21, ENDLESS_MS).await).is_empty());
     assert_eq!(stored_after(member, 100).await, 100);
 }
 
 #[tokio::test]
-async fn an_old_offset_counts_only_when_its_records_were_sent_again() {
+async fn an_old_offset_counts_only_when_the_member_has_committed_a_replayed_record() {
     let server = TestServer::with_http().await;
     write_records(&server).await;
     let mut member = reset(&server, server.http(), 100, 20).await;
     post(server.http(), "continue").await;
     member.follow().await;
-    replay_in_one_poll(&server, &mut member).await;
+    replay(&server, &mut member).await;
 }
 
 #[tokio::test]
@@ -76,7 +88,7 @@ async fn an_old_offset_does_not_reach_kafka_when_the_group_continues_there() {
     .await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
     member.position().await;
-    replay_in_one_poll(&node, &mut member).await;
+    replay(&node, &mut member).await;
 }
 
 #[tokio::test]
@@ -110,4 +122,36 @@ async fn a_classic_member_without_a_partition_gets_one_error_for_a_late_batch_an
     post(server.http(), "continue").await;
     member.follow().await;
     assert_eq!(stored_after(&mut member, 95).await, 20);
+}
+
+#[tokio::test]
+async fn a_reset_brings_the_topics_of_a_suspended_group_to_its_node() {
+    const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "t"];
+    let kafka = kafka().await;
+    for name in NAMES {
+        kafka.client().await.create_topic(name, 1, &[]).await;
+        kafka.client().await.produce(name, 0, numbered(0..100)).await;
+    }
+    let nodes = [spreading(&kafka).await, spreading(&kafka).await];
+    let places = async || BTreeSet::from_iter(leaders(&nodes[0], &NAMES).await);
+    assert_eq!(places().await.len(), 2);
+    // With a commit in each topic, nothing else ties the group to it.
+    let mut member = Member::enter_with(&nodes[0], LIBRDKAFKA, "range", &NAMES).await;
+    for name in NAMES {
+        member.commit_in(name, 100).await;
+    }
+    suspend(&mut member, nodes[0].http_address().unwrap()).await;
+    assert_eq!(places().await.len(), 2);
+    until(async || {
+        for node in &nodes {
+            let mut tool = Client::connect(node.endpoint()).await;
+            let response = tool.call(7, &request::commit("g", 0, 20)).await;
+            if response.topics[0].partitions[0].error_code == 0 {
+                return true;
+            }
+        }
+        false
+    })
+    .await;
+    until(async || places().await.len() == 1).await;
 }

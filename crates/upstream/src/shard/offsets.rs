@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anabranch_core::cursor::{Cursor, SliceOffset};
-use anabranch_core::group::{Caller, Effects, InheritedOffsets};
-use anabranch_core::ids::Lsn;
+use anabranch_core::group::{Caller, Effects, InheritedOffsets, Topics};
+use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::offset_commit::{
@@ -138,33 +138,26 @@ impl Leftovers {
         requests: impl IntoIterator<Item = &'a OffsetCommitRequest>,
     ) -> Self {
         let mut kept = BTreeMap::<String, BTreeSet<_>>::new();
-        shard.read(|node| {
-            let groups = node.groups();
-            for request in requests
-                .into_iter()
-                .filter(|request| groups.has_kept_offsets(&request.group_id))
-            {
-                for topic in &request.topics {
-                    let Some(found) = node.topic_by_name(&topic.name) else {
-                        continue;
-                    };
-                    let offsets = topic
-                        .partitions
-                        .iter()
-                        .map(|partition| (partition.partition_index, partition.committed_offset));
-                    kept.entry(topic.name.clone())
-                        .or_default()
-                        .extend(offsets.filter(|(index, offset)| {
-                            groups.is_kept_offset(
-                                &request.group_id,
-                                &request.member_id,
-                                (found.id, *index),
-                                *offset,
-                            )
-                        }));
-                }
+        for request in requests {
+            if !shard.read(|node| node.groups().has_kept_offsets(&request.group_id)) {
+                continue;
             }
-        });
+            shard.host.with(|core| {
+                core.group(|groups, topics, now| {
+                    let offsets = offsets_in(request, topics);
+                    for (key, offset) in
+                        groups.note_repeats(now, &request.group_id, &request.member_id, &offsets)
+                    {
+                        if let Some(topic) = topics.by_id(key.0) {
+                            kept.entry(topic.name.to_owned())
+                                .or_default()
+                                .insert((key.1, offset));
+                        }
+                    }
+                    Effects::default()
+                })
+            });
+        }
         Self(kept)
     }
 
@@ -176,6 +169,18 @@ impl Leftovers {
                 .get(topic)
                 .is_some_and(|kept| kept.contains(&(partition.partition_index, offset)))
     }
+}
+
+/// Lists the offsets that a commit has for known topics.
+fn offsets_in(request: &OffsetCommitRequest, topics: &dyn Topics) -> Vec<((TopicId, i32), i64)> {
+    let mut offsets = Vec::new();
+    for topic in &request.topics {
+        if let Some(found) = topics.by_name(&topic.name) {
+            let named = topic.partitions.iter();
+            offsets.extend(named.map(|named| ((found.id, named.partition_index), named.committed_offset)));
+        }
+    }
+    offsets
 }
 
 /// Takes the leftovers out of a commit, and returns their part of the response.

@@ -77,6 +77,9 @@ pub enum Limiter {
     /// The member reads no slice of a backlog until its quiet partitions, or the slice, have moved.
     #[doc(hidden)]
     Separation,
+    /// The member begins a replay, and is to commit its first record.
+    #[doc(hidden)]
+    Replay,
 }
 
 impl Limiter {
@@ -98,6 +101,7 @@ impl Limiter {
             Self::Quota => "quota",
             Self::Suspension => "suspension",
             Self::Separation => "separation",
+            Self::Replay => "replay",
         }
     }
 
@@ -123,6 +127,9 @@ impl Limiter {
             Self::Quota => "a quota delays the fetches",
             Self::Suspension => "the group is being suspended",
             Self::Separation => "a backlog and quiet partitions have to go to different members first",
+            Self::Replay => {
+                "a commit has to show that the offsets from before the reset are no longer in use"
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Suspending a group, and lowering the number of members that share a partition.
 
+mod replays;
+
 use anabranch_wire::ErrorCode;
 
 use super::moves::World;

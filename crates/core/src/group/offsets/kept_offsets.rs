@@ -2,7 +2,7 @@
 //!
 //! Many applications keep a map of offsets, and commit all of it after each poll. On Kafka no such map outlives a reset.
 //! Here an offset from before the reset is *kept*: a member's commit of exactly that offset is ignored, until the member
-//! has committed another one, or has been sent the record before it again.
+//! has committed another one, or its [replay](super::replay) has reached it.
 //!
 //! Kept offsets belong to the partition, because members get new ids when a node gives their group back to Kafka. They
 //! are volatile, and a recovery takes them from the group's history. Ignoring a commit wrongly only repeats records.
@@ -10,12 +10,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use super::past_moves::PastMoves;
+use super::replay::{Replay, ReplayFetch, ReplayLimit};
 use crate::cursor::{Cursor, SliceOffset};
 use crate::group::api::Caller;
-use crate::group::history::{self, EventKind, Extent, History};
+use crate::group::history::{EventKind, History};
 use crate::group::hooks::Event;
 use crate::group::model::change::GroupChange;
 use crate::group::model::{GroupView, Model, TopicPartition};
+use crate::group::state::Member;
+use crate::group::step::Step;
 use crate::group::topics::Topics;
 use crate::ids::{Offset, TopicId};
 
@@ -42,8 +46,11 @@ struct ResetPartition {
     committed: BTreeSet<Offset>,
     /// The offsets of batches that ended after the reset: at most as many as there were members.
     late: BTreeSet<Offset>,
-    /// The member that was last sent the record before each kept offset.
-    sent_again: BTreeMap<Offset, String>,
+    replay: Replay,
+    /// Whether the replay may have begun before a recovery. The first Fetch below the kept offsets ends that.
+    is_recovered: bool,
+    /// When each member has last repeated a kept offset, in monotonic milliseconds.
+    repeated_ms: BTreeMap<String, u64>,
     /// The members that have committed since the reset.
     moved_on: BTreeSet<String>,
 }
@@ -55,13 +62,47 @@ fn unsplit_offset(group: GroupView<'_>, tp: TopicPartition) -> Option<Offset> {
     }
 }
 
+/// Returns the owner of an unsplit partition, if a Fetch may be its own.
+fn owner_like<'a>(group: GroupView<'a>, caller: &Caller, tp: TopicPartition) -> Option<&'a Member> {
+    let owner = &group.member(group.owners(tp)?.first()?)?.member;
+    (owner.client_id == caller.client_id && owner.client_host == caller.host).then_some(owner)
+}
+
 impl ResetPartition {
     fn has(&self, offset: Offset) -> bool {
         self.committed.contains(&offset) || self.late.contains(&offset)
     }
+
+    /// Iterates over the kept offsets after `offset`, ascending.
+    fn after(&self, offset: Offset) -> impl Iterator<Item = Offset> {
+        let kept = self.committed.union(&self.late).copied();
+        kept.filter(move |kept| *kept > offset)
+    }
+
+    /// Lets a member that is found at a kept offset after a recovery commit it. It will not be sent its records again.
+    fn follow_recovered(&mut self, member_id: &str, position: Offset, fetched: Offset) {
+        let passed = Vec::from_iter(self.after(position).take_while(|kept| *kept <= fetched));
+        if passed.is_empty() {
+            // Any Fetch further on was that of another reader.
+            self.is_recovered = false;
+            self.replay.retract(member_id);
+        }
+        for kept in passed {
+            self.replay.of(member_id).sent_before_recovery(kept);
+        }
+    }
 }
 
 impl ResetGroup {
+    /// Returns whether a member's offset is from before the reset, or the end of its replay, and would move the partition.
+    fn is_kept(&self, group: GroupView<'_>, member_id: &str, tp: TopicPartition, offset: Offset) -> bool {
+        self.partitions.get(&tp).is_some_and(|partition| {
+            partition.has(offset)
+                && !partition.moved_on.contains(member_id)
+                && unsplit_offset(group, tp) != Some(offset)
+        })
+    }
+
     fn review_watch(&mut self, group: GroupView<'_>, tp: TopicPartition) {
         let Some(partition) = self.partitions.get(&tp) else {
             return;
@@ -104,25 +145,58 @@ impl KeptOffsets {
         })
     }
 
-    /// Returns whether a member's commit only repeats an offset from before a reset, and would move the partition.
-    pub(crate) fn ignores(
-        &self,
+    /// Iterates over the topics in which a group with members has yet to reach a kept offset. A topic may come several times.
+    pub(crate) fn replayed_topics(&self, group: GroupView<'_>) -> impl Iterator<Item = TopicId> {
+        let has_members = group.members().next().is_some();
+        let reset = self.groups.get(group.id).filter(|_| has_members);
+        let partitions = reset.into_iter().flat_map(|reset| &reset.partitions);
+        partitions.filter_map(move |(tp, partition)| {
+            partition.after(unsplit_offset(group, *tp)?).next().map(|_| tp.0)
+        })
+    }
+
+    /// Notes the offsets of a member's commit, and returns those that only repeat one from before a reset.
+    pub(crate) fn screen(
+        &mut self,
         group: GroupView<'_>,
         member_id: &str,
-        tp: TopicPartition,
-        offset: Offset,
-    ) -> bool {
-        self.partition(group.id, tp).is_some_and(|partition| {
-            let is_replayed = !group.is_split(tp)
-                && partition
-                    .sent_again
-                    .get(&offset)
-                    .is_some_and(|to| to == member_id);
-            partition.has(offset)
-                && !is_replayed
-                && !partition.moved_on.contains(member_id)
-                && unsplit_offset(group, tp) != Some(offset)
-        })
+        offsets: &[(TopicPartition, Offset)],
+        now_ms: u64,
+    ) -> BTreeSet<(TopicPartition, Offset)> {
+        let mut repeated = BTreeSet::new();
+        let Some(reset) = self.groups.get_mut(group.id) else {
+            return repeated;
+        };
+        let (kept, mut others): (Vec<_>, Vec<_>) = offsets
+            .iter()
+            .copied()
+            .partition(|(tp, offset)| reset.is_kept(group, member_id, *tp, *offset));
+        others.retain(|(tp, _)| group.is_owner(*tp, member_id));
+        // A member may have been silent because of a long batch of other partitions.
+        let replays_others = others.iter().any(|(tp, offset)| {
+            let partition = reset.partitions.get(tp);
+            partition.is_some_and(|partition| partition.after(*offset).next().is_some())
+        });
+        let moves_others = others
+            .iter()
+            .any(|(tp, offset)| unsplit_offset(group, *tp) != Some(*offset));
+        for (tp, offset) in kept {
+            let Some(partition) = reset.partitions.get_mut(&tp) else {
+                continue;
+            };
+            let is_reached = !group.is_split(tp) && partition.replay.has_reached(member_id, offset);
+            let has_repeated = partition.repeated_ms.contains_key(member_id);
+            if !is_reached || (has_repeated && moves_others) {
+                partition.replay.retract(member_id);
+                if group.member(member_id).is_some() {
+                    partition.repeated_ms.insert(member_id.to_owned(), now_ms);
+                }
+            } else if !replays_others {
+                continue;
+            }
+            repeated.insert((tp, offset));
+        }
+        repeated
     }
 
     /// Returns whether a group had committed an offset before the partition's reset.
@@ -201,8 +275,47 @@ impl KeptOffsets {
         partition
             .committed
             .extend(latest.filter(|offset| !SliceOffset::has_slice(*offset)));
-        partition.sent_again.clear();
+        partition.replay = Replay::default();
+        partition.is_recovered = false;
+        partition.repeated_ms.clear();
         partition.moved_on.clear();
+    }
+
+    /// Notes a Fetch of the log, and returns its limit if it may be that of an owner which begins a replay.
+    pub(crate) fn limit(
+        &mut self,
+        model: &Model,
+        step: &Step<'_>,
+        caller: &Caller,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> Option<ReplayLimit> {
+        let limits = self.groups.iter_mut().filter_map(|(id, reset)| {
+            let partition = reset.partitions.get_mut(&tp)?;
+            let group = model.view(id);
+            let position = unsplit_offset(group, tp)?;
+            let member_id = &owner_like(group, caller, tp)?.member_id;
+            if partition.moved_on.contains(member_id) {
+                return None;
+            }
+            if partition.is_recovered {
+                partition.follow_recovered(member_id, position, offset);
+            }
+            let kept = partition.after(position.max(offset)).next()?;
+            // Such a Fetch gets an error, and its client begins again at the log start.
+            if offset < step.topics.log_start(tp.0, tp.1) {
+                return None;
+            }
+            let fetch = ReplayFetch {
+                connection: caller.connection,
+                offset,
+                is_at_last_record: step.topics.records_between(tp.0, tp.1, offset, kept) < 2,
+                now_ms: step.now.mono_ms,
+            };
+            let repeated_ms = partition.repeated_ms.get(member_id).copied();
+            partition.replay.of(member_id).limit(fetch, repeated_ms)
+        });
+        limits.min()
     }
 
     /// Notes the records of a response in an unsplit partition. They count for an owner that may have sent the Fetch.
@@ -218,20 +331,16 @@ impl KeptOffsets {
             let group = model.view(id);
             if let Some(partition) = reset.partitions.get_mut(&tp)
                 && let Some(position) = unsplit_offset(group, tp)
-                && let Some(owner) = group.owners(tp).and_then(|owners| group.member(owners.first()?))
-                && owner.member.client_id == caller.client_id
-                && owner.member.client_host == caller.host
+                && let Some(owner) = owner_like(group, caller, tp)
             {
-                for &offset in partition.committed.union(&partition.late) {
-                    // A position can be after a transaction's marker, which a node counts as a record.
-                    let is_reached = || {
-                        offset - 1 <= sent.end || topics.records_between(tp.0, tp.1, sent.end, offset) == 0
-                    };
-                    if offset > sent.start.max(position) && is_reached() {
-                        partition
-                            .sent_again
-                            .insert(offset, owner.member.member_id.clone());
-                    }
+                // A position can be after a transaction's marker, which a node counts as a record.
+                let is_reached = |kept: &Offset| {
+                    kept - 1 <= sent.end || topics.records_between(tp.0, tp.1, sent.end, *kept) == 0
+                };
+                let reached =
+                    Vec::from_iter(partition.after(sent.start.max(position)).take_while(is_reached));
+                for kept in reached {
+                    partition.replay.of(&owner.member_id).sent(kept);
                 }
             }
         }
@@ -272,6 +381,7 @@ impl KeptOffsets {
         if let Some(reset) = self.groups.get_mut(group) {
             for partition in reset.partitions.values_mut() {
                 partition.moved_on.remove(member_id);
+                partition.repeated_ms.remove(member_id);
             }
         }
     }
@@ -306,6 +416,7 @@ impl KeptOffsets {
             }
         }
         for (tp, partition) in &mut reset.partitions {
+            partition.is_recovered = !group.brakes().is_suspended;
             let offsets = moves.assigned_at.get(tp).copied().zip(unsplit_offset(group, *tp));
             if offsets.is_some_and(|(start, position)| start != position) {
                 partition
@@ -336,49 +447,6 @@ impl KeptOffsets {
         for (id, mut offsets) in moves.revoked {
             offsets.extend(members.remove(&id).into_iter().flatten());
             members.insert(id, offsets);
-        }
-    }
-}
-
-/// What a group's history says of the offsets at which unsplit partitions have changed their owners.
-#[derive(Default)]
-struct PastMoves {
-    /// Where each member that has not left last revoked a partition.
-    revoked: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
-    /// Where the latest owner of each partition began.
-    assigned_at: BTreeMap<TopicPartition, Offset>,
-    /// The members that have left. Their last revocation comes after that entry.
-    gone: BTreeSet<String>,
-}
-
-impl PastMoves {
-    fn add(&mut self, event: &history::Event) {
-        let offsets = event
-            .partitions
-            .iter()
-            .filter_map(|(index, extent)| match extent {
-                Extent::Whole(offset) => Some(((event.topic_id, *index), (*offset)?)),
-                Extent::Slots(..) | Extent::OrderedSlots(..) => None,
-            });
-        match event.kind {
-            EventKind::Join => drop(self.gone.take(&event.member)),
-            EventKind::Leave => {
-                self.revoked.remove(&event.member);
-                self.gone.insert(event.member.clone());
-            }
-            EventKind::Assign | EventKind::Resume => self.assigned_at.extend(offsets),
-            EventKind::Revoke => {
-                for (tp, offset) in offsets {
-                    self.assigned_at.remove(&tp);
-                    if !self.gone.contains(&event.member) {
-                        self.revoked
-                            .entry(event.member.clone())
-                            .or_default()
-                            .insert(tp, offset);
-                    }
-                }
-            }
-            _ => {}
         }
     }
 }

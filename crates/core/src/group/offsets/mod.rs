@@ -2,7 +2,9 @@
 
 mod commit;
 pub(super) mod kept_offsets;
+mod past_moves;
 mod pending;
+pub(crate) mod replay;
 pub(super) mod reset_fences;
 
 use std::collections::BTreeSet;

@@ -12,6 +12,7 @@ use std::ops::Range;
 use anabranch_wire::ErrorCode;
 
 use super::find;
+use super::replay::ReplayLimit;
 use crate::cursor::SliceOffset;
 use crate::group::api::{Caller, OffsetCommit};
 use crate::group::coordinator::GroupCoordinator;
@@ -164,11 +165,50 @@ pub(super) enum StaleOffset {
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Returns why a member's offset must not be stored, or `None` if it may be.
+    /// Notes a member's commit, and returns the offsets in it that only repeat one from before a reset.
+    pub(crate) fn note_repeats(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+        offsets: &[(TopicPartition, Offset)],
+    ) -> BTreeSet<(TopicPartition, Offset)> {
+        self.kept_offsets
+            .screen(self.model.view(group), member_id, offsets, now_ms)
+    }
+
+    /// Calls [`Self::note_repeats`] for a request, unless Kafka has stored it: a node has then done so before.
+    pub(super) fn repeats_in(
+        &mut self,
+        step: &Step<'_>,
+        request: &OffsetCommit,
+    ) -> BTreeSet<(TopicPartition, Offset)> {
+        let group = request.group_id.as_str();
+        if !self.kept_offsets.has_group(group)
+            || request.member_id.is_empty()
+            || self.model.view(group).passed().is_some()
+        {
+            return BTreeSet::new();
+        }
+        let mut offsets = Vec::new();
+        for (topic, partitions) in &request.topics {
+            if let Some(topic) = find(step.topics, topic) {
+                offsets.extend(
+                    partitions
+                        .iter()
+                        .map(|named| ((topic.id, named.partition), named.offset)),
+                );
+            }
+        }
+        self.note_repeats(step.now.mono_ms, group, &request.member_id, &offsets)
+    }
+
+    /// Returns why a member's offset must not be stored, or `None` if it may be. `repeats` is from [`Self::repeats_in`].
     pub(super) fn screen_offset(
         &mut self,
         step: &mut Step<'_>,
         request: &OffsetCommit,
+        repeats: &BTreeSet<(TopicPartition, Offset)>,
         tp: TopicPartition,
         offset: Offset,
     ) -> Option<StaleOffset> {
@@ -183,10 +223,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Some(state) if state.member.is_classic() && !is_new => StaleOffset::Repeated,
                 _ => StaleOffset::Late,
             }
-        } else if group.passed().is_none()
-            && !member_id.is_empty()
-            && self.kept_offsets.ignores(group, member_id, tp, offset)
-        {
+        } else if repeats.contains(&(tp, offset)) {
             StaleOffset::Repeated
         } else {
             self.kept_offsets.committed(group, member_id, tp, offset);
@@ -195,12 +232,23 @@ impl<H: Hooks> GroupCoordinator<H> {
         if self.reset_fences.note_blocked(group.id, tp) {
             let topic = step.topics.by_id(tp.0).map_or("", |topic| topic.name);
             let text = format!(
-                "offset {offset} of {topic}-{} is not stored: member {member_id} has it from before the partition's reset",
+                "offset {offset} of {topic}-{} is not stored: member {member_id} may have it from before the partition's reset",
                 tp.1
             );
             step.warn(group.id, text);
         }
         Some(stale)
+    }
+
+    /// Notes a Fetch of the log, and returns its limit if it may be the beginning of the replay after a reset.
+    pub(crate) fn replay_limit(
+        &mut self,
+        step: &Step<'_>,
+        caller: &Caller,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> Option<ReplayLimit> {
+        self.kept_offsets.limit(&self.model, step, caller, tp, offset)
     }
 
     /// Notes the records of a response in an unsplit partition, which may be the replay after a reset.

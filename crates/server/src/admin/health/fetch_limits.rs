@@ -107,6 +107,7 @@ fn held_back(alike: &[&TopicLimit], has_stalls: bool) -> Option<HeldBack> {
             | Limiter::Gaps
             | Limiter::Position
             | Limiter::Rate
+            | Limiter::Replay
     );
     Some(HeldBack {
         text: format!(

@@ -2,7 +2,7 @@
 //!
 //! A share group needs all its topics, and so does a group with a rate limit.
 //! A consumer group needs those that it has split or that a split would help, and those
-//! in which it has a record to skip or to [find](super::suspects). Signs against a split can show in any topic, so a
+//! in which it has a record to skip, to [find](super::suspects) or to replay after a reset. Signs against a split can show in any topic, so a
 //! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
 //! needs the topics in which it has a partition without a commit, whose next owner looks up where to begin.
 
@@ -116,6 +116,9 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
             let found = topics.into_iter().filter_map(|topic| node.topic_by_id(topic));
             wish.ties.extend(found.map(|topic| topic.name.clone()));
         }
+        let replayed = node.groups().replayed_topics(id).into_iter();
+        wish.ties
+            .extend(replayed.filter_map(|topic| Some(node.topic_by_id(topic)?.name.clone())));
         wish.ties.extend(lock(&tenure.local).suspects.topics_of(id));
         wish.topics.extend(wish.ties.iter().cloned());
         Some(wish)

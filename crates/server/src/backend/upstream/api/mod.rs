@@ -14,6 +14,7 @@ mod offsets;
 mod placed;
 mod produce;
 mod records;
+mod resets;
 mod share;
 mod topics;
 mod transactions;
@@ -213,7 +214,7 @@ fn handle(routed: Routed<'_, '_>) -> Handled {
             |r: &ConsumerGroupDescribeRequest| r.group_ids.iter().map(|id| group(id)).collect(),
             groups::describe_consumers,
         ),
-        Key::OffsetCommit => served(routed, offsets::commit_resources, offsets::commit),
+        Key::OffsetCommit => served(routed, offsets::commit_resources, resets::commit),
         Key::OffsetFetch => served(routed, offsets::fetch_resources, offsets::fetch),
         Key::DescribeConfigs => served(routed, configs::describe_resources, configs::describe),
         Key::AlterConfigs => served(routed, configs::alter_resources, configs::alter),
