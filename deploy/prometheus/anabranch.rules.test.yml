@@ -152,7 +152,7 @@ tests:
               topic: t
             exp_annotations:
               summary: "Group g has lost records of t"
-              description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
+              description: "They were deleted or skipped before the group had committed them; the broker's log says which. `anabranch group explain g` says how many, and shows the slices that are behind."
               runbook_url: docs/operate/alerts.md
       - eval_time: 80m
         alertname: AnabranchGroupLostRecords
@@ -168,7 +168,7 @@ tests:
               topic: t
             exp_annotations:
               summary: "Group g has lost records of t"
-              description: "They were deleted before the group had committed them. `anabranch group explain g` says how many, and shows the slices that are behind."
+              description: "They were deleted or skipped before the group had committed them; the broker's log says which. `anabranch group explain g` says how many, and shows the slices that are behind."
               runbook_url: docs/operate/alerts.md
 
   - name: first records without their ordering key, and more later

@@ -136,7 +136,7 @@ groups:
           severity: critical
         annotations:
           summary: "Group {{ $labels.consumergroup }} has lost records of {{ $labels.topic }}"
-          description: "They were deleted before the group had committed them. `anabranch group explain {{ $labels.consumergroup }}` says how many, and shows the slices that are behind."
+          description: "They were deleted or skipped before the group had committed them; the broker's log says which. `anabranch group explain {{ $labels.consumergroup }}` says how many, and shows the slices that are behind."
           runbook_url: docs/operate/alerts.md
 
       # This series too begins with the first such record.

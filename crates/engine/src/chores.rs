@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
-use anabranch_core::log::{LogStats, Run};
+use anabranch_core::log::{HoldBudget, LogStats, Run};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, QueueOrder, QueuesView, SnapshotDraft};
 use anabranch_store::{Store, StoredRange};
@@ -65,8 +65,14 @@ impl<J: Appender> Engine<J> {
 
     /// Does the part of [`Self::retain`] that concerns the logs of `stats`.
     pub fn retain_logs(&mut self, now: Now, stats: &[LogStats]) -> Outcome {
+        self.retain_logs_within(now, stats, &mut HoldBudget::of(u64::MAX))
+    }
+
+    /// Does [`Self::retain_logs`], and keeps no more expired records for slices than `budget` allows.
+    #[doc(hidden)]
+    pub fn retain_logs_within(&mut self, now: Now, stats: &[LogStats], budget: &mut HoldBudget) -> Outcome {
         let work = |update: &mut Update<'_, J>| {
-            let commands = update.node_mut().retention_of_logs(now, stats);
+            let commands = update.node_mut().retention_of_logs_within(now, stats, budget);
             update.run(commands);
         };
         self.update(now, work).1

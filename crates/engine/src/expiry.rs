@@ -123,6 +123,36 @@ impl RunSplitter {
     }
 }
 
+/// Makes the first batch of a log a run of its own, if its run has expired. Retention may hold such a run for slices, but
+/// only until its oldest record is overdue. May block on the disk.
+///
+/// # Errors
+/// If the store cannot read that batch. `stats` is then unchanged.
+#[doc(hidden)]
+pub fn split_first_batch(store: &Store, expiry: Expiry, stats: &mut LogStats) -> Result<(), ReadError> {
+    let index = stats.runs.partition_point(|run| run.last_offset < expiry.start);
+    let expired = stats.runs.get_mut(index);
+    let Some(run) = expired.filter(|run| (0..expiry.cutoff_ms).contains(&run.max_timestamp)) else {
+        return Ok(());
+    };
+    let offsets = run.first_offset.max(expiry.start)..run.last_offset + 1;
+    let first = read_timed(store, stats.log, offsets, 1)?.next();
+    if let Some(batch) =
+        first.filter(|batch| batch.max_timestamp >= 0 && batch.header.last_offset() < run.last_offset)
+    {
+        let front = Run {
+            first_offset: run.first_offset,
+            last_offset: batch.header.last_offset(),
+            bytes: (batch.bytes.len() as u64).min(run.bytes),
+            max_timestamp: batch.max_timestamp,
+        };
+        run.first_offset = front.last_offset + 1;
+        run.bytes -= front.bytes;
+        stats.runs.insert(index, front);
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -133,6 +163,24 @@ mod tests {
     use crate::log_stats;
     use crate::tests::{at, commit, create, open};
     use crate::undated_test::append_at;
+
+    #[test]
+    fn the_first_batch_of_an_expired_run_shows_its_oldest_timestamp() {
+        let mut engine = open(&Arc::new(SimDisk::new(1)));
+        let log = create(&mut engine, &[("retention.ms", "3000")]);
+        for ms in [0, 100, 200] {
+            append_at(&mut engine, log, ms, true);
+        }
+        commit(&mut engine);
+        for (now_ms, expected) in [(3_100, vec![(2, 200)]), (3_300, vec![(0, 0), (2, 200)])] {
+            let mut stats = log_stats(engine.store(), [log]);
+            let expiry = Expiry::of(engine.node().log(log).unwrap(), at(now_ms).wall_ms).unwrap();
+            split_first_batch(engine.store(), expiry, &mut stats[0]).unwrap();
+            let runs = stats[0].runs.iter();
+            let ends = runs.map(|run| (run.last_offset, run.max_timestamp - at(0).wall_ms));
+            assert_eq!(Vec::from_iter(ends), expected);
+        }
+    }
 
     #[test]
     fn a_trickle_expires_no_sooner_than_its_retention_and_no_later_than_a_segment_after() {

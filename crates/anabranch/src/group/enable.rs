@@ -11,7 +11,7 @@ use serde::Serialize;
 use self::order_change::OrderChange;
 use self::records::GroupRecords;
 use super::connector;
-use super::signs::Signs;
+use super::signs::{Signs, member_objection};
 use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::evidence::{self, OrderByArgs, RecordReport, key_lines, stored_order_by};
 use crate::failure::{Failure, Outcome};
@@ -35,7 +35,7 @@ pub(super) struct Args {
     /// Go on although no sampled record has the ordering key.
     #[arg(long, requires = "order_by")]
     force: bool,
-    /// Change nothing, and fail, if the records show a sign against a split or cannot be read. Having one partition is no such sign.
+    /// Change nothing, and fail, if the records show a sign against a split or cannot be read, or if members share a client id and seek on assignment. Having one partition is no such sign.
     #[arg(long, conflicts_with = "force")]
     strict: bool,
     /// If a partition is split by another order, wait so long for the new one to hold.
@@ -135,6 +135,9 @@ pub(super) fn run(
     let mut report = RecordReport::default();
     if needs_order && args.strict {
         report = sample();
+        if let Ok(Some(found)) = &found {
+            report.objections.extend(member_objection(admin, url, found)?);
+        }
         check_strictly(group, &report)?;
         apply()?;
     } else {
@@ -201,7 +204,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Fails if the records show a sign or were not read.
+/// Fails if the records or the members show a sign, or if the records were not read.
 fn check_strictly(group: &str, report: &RecordReport) -> Outcome {
     if report.objections.is_empty() {
         return Ok(());

@@ -6,10 +6,11 @@ use anabranch_server::admin::model::{Decision, Group, MemberState, Verdict};
 use anabranch_server::admin::outlook::CheckedItem;
 use serde::Serialize;
 
-use crate::client::{Admin, AdminUrl, Wanted};
+use crate::client::{Admin, AdminUrl, GroupDescription, Wanted};
 use crate::evidence::{RecordReport, key_lines, shortened};
 use crate::failure::{Exit, Outcome};
 use crate::names::with_names;
+use crate::output;
 
 /// Begins the clause that ends each of the broker's reasons which `group enable` lifts.
 const ENABLE_HINT: &str = "; if the application needs only the order of each key";
@@ -69,6 +70,7 @@ impl Signs {
         }
         if let Ok(Some(health)) = url.open().and_then(|api| api.health(group)) {
             found.checked_items = health.checked_items;
+            found.report.signs.extend(health.objection);
         }
         Ok(found)
     }
@@ -126,6 +128,33 @@ impl Signs {
             lines.extend(items.into_iter().map(item));
         }
         lines
+    }
+}
+
+/// Returns what the members of a group have done that makes `--strict` fail. Says so if the broker cannot be asked.
+pub(super) fn member_objection(
+    admin: &Admin,
+    url: &AdminUrl,
+    group: &GroupDescription,
+) -> Outcome<Option<String>> {
+    let clients = BTreeSet::from_iter(
+        group
+            .members
+            .iter()
+            .map(|member| (&member.client_id, &member.host)),
+    );
+    if clients.len() == group.members.len() || admin.instance()?.is_none() {
+        return Ok(None);
+    }
+    match url.open().and_then(|api| api.health(&group.group)) {
+        Ok(health) => Ok(health.and_then(|health| health.objection)),
+        Err(failure) => {
+            output::say(&format!(
+                "members share a client id and a host, and it was not checked whether they seek on assignment: {}",
+                failure.message
+            ));
+            Ok(None)
+        }
     }
 }
 

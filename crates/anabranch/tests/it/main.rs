@@ -46,6 +46,8 @@ mod secured_client;
 #[cfg(test)]
 mod security;
 #[cfg(test)]
+mod seeking_members;
+#[cfg(test)]
 mod serve;
 #[cfg(test)]
 mod settings;

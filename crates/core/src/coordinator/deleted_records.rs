@@ -59,6 +59,16 @@ impl Coordinator {
         self.elastic().ownership.losses()
     }
 
+    /// Returns the lowest offset that a group with members still needs in a split partition.
+    pub(crate) fn needed_by_slices(&self, key: TopicPartition) -> Option<Offset> {
+        let ownership = &self.elastic().ownership;
+        let groups = ownership.groups_splitting(key).map(|id| self.model().view(id));
+        let running = groups.filter(|group| group.is_split(key) && group.members().next().is_some());
+        running
+            .filter_map(|group| ownership.positions(group).lowest(key))
+            .min()
+    }
+
     /// Prepares the groups that split a partition for the deletion of its records below `log_start`. Journal the
     /// effects before the deletion: a slice that has lost nothing then gets no error after a crash either.
     pub fn deleting_records(

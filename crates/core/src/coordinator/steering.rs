@@ -157,13 +157,30 @@ impl Coordinator {
         if let Some(at) = elastic.reset_in_slice(model, caller, key, log_start) {
             return at.to_wire();
         }
-        let start = elastic
-            .starts
-            .start_for(caller, key, now.mono_ms)
-            .filter(|_| numbering.is_plain());
+        let reset = elastic
+            .may_reset_after_reconnect(model, caller, key, log_start)
+            .then_some(log_start);
+        let stored = elastic.starts.start_for(caller, key, now.mono_ms);
+        let start = reset.or(stored).filter(|_| numbering.is_plain());
         let end = start.map_or(end, |start| start.max(log_start).min(end));
         self.offset_listed(caller, key, OffsetLookup::End(end));
         numbering.last(end)
+    }
+
+    /// Returns a sentence without a full stop if a split could make the members of a group skip records: one has sought on
+    /// assignment, and the broker cannot tell its fetches from those of another.
+    #[doc(hidden)]
+    pub fn seek_objection(&self, group: &str) -> Option<String> {
+        let seekers = self
+            .elastic()
+            .steering
+            .indistinct_seekers(self.model().view(group));
+        let member = seekers.first()?;
+        Some(format!(
+            "member {} did not start at the committed offset after an assignment, and shares its client id {:?} and its host \
+             with another member, so a split can make it skip records; give each member its own client id",
+            member.member_id, member.client_id
+        ))
     }
 
     /// Notes what a ListOffsets has asked for.

@@ -28,6 +28,7 @@ mod recordless;
 mod rejections;
 pub mod retention;
 mod skipped;
+mod slice_hold;
 mod transactions;
 
 pub use aborted::{AbortedRange, AbortedRanges};
@@ -37,6 +38,9 @@ pub use facts::BatchFacts;
 pub use observed::ObservedBounds;
 pub use producers::{ProducerView, SequenceError};
 pub use retention::{LogStats, Run};
+#[doc(hidden)]
+pub use slice_hold::HoldBudget;
+pub(crate) use slice_hold::HoldRequest;
 pub(crate) use transactions::TransactionsImage;
 
 use crate::codec::{CodecError, Decoder, Encoder};

@@ -8,6 +8,8 @@
 //! - **by time** (retention.ms): while the newest timestamp of the oldest run is older than the bound. The first run
 //!   that is not stops it, as in Kafka: nothing is deleted out of the middle.
 //!
+//! The slices of a running group can [delay that](super::slice_hold).
+//!
 //! Time is not the wall clock itself but the [`clock`], which follows it downwards at once and upwards with limited
 //! speed: a wall clock that jumps by a year must not delete what is not old.
 //!
@@ -105,7 +107,7 @@ impl Sightings {
 
 impl Run {
     /// Whether its newest timestamp can be believed.
-    fn is_dated(&self, clock_ms: i64) -> bool {
+    pub(super) fn is_dated(&self, clock_ms: i64) -> bool {
         (0..=clock_ms).contains(&self.max_timestamp)
     }
 }
@@ -158,7 +160,7 @@ pub(super) fn plan(
 }
 
 /// How old the newest record of a run is by its timestamp; 0 if that does not tell.
-fn age_ms(run: &Run, clock_ms: i64) -> i64 {
+pub(super) fn age_ms(run: &Run, clock_ms: i64) -> i64 {
     if run.is_dated(clock_ms) {
         clock_ms.saturating_sub(run.max_timestamp)
     } else {

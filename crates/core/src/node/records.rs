@@ -5,7 +5,7 @@ use super::retention_clock::RetentionClock;
 use crate::Refused;
 use crate::ids::{LogId, Now, Offset};
 use crate::limits;
-use crate::log::LogStats;
+use crate::log::{HoldBudget, HoldRequest, LogStats};
 use crate::meta::Command;
 use anabranch_wire::ErrorCode;
 
@@ -73,6 +73,17 @@ impl Node {
 
     /// Does the part of [`Self::retention`] that concerns the logs of `stats`, and touches no other.
     pub fn retention_of_logs(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
+        self.retention_of_logs_within(now, stats, &mut HoldBudget::of(u64::MAX))
+    }
+
+    /// Does [`Self::retention_of_logs`], and keeps no more expired records for slices than `budget` allows.
+    #[doc(hidden)]
+    pub fn retention_of_logs_within(
+        &mut self,
+        now: Now,
+        stats: &[LogStats],
+        budget: &mut HoldBudget,
+    ) -> Vec<Command> {
         let (started, after) = (self.options.started.mono_ms, self.settings.producer_expiration_ms);
         let mut commands = Vec::new();
         let clock_ms = self.advance_retention_clock(now);
@@ -85,7 +96,19 @@ impl Node {
             let Some(log) = self.logs.get_mut(&stats.log) else {
                 continue;
             };
-            if let Some(offset) = log.plan_retention(now, clock_ms, stats) {
+            let start = log.plan_retention(now, clock_ms, stats).and_then(|planned| {
+                let Some(needed) = self.groups.needed_by_slices((log.topic(), log.partition())) else {
+                    return Some(planned);
+                };
+                let request = HoldRequest {
+                    planned,
+                    needed,
+                    stats,
+                    clock_ms,
+                };
+                log.hold_for_slices(request, budget)
+            });
+            if let Some(offset) = start {
                 commands.push(Command::AdvanceLogStart {
                     log: stats.log,
                     offset,
@@ -96,6 +119,15 @@ impl Node {
             self.producers_total -= before - log.producer_count();
         }
         commands
+    }
+
+    /// Returns the logs that are split. Retention needs their first batch as a run of its own, to know their oldest timestamp.
+    #[doc(hidden)]
+    pub fn split_logs(&self) -> Vec<LogId> {
+        let groups = self.groups.model().views();
+        let keys = groups.flat_map(|group| group.split_cursors().map(|(key, _)| key));
+        keys.filter_map(|(topic, partition)| self.topic_by_id(topic)?.log(partition))
+            .collect()
     }
 
     /// How far retention's clock is behind the wall clock, in milliseconds: after a jump, or a long time out of service,

@@ -163,6 +163,9 @@ pub(super) async fn signs(
             _ => None,
         };
         report.records_unchecked.extend(unknown.map(str::to_owned));
+        let objection = broker.with(|core| core.node().groups().seek_objection(&group));
+        report.signs.extend(objection.clone());
+        report.objections.extend(objection);
         Ok(Signs {
             order_by: without_hidden(&order_by, &topics, is_given),
             rejection: rejection(&evidence, &order_by).filter(|_| is_given),

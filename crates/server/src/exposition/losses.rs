@@ -4,7 +4,7 @@ use super::row::{Family, Value, rows};
 use crate::broker::Broker;
 
 rows! {
-    LOST: Counter "anabranch_group_lost_records_total" ["consumergroup", "topic"] "Estimate of the records of split partitions that were deleted before the group had committed them, or that an offset reset skipped afterwards; absent until there is one";
+    LOST: Counter "anabranch_group_lost_records_total" ["consumergroup", "topic"] "Estimate of the records of split partitions that were deleted before the group had committed them, or that a member skipped by an offset reset or a seek on assignment; absent until there is one";
 }
 
 pub(super) fn families(broker: &Broker) -> Vec<Family> {

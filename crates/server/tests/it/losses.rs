@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::common::group::*;
 use crate::common::*;
-use crate::divided::{RECORDS, divided, listed, values_at, wire};
+use crate::divided::{RECORDS, divided, divided_with, listed, values_at, wire};
 use crate::upstream::{kafka, node};
 
 /// Runs a test with the Kafka address and the HTTP address of each back end.
@@ -171,6 +171,39 @@ async fn a_slice_that_retention_has_overtaken_alone_resumes_at_the_log_start_and
         until(async || http_get(http, "/metrics").await.contains(&series)).await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn retention_keeps_what_a_running_split_needs_until_its_members_have_left() {
+    let server = TestServer::with(|config| {
+        config
+            .broker
+            .insert("log.retention.check.interval.ms".to_owned(), "20".to_owned());
+    })
+    .await;
+    let [(mut fast, ahead), (slow, _)] = divided_with(&server, LIBRDKAFKA, &[("retention.ms", "-1")]).await;
+    run_ahead(&mut fast, ahead).await;
+    let mut admin = server.client().await;
+    // The check that empties the second topic has seen the setting of the first.
+    admin.create_topic("unread", 1, &[("retention.ms", "-1")]).await;
+    let start_of = async |admin: &mut Client, topic| {
+        admin.call(7, &request::list_offsets(topic, -2)).await.topics[0].partitions[0].offset
+    };
+    for topic in ["t", "unread"] {
+        let response = admin
+            .call(1, &request::set_config(2, topic, "retention.bytes", "0"))
+            .await;
+        assert_eq!(response.responses[0].error_code, 0);
+    }
+    for end in 1..=2 {
+        admin.produce("unread", 0, numbered(0..1)).await;
+        until(async || start_of(&mut admin, "unread").await == end).await;
+    }
+    assert_eq!(start_of(&mut admin, "t").await, 0);
+    for mut member in [slow, fast] {
+        member.client.call(1, &request::leave(&member.joined)).await;
+    }
+    until(async || start_of(&mut admin, "t").await == RECORDS).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
-//! Records that a split group has lost, because they were deleted before it had committed them.
+//! Records that a split group has lost, because they were deleted or skipped before it had committed them.
 //!
-//! The slots of deleted records are not known, so the counts take all slots to have equally many.
+//! The slots of those records are not known, so the counts take all slots to have equally many.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -82,16 +82,56 @@ impl Ownership {
         member_id: &str,
         to: Offset,
     ) {
-        let view = group.view();
-        let Some(((name, chain), (_, live))) = view.held_chain(tp, member_id).zip(self.split(view, tp))
-        else {
-            return;
-        };
-        let skipped = group.topics().log_start(tp.0, tp.1)..to;
-        let records = unprocessed(group.topics(), tp, &chain.resume(name, live), skipped);
         let why =
             format!("the position of member {member_id} was deleted, and it has reset its offset to {to}");
-        self.add_loss(group, tp, records, &why);
+        self.count_skip_in_slice(group, tp, member_id, to, &why);
+    }
+
+    /// Counts and logs the records below `to` that a member skips in its own slots. `why` is a clause.
+    pub(in crate::elastic) fn count_skip_in_slice(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        to: Offset,
+        why: &str,
+    ) {
+        let view = group.view();
+        if let Some(((name, chain), (_, live))) = view.held_chain(tp, member_id).zip(self.split(view, tp)) {
+            let resume = chain.resume(name, live);
+            self.add_skipped(group, tp, &resume, to, why);
+        }
+    }
+
+    /// Counts and logs the records below `to` that a whole group skips. Call it before the cursor moves.
+    pub(in crate::elastic) fn count_skip(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        to: Offset,
+        why: &str,
+    ) {
+        let resume = self.positions(group.view()).resume(tp);
+        self.add_skipped(group, tp, &resume, to, why);
+    }
+
+    fn add_skipped(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        resume: &Pieces,
+        to: Offset,
+        why: &str,
+    ) {
+        let log_start = group.topics().log_start(tp.0, tp.1);
+        let from = resume.lowest().unwrap_or(to).max(log_start);
+        // A commit can be beyond the end of the log.
+        let upto = to.min(group.topics().high_watermark(tp.0, tp.1));
+        if from < upto {
+            let records = unprocessed(group.topics(), tp, resume, from..upto);
+            let why = format!("{why}; to process them, rewind the group to offset {from}");
+            self.add_loss(group, tp, records, &why);
+        }
     }
 
     fn add_loss(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, records: u64, why: &str) {

@@ -9,8 +9,9 @@ use crate::cursor::{Fault, Plain};
 use crate::elastic::clients::Certain;
 use crate::group::GroupChange;
 use crate::group::hooks::Rebalance;
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
+use crate::ids::Offset;
 use crate::slots::SlotSet;
 
 impl Ownership {
@@ -50,13 +51,7 @@ impl Ownership {
     ) -> Rebalance {
         debug_assert!(by.may_end_splits(group.view()));
         let positions = self.positions(group.view());
-        let cursor = self.split(group.view(), tp);
-        let furthest = cursor.and_then(|(split, live)| split.furthest_read(live));
-        if furthest.is_none_or(|furthest| to.offset <= furthest) {
-            to.offset = positions
-                .lowest(tp)
-                .map_or(to.offset, |lowest| lowest.min(to.offset));
-        }
+        to.offset = self.restart_offset(group.view(), tp, to.offset);
         if self.is_planted(Fault::SeekCutShort) {
             to.offset = to.offset.max(positions.lowest(tp).unwrap_or(0));
         }
@@ -64,6 +59,21 @@ impl Ownership {
         let rebalance = self.revoke_from_all(group, tp);
         self.edit_cursor(group, tp, |edit| edit.restart_at(to).is_ok());
         rebalance
+    }
+
+    /// Returns where [`Self::restart_at`] takes a group that is asked to go to an offset.
+    pub(in crate::elastic) fn restart_offset(
+        &self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        asked: Offset,
+    ) -> Offset {
+        let cursor = self.split(group, tp);
+        let furthest = cursor.and_then(|(split, live)| split.furthest_read(live));
+        let lowest = self.positions(group).lowest(tp);
+        lowest
+            .filter(|_| furthest.is_none_or(|furthest| asked <= furthest))
+            .map_or(asked, |lowest| lowest.min(asked))
     }
 
     /// Marks a group, and ends a split at the commit of its only holder. That member reads the log already, and a

@@ -80,20 +80,22 @@ impl Steering {
     }
 }
 
-/// Gives a member the partition that it would skip as one slice.
+/// Gives a member the partition as one slice, in which it would skip to the offset `to`.
 pub(super) fn keep_unread(
     group: &mut GroupEdit<'_, '_>,
     ownership: &mut Ownership,
     tp: TopicPartition,
     by: &Certain,
+    to: Offset,
 ) {
     let member_id = by.member_id();
-    let outcome = match ownership.make_whole_slice(group, tp, member_id) {
-        true => "it gets them all the same, because the broker caused the assignment",
-        false => "it skips them, because no slice id is free",
-    };
+    if !ownership.make_whole_slice(group, tp, member_id) {
+        let why =
+            format!("member {member_id} seeks past them on assignment, and no slice id is free to undo that");
+        return ownership.count_skip(group, tp, to, &why);
+    }
     let name = name_of(group.topics(), tp);
     group.notice(format!(
-        "member {member_id} seeks past unread records of {name} on assignment; {outcome}"
+        "member {member_id} seeks past unread records of {name} on assignment; it gets them all the same, because the broker caused the assignment"
     ));
 }

@@ -10,7 +10,7 @@
 //!
 //! A commit of a log offset asks for every record from there on. So it ends the split, unless the slices still deliver those
 //! or the broker has brought the commit about; [`LogCommit`] has the outcomes. It skips only what the member has jumped over:
-//! one that may have read its way there leaves the group at its lowest position.
+//! one that may have read its way there leaves the group at its lowest position. What it skips counts as lost.
 
 use anabranch_wire::ErrorCode;
 
@@ -18,6 +18,7 @@ use super::bystanders::keep_unread;
 use super::lookalikes::{is_alone, lowest_offset};
 use super::progress::IgnoredCommit;
 use super::seeks::{skips, undo_skip};
+use super::skips::warn_of_shared_keys;
 use super::{Steering, name_of};
 use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
 use crate::elastic::Mode;
@@ -73,6 +74,7 @@ impl Steering {
         if self.goes_on_in_buffer(group.view(), member_id, tp, commit.offset) {
             self.progress.used_start(group.id, tp, member_id);
         }
+        self.note_skip_on_assignment(group, ownership, tp, member_id, commit.offset);
         let progress = self.progress.get_or_default(group.id, tp, member_id);
         let before = progress.committed.replace(commit.offset);
         // Of commits before a restart of the broker, only the position is known.
@@ -98,7 +100,7 @@ impl Steering {
             && !group.view().is_split(tp)
             && self.commits_skip(group.view(), member_id, tp, commit.offset)
         {
-            keep_unread(group, ownership, tp, by);
+            keep_unread(group, ownership, tp, by, commit.offset);
         }
         if !group.view().is_split(tp) {
             return Verdict::Ordinary;
@@ -206,11 +208,29 @@ impl Steering {
         {
             to.offset = to.offset.min(furthest);
         }
+        let reads_alone = self.reads_log_alone(view, member_id, tp);
+        if kind == LogCommit::OwnPosition {
+            let resumed = if reads_alone {
+                commit.offset
+            } else {
+                ownership.restart_offset(view, tp, to.offset)
+            };
+            // The member has worked its way from where it has begun to read the log.
+            let skipped_to = read_from.map_or(resumed, |from| from.min(resumed));
+            let why = format!(
+                "member {member_id} has skipped them, and ends the split by a commit of offset {}",
+                commit.offset
+            );
+            ownership.count_skip(group, tp, skipped_to, &why);
+        }
+        if let Some(from) = read_from.filter(|from| kind != LogCommit::Ignored && *from < commit.offset) {
+            warn_of_shared_keys(group, by, tp, from);
+        }
         match kind {
             LogCommit::Ignored => Rebalance::NotNeeded,
             LogCommit::Seek => ownership.restart_at(group, by, tp, to),
             LogCommit::OwnStart => ownership.stop_splitting(group, by, &reason("seek")),
-            LogCommit::OwnPosition if self.reads_log_alone(view, member_id, tp) => {
+            LogCommit::OwnPosition if reads_alone => {
                 ownership.unsplit_in_place(group, by, tp, commit.clone(), &reason("commit"))
             }
             LogCommit::OwnPosition => {
@@ -405,7 +425,7 @@ impl Steering {
             && self.is_fresh(view.id, tp, name, chain)
             && skips(ownership, view, tp, chain, at, log_start)
         {
-            undo_skip(group, ownership, tp, by);
+            undo_skip(group, ownership, tp, by, offset);
             return Verdict::Ordinary;
         }
         let is_below = chain

@@ -10,7 +10,7 @@
 //! | its new slice, beyond the position | a seek forward on assignment | delivers the records all the same |
 
 use super::Steering;
-use super::lookalikes::Reassignment;
+use super::lookalikes::{Reassignment, lowest_offset};
 use super::progress::SliceRequest;
 use super::seeks::{Steer, SteerKind, skips};
 use super::slice_readers::SliceReader;
@@ -108,6 +108,7 @@ impl Steering {
         if let Some(screened) = self
             .redirect_again(fetch)
             .or_else(|| self.screen_bystander(clients, fetch))
+            .or_else(|| self.screen_skip_after_split(clients, fetch))
         {
             return screened;
         }
@@ -278,13 +279,18 @@ impl Steering {
             .readers
             .get(fetch.caller.connection, tp)
             .is_some_and(|watched| watched.last_end == Some(at.offset()));
+        // A client that compares its position with the log start resets its offset without an error.
+        let has_found_deletion = is_fresh
+            && lowest_offset(chain) < fetch.log_start
+            && group
+                .member(by.member_id())
+                .is_some_and(|state| state.member.habits().checks_start);
         let kind = match (is_fresh, is_below || (history.went_to_start && !is_fresh)) {
             (true, true) => SteerKind::OnAssignment,
             (false, true) => SteerKind::Seek,
             (true, false) if skips(fetch.ownership, group, tp, chain, at, fetch.log_start) => SteerKind::Skip,
             (_, false)
-                if was_out_of_range
-                    && is_listed_end
+                if ((was_out_of_range && is_listed_end) || has_found_deletion)
                     && at.offset() > fetch.log_start
                     && overtaken.is_none() =>
             {

@@ -11,6 +11,7 @@
 //! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
 //! - `overtaken`: the offset reset of a member whose position is deleted.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
+//! - `skips`: what seeks on assignment have skipped, and which members do that.
 //!
 //! All state is volatile and bounded.
 
@@ -24,6 +25,7 @@ mod progress;
 mod readers;
 mod seeks;
 mod signs;
+mod skips;
 mod slice_readers;
 mod starts;
 

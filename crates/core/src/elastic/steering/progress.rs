@@ -1,6 +1,6 @@
 //! What each member was told about a partition, and what it has committed and fetched of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::lookups::{ClosedLookup, FoundTimes};
 use super::seeks::SteerKind;
@@ -34,6 +34,10 @@ pub(super) struct Progress {
     pub(super) owned_whole: bool,
     /// It has committed a log offset after the split.
     pub(super) committed_late: bool,
+    /// It has committed while the partition was split, and no owner has committed since the split has ended.
+    pub(super) committed_in_split: bool,
+    /// It has once committed beyond an `unused_start`.
+    pub(super) has_sought_on_assignment: bool,
     pub(super) closed_lookup: ClosedLookup,
     pub(super) fetched: Option<SliceRequest>,
     /// Until when its latest Fetch of any slice waits or is throttled.
@@ -128,6 +132,28 @@ impl Progresses {
         if let Some(at) = self.get_or_default(group, tp, member_id).unused_start.take() {
             self.unexpect(group, tp, member_id, at);
         }
+    }
+
+    /// Clears [`Progress::committed_in_split`] of all members, and returns whether any had it.
+    pub(super) fn take_commits_in_split(&mut self, group: &str, tp: TopicPartition) -> bool {
+        let mut has_any = false;
+        for progress in self
+            .members
+            .get_mut(group, tp)
+            .into_iter()
+            .flat_map(BTreeMap::values_mut)
+        {
+            has_any |= std::mem::take(&mut progress.committed_in_split);
+        }
+        has_any
+    }
+
+    /// Returns the ids of the members with [`Progress::has_sought_on_assignment`] in any partition.
+    pub(super) fn seekers(&self, group: &str) -> BTreeSet<&str> {
+        let all = self.members.of_group(group).flat_map(|(_, members)| members);
+        all.filter(|(_, progress)| progress.has_sought_on_assignment)
+            .map(|(member_id, _)| member_id.as_str())
+            .collect()
     }
 
     /// Notes a Fetch of a log offset by any client.

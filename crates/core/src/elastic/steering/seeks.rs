@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::bystanders::keep_unread;
 use super::fetches::{FetchContext, Screened};
+use super::skips::{count_skip_after_split, warn_of_shared_keys};
 use super::{Steering, name_of};
 use crate::cursor::{Chain, Fault, Plain, SliceOffset};
 use crate::elastic::clients::Certain;
@@ -23,6 +24,8 @@ pub(crate) struct Steer {
     /// The offset that it has sought to.
     to: SliceOffset,
     kind: SteerKind,
+    /// Whether it has been served the log from there, before its connection was known.
+    has_read_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +34,9 @@ pub(super) enum SteerKind {
     Skip,
     /// Forward in an unsplit partition, after a revocation that was about another one.
     SkipUnsplit,
-    /// To the end of its slice, after OFFSET_OUT_OF_RANGE.
+    /// To the end of the log, at the assignment that the end of a split has brought about.
+    SkipAfterSplit,
+    /// To the end of its slice, from a position that is deleted.
     Reset,
     /// In the middle of reading, to an offset that the broker gave it.
     Seek,
@@ -56,10 +61,18 @@ impl Steering {
             .zip(group.held_chain(tp, by.member_id()))
             .and_then(|(watched, (name, _))| SliceOffset::new(None, *watched.log_read_from.get(&name)?));
         let to = read_from.map_or(fetch.at, |from| from.min(fetch.at));
-        if matches!(kind, SteerKind::Skip | SteerKind::SkipUnsplit | SteerKind::Reset)
-            || by.may_end_splits(group)
+        if matches!(
+            kind,
+            SteerKind::Skip | SteerKind::SkipUnsplit | SteerKind::SkipAfterSplit | SteerKind::Reset
+        ) || by.may_end_splits(group)
         {
-            return Some(Screened::Steer(Steer { by, tp, to, kind }));
+            return Some(Screened::Steer(Steer {
+                by,
+                tp,
+                to,
+                kind,
+                has_read_log: read_from.is_some(),
+            }));
         }
         let pending = &mut self
             .progress
@@ -115,6 +128,7 @@ impl Steering {
                     tp,
                     to,
                     kind,
+                    has_read_log: false,
                 },
             );
         }
@@ -131,13 +145,20 @@ impl Steering {
         let (member_id, name) = (by.member_id(), name_of(group.topics(), tp));
         let lowest = ownership.positions(group.view()).lowest(tp);
         let mut rebalance = Rebalance::NotNeeded;
+        if steer.has_read_log {
+            warn_of_shared_keys(group, by, tp, offset);
+        }
         match steer.kind {
             SteerKind::Skip => {
-                undo_skip(group, ownership, tp, by);
+                undo_skip(group, ownership, tp, by, offset);
                 return rebalance;
             }
             SteerKind::SkipUnsplit => {
-                keep_unread(group, ownership, tp, by);
+                keep_unread(group, ownership, tp, by, offset);
+                return rebalance;
+            }
+            SteerKind::SkipAfterSplit => {
+                count_skip_after_split(group, ownership, tp, member_id, offset);
                 return rebalance;
             }
             SteerKind::Reset => {
@@ -195,25 +216,26 @@ pub(super) fn skips(
         && !ownership.is_planted(Fault::SkipNotUndone)
 }
 
-/// Makes a member read the records that it has moved past after an assignment.
+/// Makes a member read the records that it has moved past after an assignment, by going to the offset `to`.
 pub(super) fn undo_skip(
     group: &mut GroupEdit<'_, '_>,
     ownership: &mut Ownership,
     tp: TopicPartition,
     by: &Certain,
+    to: Offset,
 ) {
     let member_id = by.member_id();
     let Some((chain, _)) = group.view().held_chain(tp, member_id) else {
         return;
     };
-    let outcome = match ownership.edit_cursor(group, tp, |edit| edit.undo_skip(chain)) {
-        Some(Err(refusal)) => format!("it skips them, because {refusal}"),
-        Some(Ok(_)) | None => {
-            "it gets them all the same, because the broker caused the assignment".to_owned()
-        }
-    };
+    if let Some(Err(refusal)) = ownership.edit_cursor(group, tp, |edit| edit.undo_skip(chain)) {
+        let why = format!(
+            "member {member_id} seeks past them on assignment, which cannot be undone because {refusal}"
+        );
+        return ownership.count_skip_in_slice(group, tp, member_id, to, &why);
+    }
     let name = name_of(group.topics(), tp);
     group.notice(format!(
-        "member {member_id} seeks past unread records of {name} on assignment; {outcome}"
+        "member {member_id} seeks past unread records of {name} on assignment; it gets them all the same, because the broker caused the assignment"
     ));
 }

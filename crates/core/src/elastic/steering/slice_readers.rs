@@ -131,9 +131,7 @@ impl Steering {
         let ahead = last.filter(|last| {
             fetch.request.offset < last.request.offset && self.readers.get(last.connection, tp).is_some()
         });
-        let Some(ahead) =
-            ahead.filter(|_| is_committed || !self.readers.is_like(caller.connection, &state.member))
-        else {
+        let Some(ahead) = ahead else {
             return Some(false);
         };
         if ahead.request.arrived_ms >= visit.since_ms.saturating_add(CONSUMING_SIGN_MS) {

@@ -5,9 +5,9 @@ use super::sharers::half;
 use super::steering::fetcher;
 use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
-use crate::group::OffsetLookup;
 use crate::group::elastic::{DeletedRecords, SliceFetch};
 use crate::group::history::EventKind;
+use crate::group::{Caller, OffsetLookup};
 use crate::ids::Offset;
 
 impl World {
@@ -262,7 +262,7 @@ fn a_reset_is_no_seek_if_the_slice_passes_the_deleted_records_meanwhile() {
     assert!(world.position("a").slice().is_some(), "the split goes on");
 }
 
-fn lost(world: &World) -> u64 {
+pub(super) fn lost(world: &World) -> u64 {
     world
         .bench
         .coordinator
@@ -308,6 +308,47 @@ fn latest_skips_to_the_end_once_all_slices_are_overtaken_and_that_is_counted() {
     assert_eq!(losses.len(), 2);
     assert!(losses[0].sentence().contains("about 400 records of t-0 are lost"));
     assert!(losses[1].sentence().contains("about 250 records of t-0 are lost"));
+}
+
+#[test]
+fn latest_skips_nothing_that_exists_on_a_new_connection_either() {
+    for restarts in [false, true] {
+        let (mut world, a) = split();
+        let b = world.position("b");
+        world.fetch_at("b", b.to_wire());
+        world.read(b, &[(700, 3_000)], 701);
+        world.commit("b", moved(b, 701));
+        world.delete_below(500);
+        assert_eq!(world.list_end(&fetcher("monitor")), 1_000, "nobody resets yet");
+        world.fetch_at("a", a.to_wire());
+        if restarts {
+            world.restart();
+        } else {
+            assert_eq!(world.list_end(&fetcher("b")), moved(b, 1_000).to_wire());
+            world.bench.coordinator.connection_closed(fetcher("a").connection);
+        }
+        assert_eq!(world.list_end(&fetcher("reconnected")), 500);
+        let tool = Caller {
+            client_id: "tool".to_owned(),
+            ..fetcher("tool")
+        };
+        assert_eq!(world.list_end(&tool), 1_000);
+        world.fetch_at("a", moved(a, 500).to_wire());
+        assert_eq!(world.list_end(&fetcher("monitor")), 1_000, "it reads again");
+    }
+}
+
+#[test]
+fn retention_is_told_the_lowest_position_of_a_split_while_it_has_members() {
+    let needed = |world: &World| world.bench.coordinator.needed_by_slices(world.key());
+    assert_eq!(needed(&World::new(&["a", "b"])), None);
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    world.commit("a", moved(a, 151));
+    world.leave("b");
+    assert_eq!(needed(&world), Some(100));
+    world.leave("a");
+    assert_eq!(needed(&world), None);
 }
 
 #[test]

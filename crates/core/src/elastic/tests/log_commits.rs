@@ -1,5 +1,6 @@
 //! Members that commit a log offset in a split partition.
 
+use super::deleted_records::lost;
 use super::moves::World;
 use super::steering::{at_work, fetcher, just_split, log_offset};
 use crate::group::OffsetLookup;
@@ -18,6 +19,11 @@ impl World {
         self.bench
             .coordinator
             .connection_closed(fetcher(client).connection);
+    }
+
+    fn has_warned(&self, words: &str) -> bool {
+        let mut warnings = self.bench.notices.iter().filter(|notice| notice.is_warning);
+        warnings.any(|notice| notice.text.contains(words))
     }
 
     fn assert_restarted_at(&mut self, offset: Offset) {
@@ -91,6 +97,72 @@ fn a_commit_skips_what_its_member_has_jumped_over_and_not_what_it_has_read_past(
             world.bench.committed("t", 0),
             if has_read { lowest } else { 10_000 }
         );
+        assert_eq!(lost(&world) > 0, !has_read);
+        assert_eq!(
+            world.has_warned(&format!("rewind the group to offset {lowest}")),
+            !has_read
+        );
+        assert_eq!(
+            world.has_warned("from offset 2000 on may have been processed twice"),
+            has_read
+        );
+    }
+}
+
+#[test]
+fn what_a_member_has_read_of_the_log_does_not_count_as_lost() {
+    let mut world = at_work();
+    let resumed = ["a", "b"].map(|member| (world.position(member).offset(), world.slots(member).len()));
+    assert!(world.fetch_at("reconnected", 10_000));
+    world.commit("a", log_offset(10_050));
+    let skipped: usize = resumed
+        .iter()
+        .map(|(from, slots)| usize::try_from(10_000 - from).unwrap() * slots)
+        .sum();
+    assert_eq!(lost(&world), skipped.div_ceil(anabranch_wire::slot::SLOTS) as u64);
+}
+
+#[test]
+fn a_seek_to_the_end_at_the_assignment_after_a_split_is_counted() {
+    for (seeks, reconnects) in [(false, false), (true, false), (true, true)] {
+        let mut world = at_work();
+        world.commit("a", log_offset(150));
+        world.calm();
+        let owner = world.sole_owner();
+        assert_eq!(world.position(&owner), log_offset(150));
+        let client = if reconnects { "reconnected" } else { &owner };
+        world.look_up(client, OffsetLookup::End(END));
+        assert!(world.fetch_at(client, if seeks { END } else { 150 }));
+        assert_eq!(
+            lost(&world) > 0,
+            seeks && !reconnects,
+            "a known connection needs no commit"
+        );
+        world.commit(&owner, log_offset(END));
+        assert_eq!(lost(&world), if seeks { 19_850 } else { 0 });
+        assert_eq!(world.has_warned("rewind the group to offset 150"), seeks);
+    }
+}
+
+#[test]
+fn a_seek_on_an_assignment_that_kafka_makes_too_is_no_loss_but_speaks_against_a_split() {
+    for seeks in [false, true] {
+        let mut world = World::new(&["a"]);
+        world.leave("a");
+        world.join("b");
+        world.calm();
+        assert_eq!(world.position("b"), log_offset(100));
+        world.look_up("b", OffsetLookup::End(1_000));
+        world.fetch_at("b", if seeks { 1_000 } else { 100 });
+        world.commit("b", log_offset(1_000));
+        let objection = |world: &World| world.bench.coordinator.seek_objection("g");
+        assert_eq!(objection(&world), None, "no member is like it");
+        world.join("c");
+        assert_eq!(
+            objection(&world).is_some_and(|text| text.starts_with("member b ")),
+            seeks
+        );
+        assert_eq!(lost(&world), 0);
     }
 }
 

@@ -353,6 +353,26 @@ fn a_reader_at_a_logged_offset_gets_the_log_from_there_while_the_slice_lives_and
 }
 
 #[test]
+fn a_script_like_a_member_gets_the_log_from_an_uncommitted_offset_unless_that_member_is_silent() {
+    for member_fetches in [true, false] {
+        let mut world = at_work();
+        let logged = world.position("a");
+        let ahead = moved(logged, world.hold("a", 100)[99] + 1).to_wire();
+        world.fetch_at("a", ahead);
+        assert_eq!(world.screened("script", logged.to_wire()), WITHHELD);
+        world.bench.pass(1_000);
+        let expected = if member_fetches {
+            world.fetch_at("a", ahead);
+            Screening::WholeLog(logged)
+        } else {
+            // The member has gone back for a retry, and the broker has not seen its old connection break.
+            Screening::Serve
+        };
+        assert_eq!(world.screened_at_last("script", logged.to_wire()), expected);
+    }
+}
+
+#[test]
 fn a_member_that_commits_the_log_offset_of_its_position_is_assigned_again() {
     let mut world = just_split();
     let [at, before] = ["a", "b"].map(|name| world.position(name));

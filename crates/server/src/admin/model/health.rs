@@ -29,6 +29,10 @@ pub struct Health {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_items: Vec<crate::admin::outlook::CheckedItem>,
+    /// What members have done that makes `group enable --strict` fail, as a sentence without a full stop; else absent.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objection: Option<String>,
     /// The members that read only partitions without a backlog, and get no slice of one; absent if there are none.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
