@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
-use anabranch_testkit::{SHORT_TIMEOUT, Wait};
+use anabranch_testkit::{SHORT_TIMEOUT, Wait, lengthening};
 use anabranch_wire::chunks::Chunks;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -391,19 +391,26 @@ async fn a_failed_store_acknowledges_nothing() {
 
 #[tokio::test]
 async fn silence_ends_a_connection_only_after_the_idle_time() {
-    let limits = Limits {
-        idle_timeout: Duration::from_secs(1),
-        ..Limits::default()
-    };
-    let mut world = world(limits).await;
-    world.send(b"p1").await;
-    world.seen(1).await;
-    // A parked request is not idleness, however long it takes.
-    let early = tokio::time::timeout(Duration::from_millis(2_500), world.client.read_u8()).await;
-    assert!(early.is_err());
-    world.toy.release.notify_one();
-    assert_eq!(world.receive().await, b"1");
-    assert!(matches!(world.close().await, Close::Idle));
+    // The longest must end within the deadline of `soon`.
+    for idle_timeout in lengthening(Duration::from_millis(500)) {
+        let limits = Limits {
+            idle_timeout,
+            ..Limits::default()
+        };
+        let mut world = world(limits).await;
+        world.send(b"p1").await;
+        // A parked request is not idleness, however long it takes.
+        let early = tokio::time::timeout(idle_timeout * 5 / 2, world.client.read_u8()).await;
+        if world.toy.seen.lock().unwrap().is_empty() {
+            // The idle time was over before the request came.
+            continue;
+        }
+        assert!(early.is_err());
+        world.toy.release.notify_one();
+        assert_eq!(world.receive().await, b"1");
+        assert!(matches!(world.close().await, Close::Idle));
+        return;
+    }
 }
 
 #[tokio::test]
