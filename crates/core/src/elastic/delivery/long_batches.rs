@@ -17,9 +17,14 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Member;
 use crate::group::{Connection, Topics};
 use crate::ids::Offset;
+use crate::limits::HANDED_OUT_AHEAD_MS;
 
 /// A batch is long if it takes one of so many parts of `max.poll.interval.ms`.
 const LONG_PARTS: u64 = 10;
+
+/// No shorter batch is long, in milliseconds. The broker itself gives Java members responses of half that time, and sees the
+/// records of an unsplit partition only once in each planning round.
+const LONG_MS_MIN: u64 = 2 * HANDED_OUT_AHEAD_MS;
 
 /// A long batch counts for so many times that interval.
 const MEMORY_INTERVALS: u64 = 10;
@@ -79,7 +84,8 @@ impl Delivery {
         let estimator = self.estimators.get(group.id, member_id);
         // Java fetches only when its application polls, so no batch is longer than the time between its fetches.
         let gap_ms = estimator.and_then(|estimator| estimator.poll_gaps.longest_ms(now_ms));
-        if waited_ms.min(gap_ms.unwrap_or(u64::MAX)) >= state.member.poll_interval_ms() / LONG_PARTS {
+        let long_ms = LONG_MS_MIN.max(state.member.poll_interval_ms() / LONG_PARTS);
+        if waited_ms.min(gap_ms.unwrap_or(u64::MAX)) >= long_ms {
             self.batches.note_long(now_ms, group.id, &state.member);
         }
     }
@@ -125,7 +131,7 @@ impl Delivery {
         let interval_ms = member.poll_interval_ms();
         let estimator = self.estimators.get(group, &member.member_id);
         let silent_ms = estimator
-            .and_then(|estimator| estimator.silent_ms(now_ms))
+            .and_then(|estimator| estimator.busy_ms(now_ms))
             .unwrap_or(0);
         let has_timed_out = match absence {
             Absence::Unrelated => return false,

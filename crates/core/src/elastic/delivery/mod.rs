@@ -173,14 +173,15 @@ impl Delivery {
         if view.member(member_id).is_none() {
             return;
         }
+        let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
+        let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
         let has_progress = !matches!(view.cursor(tp), Some(Cursor::Plain(before)) if offset <= before.offset);
         let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
-        if let Some(waited_ms) = estimator.silent_ms(now_ms).filter(|_| has_progress) {
+        // A member that has caught up may only have waited for enough records to commit.
+        if let Some(waited_ms) = estimator.busy_ms(now_ms).filter(|_| has_progress && left > 0) {
             self.note_batch(group, member_id, waited_ms);
         }
         let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
-        let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
-        let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
         estimator.commit_leaves(now_ms, left);
         match view.cursor(tp) {
             None => estimator.committed_first(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),

@@ -132,6 +132,12 @@ impl CommitHistory {
         Some(now_ms.saturating_sub(since_ms.max(self.latest_ms())?))
     }
 
+    /// Reads the clock if the member is known to have had records all that time.
+    pub(super) fn busy_ms(&self, now_ms: u64) -> Option<u64> {
+        self.uncommitted_since_ms.or(self.busy_since_ms)?;
+        self.silent_ms(now_ms)
+    }
+
     /// Reads the clock if it shows a stall at this commit interval.
     pub(super) fn stalled_ms(&self, now_ms: u64, interval_ms: Option<u64>) -> Option<u64> {
         self.silent_ms(now_ms)

@@ -231,8 +231,8 @@ impl Estimator {
     }
 
     /// Returns for how many milliseconds the member has had records and committed none, or `None` if it has none.
-    pub(super) fn silent_ms(&self, now_ms: u64) -> Option<u64> {
-        self.commits.silent_ms(now_ms)
+    pub(super) fn busy_ms(&self, now_ms: u64) -> Option<u64> {
+        self.commits.busy_ms(now_ms)
     }
 
     /// Returns since when the member has had delivered records of a slice, and committed none.

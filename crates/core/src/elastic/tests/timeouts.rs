@@ -116,6 +116,46 @@ fn a_member_that_hangs_in_a_group_with_short_batches_is_removed_at_once() {
 }
 
 #[test]
+fn before_the_split_a_batch_is_time_with_records_and_leaves_a_backlog() {
+    for (has_records, has_backlog) in [(false, true), (true, false), (true, true)] {
+        let mut world = World::new(&["a", "b"]);
+        let key = world.key();
+        world
+            .bench
+            .topics
+            .ends
+            .insert(key, if has_records { 110 } else { 100 });
+        world.live(5);
+        if has_backlog {
+            world.add_backlog();
+        }
+        world.commit("a", SliceOffset::new(None, 110).unwrap());
+        world.add_backlog();
+        world.split("a", "b");
+        world.begin_long_batch("b");
+        world.leave("b");
+        assert_eq!(world.has_keys("b"), has_records && has_backlog);
+    }
+}
+
+#[test]
+fn a_batch_of_a_second_is_not_long_however_short_the_interval_is() {
+    let mut world = World::after_batch(JAVA, 0);
+    let short_interval = ConsumerHeartbeat {
+        rebalance_timeout_ms: 8_000,
+        ..alive("a", world.members["a"].member_epoch, None)
+    };
+    world.bench.consumer(&short_interval).unwrap();
+    let from = world.position("a");
+    let (to, _) = world.take_all(from);
+    world.pass(1_000);
+    world.commit("a", to);
+    world.begin_long_batch("b");
+    world.leave("b");
+    assert!(!world.has_keys("b"));
+}
+
+#[test]
 fn a_long_batch_is_forgotten_after_ten_intervals() {
     let mut world = World::after_batch(JAVA, LONG_MS);
     world.pass(9 * INTERVAL_MS);
