@@ -100,9 +100,9 @@ impl Process {
                 (Answer::Heartbeat(error), outcome)
             }
             Request::Leave(request) => {
-                let (answer, outcome) = self
-                    .engine
-                    .group(now, |groups, topics, now| groups.leave(now, topics, &request));
+                let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
+                    groups.leave_from(now, topics, caller.connection, &request, None)
+                });
                 (Answer::Left(answer), outcome)
             }
             Request::ConsumerHeartbeat(request) => {

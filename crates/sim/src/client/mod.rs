@@ -118,6 +118,11 @@ impl Seat {
     /// Begins another life: connections break, timers are void.
     pub fn reborn(&mut self, ctx: &mut Ctx<'_>) {
         self.life += 1;
+        self.disconnect(ctx);
+    }
+
+    /// Closes its connections.
+    pub fn disconnect(&self, ctx: &mut Ctx<'_>) {
         for line in [Line::Data, Line::Group, Line::Producer] {
             ctx.cut((self.index, line));
         }

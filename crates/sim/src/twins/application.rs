@@ -9,6 +9,9 @@ use super::topics::TopicLayout;
 /// The broker's default for `elastic.merge.delay.ms`.
 pub(super) const MERGE_DELAY_S: f64 = 300.0;
 
+/// The members' `max.poll.interval.ms`, which is the libraries' default.
+pub(super) const POLL_INTERVAL_S: f64 = 300.0;
+
 /// How much longer than a round trip an offset commit takes, for the broker's disk.
 const SYNC_S: f64 = 0.001;
 
@@ -150,6 +153,10 @@ pub(super) enum Scaling {
     Kill {
         at_s: f64,
     },
+    /// The application of the last member stops for good at its first poll after this time. Its process stays connected.
+    Hang {
+        at_s: f64,
+    },
     /// Every 15 s, members are started up to the number that the broker asks for, and up to this limit.
     Autoscaler {
         members_max: usize,
@@ -286,7 +293,9 @@ impl Application {
         match self.scaling {
             Scaling::Fixed | Scaling::Autoscaler { .. } => {}
             Scaling::Joins { early, at_s } => first.from_s = (member >= early).then_some(at_s),
-            Scaling::Kill { at_s } => first.to_s = (member + 1 == self.members).then_some(at_s),
+            Scaling::Kill { at_s } | Scaling::Hang { at_s } => {
+                first.to_s = (member + 1 == self.members).then_some(at_s)
+            }
             Scaling::Doubling {
                 interval_s,
                 halved_at_s,

@@ -278,6 +278,7 @@ impl Broker {
     pub(super) fn disconnect(&mut self, member: usize, caller: &Caller) {
         self.unpark(member);
         self.engine.connection_closed(caller.connection);
+        self.next_deadline = time_of(self.engine.next_deadline()).max(self.now + WAKE_UP);
         self.round_effort -= 1;
     }
 

@@ -40,9 +40,11 @@ pub(super) struct History {
     pub(super) repeats: u64,
     /// The ids of records that were begun before their key's previous record had ended, or after a later one.
     pub(super) out_of_order: Vec<u32>,
+    /// How often a member has exceeded `max.poll.interval.ms`.
+    pub(super) timeouts: u64,
     /// The revocations since the start of the load.
     pub(super) revocations: Vec<Revocation>,
-    /// When a member has left or was killed, or has started during the load.
+    /// When a member has left, hung or was killed, or has started during the load.
     pub(super) membership_changes: Vec<Micros>,
     /// When a member first got a record with a slice offset.
     pub(super) first_slice: Option<Micros>,
@@ -77,6 +79,7 @@ impl History {
             last_progress: ORIGIN,
             repeats: 0,
             out_of_order: Vec::new(),
+            timeouts: 0,
             revocations: Vec::new(),
             membership_changes: Vec::new(),
             first_slice: None,

@@ -27,8 +27,8 @@ const LATE_STARTS_S: f64 = 2.0;
 
 const AUTOSCALER_INTERVAL_S: f64 = 15.0;
 
-/// A run gives up when no record has arrived or been processed for so long.
-const STALL_MAX: Micros = 900_000_000;
+/// A run gives up when no record has arrived or been processed for so long. A member that hangs can keep its keys for 21 minutes.
+const STALL_MAX: Micros = 1_800_000_000;
 
 /// A run is aborted when its events and [`Broker::effort`] add up to this. Unlike a timeout, that can be replayed.
 const EFFORT_MAX: usize = 10_000_000;
@@ -208,6 +208,7 @@ impl Run<'_> {
                 if let Some(to_s) = lifetime.to_s {
                     let event = match application.scaling {
                         Scaling::Kill { .. } => Event::Kill,
+                        Scaling::Hang { .. } => Event::Hang,
                         _ => Event::Close,
                     };
                     self.world.schedule(micros(to_s), self.members.len() - 1, event);

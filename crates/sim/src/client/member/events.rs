@@ -3,8 +3,8 @@
 use anabranch_wire::ErrorCode::{CoordinatorNotAvailable, NotCoordinator};
 
 use super::{
-    BEAT, COME_BACK, COMMIT, Call, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE, TAKE, TRANSACT,
-    Then, WHIM, WORK,
+    BEAT, COME_BACK, COMMIT, Call, DISCONNECT, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE,
+    TAKE, TRANSACT, Then, WHIM, WORK,
 };
 use crate::client::{Client, Seat};
 use crate::declaration::Declaration;
@@ -41,6 +41,7 @@ impl Client for Member {
             TAKE => self.take_up(ctx),
             RESOLVE => self.resolve(ctx),
             TRANSACT => self.send_transactional(ctx),
+            DISCONNECT => self.seat.disconnect(ctx),
             COME_BACK => self.die(ctx),
             _ => {}
         }

@@ -71,6 +71,10 @@ const WHIM: u32 = 7;
 const TAKE: u32 = 8;
 const OVERRUN: u32 = 9;
 const TRANSACT: u32 = 10;
+const DISCONNECT: u32 = 11;
+
+/// A consumer that closes has ended its connections after so many milliseconds. One that times out keeps them.
+const CLOSE_MS: u64 = 200;
 
 /// Heartbeat interval of classic members, milliseconds.
 const HEARTBEAT_MS: u64 = 1_000;
@@ -413,7 +417,10 @@ impl Member {
                     self.join(ctx);
                 }
             }
-            Then::Leave => self.say_farewell(ctx),
+            Then::Leave => {
+                self.say_farewell(ctx);
+                self.seat.wake_in(ctx, CLOSE_MS, DISCONNECT);
+            }
         }
     }
 

@@ -34,6 +34,9 @@ const ONE_BACKLOG_PERCENT: u64 = 10;
 /// So many seeds in a hundred have each of the incidents of `changes`.
 const CHANGE_PERCENT: u64 = 3;
 
+/// So many in a hundred groups with fixed members have one that hangs.
+const HANG_PERCENT: u64 = 5;
+
 /// Draws the application of a seed.
 pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut draw = Draw::new(seed);
@@ -83,11 +86,25 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     if application.is_declared && draw.rng.percent(20) {
         draw.standing(&mut application);
     }
+    hang(&mut application, &mut Rng::new(seed.rotate_left(24)));
     // A join or leave causes revocations, so the merge deadline counts from the last one.
     let lifetimes = (0..application.members).flat_map(|member| application.lifetimes(member));
     let changes_s = lifetimes.filter_map(|lifetime| lifetime.to_s.or(lifetime.from_s));
     application.calm_from_s = changes_s.fold(application.calm_from_s, f64::max);
     application
+}
+
+/// Lets a member of some groups hang, within two minutes of the start of the first incident.
+fn hang(application: &mut Application, rng: &mut Rng) {
+    let may_hang =
+        application.scaling == Scaling::Fixed && application.members > 1 && application.outage.is_none();
+    if may_hang
+        && rng.percent(HANG_PERCENT)
+        && let Some(incident) = application.incidents.first()
+    {
+        let at_s = incident.from_s + rng.between(0, 120) as f64;
+        application.scaling = Scaling::Hang { at_s };
+    }
 }
 
 impl Draw {

@@ -9,6 +9,9 @@
 //! Heartbeats are sent in the background. librdkafka also joins there, while Java takes one step of a rebalance in
 //! each poll, and a cooperative or KIP-848 member gets records in between. Java's KIP-848 consumer does not wake an
 //! idle poll for a step: that waits for a Fetch response or for the poll's timeout.
+//!
+//! A member that exceeds `max.poll.interval.ms` leaves, stays connected, and joins again at its next poll. With KIP-848
+//! librdkafka only stops its heartbeats, and leaves at that poll.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +26,14 @@ use super::assignors::partitions_of;
 use super::fetcher::Fetcher;
 use super::{Event, RETRY_BACKOFF, assignors};
 use crate::rng::Rng;
-use crate::twins::application::{Commit, Library, Protocol};
+use crate::twins::application::{Application, Commit, Library, POLL_INTERVAL_S, Protocol};
 use crate::twins::broker::GROUP;
 use crate::twins::run::World;
 use crate::twins::time::{Micros, ORIGIN, micros};
 use crate::twins::topics::TopicLayout;
 
 const SESSION_TIMEOUT_MS: i32 = 45_000;
-const POLL_INTERVAL_MS: i32 = 300_000;
+const POLL_INTERVAL_MS: i32 = (POLL_INTERVAL_S * 1e3) as i32;
 const CLASSIC_HEARTBEAT_INTERVAL: Micros = 3_000_000;
 
 /// librdkafka's least time between two joins, except after a cooperative revocation.
@@ -55,7 +58,7 @@ pub(super) enum Rebalance {
 enum State {
     Stable,
     MustRejoin,
-    /// The broker has removed the member.
+    /// The broker has removed the member, or it has timed out.
     Fenced,
     /// The application thread runs the callbacks that come before a join.
     Revoking,
@@ -75,6 +78,8 @@ pub(super) struct Membership {
     /// The generation or member epoch.
     pub(super) epoch: i32,
     state: State,
+    /// Whether it has exceeded `max.poll.interval.ms`, and not polled since. The library then fails each commit.
+    pub(super) has_timed_out: bool,
     /// A JoinGroup response that the library has not read yet.
     joined: Option<JoinAnswer>,
     /// The error of a SyncGroup response that the library has not read yet.
@@ -92,6 +97,10 @@ pub(super) struct Membership {
     rng: Rng,
 }
 
+fn leaves_only_in_poll(application: &Application) -> bool {
+    application.library == Library::Librdkafka && matches!(application.protocol, Protocol::Consumer(_))
+}
+
 impl Membership {
     pub(super) fn new(member: usize, caller: Arc<Caller>, seed: u64) -> Self {
         Self {
@@ -100,6 +109,7 @@ impl Membership {
             id: String::new(),
             epoch: 0,
             state: State::WillJoin(ORIGIN),
+            has_timed_out: false,
             joined: None,
             sync_error: None,
             target: None,
@@ -122,6 +132,31 @@ impl Membership {
 
     /// Leaves the group. A consumer that closes ignores the response.
     pub(super) fn leave(&self, world: &mut World<'_>) {
+        self.send_leave(world, "the consumer is being closed");
+    }
+
+    /// Does what the library does when the application has not polled in time. It does not look while it joins.
+    pub(super) fn time_out(&mut self, world: &mut World<'_>) {
+        if self.epoch == 0 || matches!(self.state, State::Joining | State::Syncing) {
+            return;
+        }
+        world.broker.note(format_args!("pod{} times out", self.member));
+        world.history.timeouts += 1;
+        world.history.membership_changes.push(world.now());
+        if !leaves_only_in_poll(world.application) {
+            self.send_leave(world, "consumer poll timeout has expired.");
+        }
+        if !matches!(world.application.protocol, Protocol::Consumer(_)) {
+            self.id.clear();
+        }
+        self.epoch = 0;
+        self.state = State::Fenced;
+        self.has_timed_out = true;
+    }
+
+    /// Only Java's LeaveGroup has the reason.
+    fn send_leave(&self, world: &mut World<'_>, reason: &str) {
+        let reason = Some(reason).filter(|_| world.application.library != Library::Librdkafka);
         let broker = &mut world.broker;
         broker.note(format_args!("pod{} leaves", self.member));
         if let Protocol::Consumer(_) = world.application.protocol {
@@ -144,7 +179,9 @@ impl Membership {
                     instance_id: None,
                 }],
             };
-            broker.request(|groups, topics, now| groups.leave(now, topics, &request));
+            broker.request(|groups, topics, now| {
+                groups.leave_from(now, topics, self.caller.connection, &request, reason)
+            });
         }
     }
 
@@ -188,6 +225,9 @@ impl Membership {
         let application = world.application;
         match (self.state, application.protocol) {
             (State::Fenced, _) => {
+                if std::mem::take(&mut self.has_timed_out) && leaves_only_in_poll(application) {
+                    self.leave(world);
+                }
                 self.state = State::Revoking;
                 self.target = None;
                 self.reconciling = None;

@@ -16,7 +16,7 @@ use anabranch_core::group::elastic::ClientSoftware;
 use anabranch_core::group::{Caller, Connection};
 use anyhow::{Result, ensure};
 
-use super::application::{Application, Commit, Library, Protocol};
+use super::application::{Application, Commit, Library, POLL_INTERVAL_S, Protocol};
 use super::broker::Response;
 use super::history::{Processing, Revocation};
 use super::run::World;
@@ -35,6 +35,8 @@ const POLLS_AT_ONCE_MAX: u32 = 500_000;
 pub(super) enum Event {
     Start,
     Kill,
+    /// The application thread stops for good at its next poll.
+    Hang,
     /// The application is told to finish its poll, commit and leave the group.
     Close,
     Response(Response),
@@ -69,6 +71,7 @@ enum Thread {
     Stopped,
     Polling,
     Busy,
+    Hung,
 }
 
 pub(super) struct Member {
@@ -76,6 +79,9 @@ pub(super) struct Member {
     /// Which of the application's members this process is. A replacement has a new index on the same machine.
     machine: usize,
     is_closing: bool,
+    is_about_to_hang: bool,
+    /// When the application last polled.
+    polled: Micros,
     cache: KeyCache,
     membership: Membership,
     fetcher: Fetcher,
@@ -113,6 +119,8 @@ impl Member {
             index,
             machine,
             is_closing: false,
+            is_about_to_hang: false,
+            polled: ORIGIN,
             cache: KeyCache::default(),
             membership: Membership::new(index, caller(2 * index + 1), seed),
             fetcher: Fetcher::new(index, caller(2 * index + 2)),
@@ -152,6 +160,7 @@ impl Member {
 
     pub(super) fn handle(&mut self, world: &mut World<'_>, event: Event) -> Result<()> {
         let is_librdkafka = world.application.library == Library::Librdkafka;
+        self.check_poll_interval(world);
         match event {
             Event::Start => self.start(world),
             _ if self.thread == Thread::Stopped => return Ok(()),
@@ -172,6 +181,7 @@ impl Member {
                 }
             }
             Event::Close => self.is_closing = true,
+            Event::Hang => self.is_about_to_hang = true,
             Event::Wake => {}
         }
         let mut polls = 0;
@@ -218,7 +228,25 @@ impl Member {
         self.thread = Thread::Stopped;
     }
 
+    /// Lets the library notice that the application has not polled for `max.poll.interval.ms`. The batch goes on.
+    fn check_poll_interval(&mut self, world: &mut World<'_>) {
+        let is_away = matches!(self.thread, Thread::Busy | Thread::Hung);
+        if is_away && world.now() >= self.polled + micros(POLL_INTERVAL_S) {
+            self.membership.time_out(world);
+            if self.thread == Thread::Hung {
+                self.fetcher.unassign(world, &self.fetcher.assigned());
+            }
+        }
+    }
+
     fn poll(&mut self, world: &mut World<'_>) -> Result<()> {
+        self.polled = world.now();
+        if self.is_about_to_hang {
+            world.broker.note(format_args!("pod{} hangs", self.index));
+            world.schedule(self.polled + micros(POLL_INTERVAL_S), self.index, Event::Wake);
+            self.thread = Thread::Hung;
+            return Ok(());
+        }
         let application = world.application;
         let is_java = application.library != Library::Librdkafka;
         if self.is_closing {

@@ -53,7 +53,7 @@ impl Member {
     pub(super) fn commit(&mut self, world: &mut World<'_>) -> bool {
         self.uncommitted = 0;
         let offsets = self.fetcher.offsets_to_commit(world.application);
-        if offsets.is_empty() {
+        if offsets.is_empty() || self.membership.has_timed_out {
             return false;
         }
         let membership = &self.membership;

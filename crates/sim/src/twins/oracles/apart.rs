@@ -1,7 +1,7 @@
 //! Drawn applications that an oracle does not judge. The summary still counts them, each kind in a row of its own.
 
 use super::{Figures, Oracle};
-use crate::twins::application::{Application, MERGE_DELAY_S};
+use crate::twins::application::{Application, MERGE_DELAY_S, Scaling};
 
 /// Returns the oracles that do not judge an application, each with the name of its kind.
 pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) -> Vec<(Oracle, &'static str)> {
@@ -22,6 +22,12 @@ pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) ->
             Oracle::Help,
             "shared database, unequal speeds",
             application.cost.connections.is_some() && has_unequal_speeds,
+        ),
+        // The ideal gives its keys to others at once, but no broker can tell before its timeout.
+        (
+            Oracle::Help,
+            "a member hangs",
+            matches!(application.scaling, Scaling::Hang { .. }),
         ),
         (
             Oracle::NeverSlower,

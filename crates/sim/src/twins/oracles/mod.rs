@@ -300,7 +300,7 @@ impl Comparison {
             }
         });
         let cost_s = seconds(records.iter().map(|record| record.cost).sum());
-        let is_killed = matches!(application.scaling, Scaling::Kill { .. });
+        let is_killed = matches!(application.scaling, Scaling::Kill { .. } | Scaling::Hang { .. });
         Self {
             off: Figures::of(application, records, off),
             elastic: Figures::of(application, records, elastic),

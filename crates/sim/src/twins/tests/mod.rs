@@ -5,6 +5,7 @@ mod members;
 mod rate_limit;
 mod retention;
 mod standing;
+mod timeouts;
 
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};
