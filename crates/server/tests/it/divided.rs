@@ -1,5 +1,7 @@
 //! Members that share a partition, through the wire: what is told to requests that carry no offset.
 
+mod timeouts;
+
 use crate::common::group::*;
 use crate::common::*;
 use anabranch_core::cursor::{SliceId, SliceOffset};
