@@ -177,6 +177,11 @@ impl KeptOffsets {
             let partition = reset.partitions.get(tp);
             partition.is_some_and(|partition| partition.after(*offset).next().is_some())
         });
+        // The first records of all partitions come before the others, so a member that is beyond one has had them all.
+        let is_at_first_records = others.iter().any(|(tp, offset)| {
+            let partition = reset.partitions.get(tp);
+            partition.is_some_and(|partition| partition.replay.ends_at_first_record(*offset))
+        });
         let moves_others = others
             .iter()
             .any(|(tp, offset)| unsplit_offset(group, *tp) != Some(*offset));
@@ -186,12 +191,17 @@ impl KeptOffsets {
             };
             let is_reached = !group.is_split(tp) && partition.replay.has_reached(member_id, offset);
             let has_repeated = partition.repeated_ms.contains_key(member_id);
+            let may_be_unprocessed = if partition.replay.has_first_record() {
+                is_at_first_records
+            } else {
+                replays_others
+            };
             if !is_reached || (has_repeated && moves_others) {
                 partition.replay.retract(member_id);
                 if group.member(member_id).is_some() {
                     partition.repeated_ms.insert(member_id.to_owned(), now_ms);
                 }
-            } else if !replays_others {
+            } else if !may_be_unprocessed {
                 continue;
             }
             repeated.insert((tp, offset));

@@ -55,6 +55,8 @@ struct Wait {
 pub(super) struct Replay {
     member_id: String,
     waits: BTreeMap<Connection, Wait>,
+    /// The offset after the first record, once a Fetch has asked for it.
+    after_first: Option<Offset>,
     /// Whether the member has let [`SILENCE_MS`] pass without a repeat.
     is_silent: bool,
     /// The kept offsets whose records were sent after that.
@@ -78,6 +80,16 @@ impl Replay {
         self.member_id == member_id && self.reached.contains(&offset)
     }
 
+    /// Returns whether the member got a first record before the others.
+    pub(super) fn has_first_record(&self) -> bool {
+        self.after_first.is_some()
+    }
+
+    /// Returns whether a commit of this offset covers no more than that record.
+    pub(super) fn ends_at_first_record(&self, offset: Offset) -> bool {
+        self.after_first.is_some_and(|after| offset <= after)
+    }
+
     /// Returns the limit of a Fetch; `None` if it has none. The member has last repeated a kept offset at `repeated_ms`.
     pub(super) fn limit(&mut self, fetch: ReplayFetch, repeated_ms: Option<u64>) -> Option<ReplayLimit> {
         let is_full = self.waits.len() >= WAITS_MAX && !self.waits.contains_key(&fetch.connection);
@@ -93,6 +105,9 @@ impl Replay {
         if fetch.offset <= wait.from && !fetch.is_at_last_record {
             *wait = begun;
             return Some(ReplayLimit::FirstRecord);
+        }
+        if fetch.offset > wait.from {
+            self.after_first.get_or_insert(fetch.offset);
         }
         let silent_since_ms = wait.since_ms.max(repeated_ms.unwrap_or(0));
         self.is_silent = fetch.now_ms >= silent_since_ms + SILENCE_MS;

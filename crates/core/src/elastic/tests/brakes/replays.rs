@@ -153,6 +153,18 @@ fn a_long_batch_of_one_partition_is_no_end_of_the_replay_of_another() {
 }
 
 #[test]
+fn a_finished_replay_is_stored_beside_one_that_is_beyond_its_first_record() {
+    for (from, stored) in [(0, END), (END - 1, END - 1)] {
+        let mut world = rewound_to([Some(0), Some(from)]);
+        let fetched = world.prefetch_both([0, from]);
+        world.pass_ms(SILENCE_MS);
+        assert_eq!(world.prefetch_both(fetched), [END, END]);
+        // A last record is sent with the others, so it may still wait behind them.
+        assert_eq!(world.commit_map([200, END]), [200, stored]);
+    }
+}
+
+#[test]
 fn a_member_that_has_repeated_an_old_offset_is_not_believed_beside_other_work() {
     for (has_repeated, stored) in [(true, 0), (false, END)] {
         let mut world = rewound_to([None, Some(0)]);
