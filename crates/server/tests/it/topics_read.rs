@@ -42,6 +42,9 @@ async fn leave_a_topic(server: &impl Endpoint) -> Member {
 async fn check_former_topic(http: SocketAddr) {
     let old = r#",topic="old""#;
     until(async || metric(http, "kafka_consumergroup_lag_sum", old).await == Some(90.0)).await;
+    // A node learns a topic's retention in the background.
+    let used = "anabranch_group_retention_used_ratio";
+    until(async || metric(http, used, old).await.is_some()).await;
     for name in [
         "unprocessed_records",
         "lag_seconds",
@@ -77,6 +80,13 @@ async fn a_former_topic_has_lag_and_asks_for_nothing_also_after_a_restart() {
     check_a_deploy(&server, server.http()).await;
     let server = server.restart_with_http().await;
     check_former_topic(server.http()).await;
+}
+
+#[tokio::test]
+async fn a_former_topic_has_lag_and_asks_for_nothing_at_a_node() {
+    let kafka = upstream::kafka().await;
+    let node = upstream::node(&kafka).await;
+    check_a_deploy(&node, node.http_address().unwrap()).await;
 }
 
 async fn take(node: &Node) {
