@@ -154,12 +154,14 @@ impl<J: Appender> Engine<J> {
             engine: self,
             now,
             gone: Vec::new(),
+            notices: Vec::new(),
             topics: false,
             brakes_before: BTreeMap::new(),
         };
         let result = work(&mut update);
         let Update {
             gone,
+            notices,
             topics,
             brakes_before,
             ..
@@ -173,6 +175,7 @@ impl<J: Appender> Engine<J> {
         };
         let mut outcome = self.settle(effects);
         outcome.look_again.extend(gone);
+        outcome.notices.extend(notices);
         for (group, before) in brakes_before {
             let ((), more) = self.group(now, |groups, topics, now| {
                 ((), groups.brakes_changed(now, topics, &group, before))
@@ -317,6 +320,8 @@ pub struct Update<'a, J> {
     /// The moment of the request.
     pub now: Now,
     gone: Vec<LogId>,
+    /// What groups have lost by the deletions.
+    notices: Vec<Notice>,
     /// Whether topics have come, gone or grown, or have other queues or ACLs.
     topics: bool,
     /// The groups whose settings have changed, with the brakes that they had.
@@ -398,5 +403,6 @@ impl<J: Appender> Update<'_, J> {
             ((), groups.deleting_records(now, topics, key, log_start))
         });
         self.gone.extend(outcome.look_again);
+        self.notices.extend(outcome.notices);
     }
 }

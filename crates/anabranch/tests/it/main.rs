@@ -28,6 +28,8 @@ mod groups;
 #[cfg(test)]
 mod kafka_configuration;
 #[cfg(test)]
+mod lost_records;
+#[cfg(test)]
 mod nodes_down;
 #[cfg(test)]
 mod procedures;

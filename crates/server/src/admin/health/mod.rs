@@ -229,7 +229,7 @@ fn add_losses(health: &mut Health, core: &Core, visible: &Visibility) {
         if let Some(topic) = node.topic_by_id(topic).filter(|topic| visible.topic(&topic.name)) {
             health.lost_records += lost;
             health.summary = format!(
-                "{} It has lost about {} of {}, since retention or a deletion overtook it; the broker's log has the offsets.",
+                "{} It has lost about {} of {}, which were deleted or skipped; the broker's log has the cause and the offsets.",
                 health.summary,
                 plural(lost, "record"),
                 topic.name
