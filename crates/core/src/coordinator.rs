@@ -28,7 +28,7 @@ mod deleted_records;
 mod drill;
 mod estimates;
 mod history;
-mod lanes;
+mod keepers;
 mod moves;
 mod pauses;
 mod planning;

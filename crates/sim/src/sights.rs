@@ -120,7 +120,7 @@ sights! {
     SlowRecordIsolated: "slots left a member that stood at a slow record",
     SlowRecordRetried: "the slot of a slow record was set aside, and given to a member again",
     Merged: "slots without a holder were given to a member",
-    ChangedLanes: "a quiet partition or a slice moved between a keeper and a helper",
+    MovedForKeepers: "a quiet partition or a slice moved between a keeper and a helper",
     Folded: "shares of a quiet partition flowed together",
     MadePlain: "a divided partition at one member was to become plain",
     MovedWithCallbacks: "a slot changed owner after a revocation and before an assignment, as `revoke` guarantees",

@@ -287,7 +287,7 @@ impl Coordinator {
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
             let elastic = self.inner.parts_mut().1;
             elastic.delivery.slow_start.forget_group(group);
-            elastic.control.forget_lanes(group);
+            elastic.control.forget_keepers(group);
             elastic.ownership.forget_shortages(group);
             return BTreeSet::new();
         }
@@ -330,7 +330,7 @@ impl Coordinator {
                 .siblings
                 .for_round(group, &elastic.ownership, snapshot)
         });
-        if self.sort_into_lanes(step, group, &mut snapshot) {
+        if self.review_keepers(step, group, &mut snapshot) {
             return BTreeSet::new();
         }
         let mut plan = elastic::plan(&snapshot);

@@ -331,7 +331,7 @@ impl Watch<'_> {
     fn decided(&mut self, decision: &Decision) -> Verdict {
         let is_slow = decision.change.why == Why::SlowRecord;
         self.sights.extend(match decision.change.kind {
-            _ if decision.changes_lanes() => Some(Sight::ChangedLanes),
+            _ if decision.is_for_keepers() => Some(Sight::MovedForKeepers),
             Kind::Isolate if is_slow => Some(Sight::SlowRecordIsolated),
             Kind::Merge if is_slow => Some(Sight::SlowRecordRetried),
             // Whole partitions are placed by the assignor.

@@ -110,8 +110,8 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     snapshot.paused = false;
     snapshot.settings.is_standing = false;
     snapshot.unrevocable.clear();
-    if !snapshot.memory.lanes.never_mixes {
-        snapshot.memory.lanes.keepers.clear();
+    if !snapshot.memory.roles.never_mixes {
+        snapshot.memory.roles.keepers.clear();
     }
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;

@@ -3,7 +3,7 @@
 //! It uses no estimate. A decision passes only if both rules allow it for every member that it interrupts:
 //!
 //! - The *cooldown* spreads the moves out. It doubles with each one. A calm shortens it, and a join or leave
-//!   ends it. A merge has a delay of its own instead, and a move between lanes cannot wait.
+//!   ends it. A merge has a delay of its own instead, and a move for keepers cannot wait.
 //! - The [`BUDGETS`] are the guarantee. They count what the member was seen to revoke, so a move that takes two
 //!   revocations costs two. Only its first revocation after a join or leave is free, as Kafka has that too.
 //!
@@ -98,8 +98,8 @@ impl MemberMoves {
             .max(self.budget_wait_ms(now_ms, |budget| budget.reserved))
     }
 
-    /// Returns the milliseconds until a move between lanes, in which a member may revoke once to give and once to take.
-    fn lane_wait_ms(&self, now_ms: u64) -> u64 {
+    /// Returns the milliseconds until a move for keepers, in which a member may revoke once to give and once to take.
+    fn keeper_wait_ms(&self, now_ms: u64) -> u64 {
         self.budget_wait_ms(now_ms, |_| 1)
     }
 
@@ -206,7 +206,7 @@ impl Gate {
             member.progress.revocations_in_hour = recent.count() as u64;
             if member.state != MemberState::Idle {
                 member.progress.cooldown_ms = moves.wait_ms(now_ms);
-                if is_gated && moves.lane_wait_ms(now_ms) > 0 {
+                if is_gated && moves.keeper_wait_ms(now_ms) > 0 {
                     snapshot.memory.out_of_budget.insert(id.clone());
                 }
             }
@@ -223,9 +223,9 @@ impl Gate {
             let change = &decision.change;
             let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
             members.all(|moves| {
-                if decision.changes_lanes() && !snapshot.memory.lanes.keepers.is_empty() {
-                    moves.lane_wait_ms(now_ms) == 0
-                } else if is_merge(change) || decision.changes_lanes() {
+                if decision.is_for_keepers() && !snapshot.memory.roles.keepers.is_empty() {
+                    moves.keeper_wait_ms(now_ms) == 0
+                } else if is_merge(change) || decision.is_for_keepers() {
                     moves.budget_wait_ms(now_ms, |_| further) == 0
                 } else {
                     moves.wait_ms(now_ms) == 0
@@ -236,7 +236,7 @@ impl Gate {
         for decision in &decisions {
             let change = &decision.change;
             for id in interrupted(snapshot, change) {
-                *moved.entry(id).or_default() |= !is_merge(change) && !decision.changes_lanes();
+                *moved.entry(id).or_default() |= !is_merge(change) && !decision.is_for_keepers();
             }
         }
         for (id, has_cooldown) in moved {

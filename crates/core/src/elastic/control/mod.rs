@@ -6,7 +6,7 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `gate`: how often the planner may interrupt a member.
 //! - `hot_keys`: hot keys that must not move again.
-//! - `lanes`: which members are kept for the partitions without a backlog.
+//! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a split is faster than its former owner alone.
@@ -23,7 +23,7 @@ mod deferred;
 mod gains;
 mod gate;
 mod hot_keys;
-mod lanes;
+mod keepers;
 mod planted;
 mod price;
 mod revocations;
@@ -41,7 +41,7 @@ use anabranch_wire::slot::SlotRule;
 pub use admin::{Order, Ordered};
 pub(crate) use deferred::DeferredPlan;
 pub(crate) use gains::is_idle_beside_backlog;
-pub use lanes::{Separation, SeparationCause};
+pub use keepers::{Separation, SeparationCause};
 pub use snapshot::Counts;
 
 use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode};
@@ -99,7 +99,7 @@ struct GroupPlanning {
     gate: gate::Gate,
     moved_keys: hot_keys::MovedKeys,
     standing: standing::Standing,
-    lanes: lanes::GroupLanes,
+    keepers: keepers::Keepers,
     prices: price::Prices,
     revocations: Revocations,
     split_check: Option<SplitCheck>,
@@ -269,7 +269,10 @@ impl Control {
         state.prices.decided(snapshot, &admitted);
         state.moved_keys.decided(snapshot, &admitted);
         state.standing.decided(snapshot, &admitted);
-        state.lanes.decided(&admitted);
+        if !snapshot.memory.roles.keepers.is_empty() && admitted.iter().any(Decision::is_for_keepers) {
+            state.keepers.moved();
+            state.standing.moved_for_keepers();
+        }
         if state.split_check.is_none() {
             state.split_check = admitted
                 .iter()
@@ -293,7 +296,7 @@ impl Control {
         let state = self.group_mut(group);
         state.gate.exempt(change);
         if matches!(change.kind, Kind::Split | Kind::Steal) {
-            state.lanes.overridden();
+            state.keepers.overridden();
         }
         state.split_check = None;
     }

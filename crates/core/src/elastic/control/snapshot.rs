@@ -145,7 +145,7 @@ impl Control {
             state.prices.describe(&mut snapshot);
             state.moved_keys.describe(&mut snapshot);
             state.standing.describe(&mut snapshot);
-            state.lanes.describe(&mut snapshot);
+            state.keepers.describe(&mut snapshot);
             if let Some(check) = &state.split_check {
                 check.describe(&mut snapshot);
             }

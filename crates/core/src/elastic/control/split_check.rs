@@ -76,7 +76,7 @@ impl SplitCheck {
         };
         let adaptive = snapshot.topics.get(&tp.0)?.settings.adaptive;
         if !is_first
-            || decision.changes_lanes()
+            || decision.is_for_keepers()
             || !adaptive.split_records
             || !adaptive.cooldown
             || snapshot.settings.is_standing

@@ -39,6 +39,8 @@ pub(super) struct Standing {
     /// The partitions that several members hold.
     shared: BTreeSet<TopicPartition>,
     backlogs: BTreeMap<MemberId, Backlog>,
+    /// Whether slices have moved for keepers since the group last had no backlog.
+    has_moved_for_keepers: bool,
 }
 
 impl Standing {
@@ -71,8 +73,20 @@ impl Standing {
         snapshot.memory.partitions = self.topics.values().map(|(partitions, _)| partitions).sum();
     }
 
+    /// Notes that slices move for keepers, which leaves the partitions uneven.
+    pub(super) fn moved_for_keepers(&mut self) {
+        self.has_moved_for_keepers = true;
+    }
+
+    /// Notes a planning round without a backlog. What has moved for keepers is then evened out.
+    pub(super) fn backlogs_ended(&mut self, now_ms: u64) {
+        if std::mem::take(&mut self.has_moved_for_keepers) {
+            self.spread_again(now_ms);
+        }
+    }
+
     /// Makes all partitions due again, as after a change of members.
-    pub(super) fn spread_again(&mut self, now_ms: u64) {
+    fn spread_again(&mut self, now_ms: u64) {
         self.changed_ms = now_ms;
         self.waiting_since_ms.get_or_insert(now_ms);
         self.attempts.clear();

@@ -53,7 +53,7 @@ pub(super) use flow_window::Flow;
 pub(super) use long_batches::holders_of;
 pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
-pub(super) use queue_limit::LaneLimits;
+pub(super) use queue_limit::QuietLimits;
 pub(crate) use ramp::{Ramp, RampPart};
 pub(crate) use rate_limit::may_be_paced;
 pub(crate) use verdict::Restriction;

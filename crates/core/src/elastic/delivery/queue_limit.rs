@@ -2,7 +2,7 @@
 //!
 //! librdkafka has one queue for all its partitions, so a new record waits for all that were delivered before it. A
 //! member that holds a quiet partition therefore gets its slices only as fast as it works; `client_queue` has
-//! the rules. Once `control::lanes` has separated its group, it gets none of a backlog. Records of unsplit
+//! the rules. Once `control::keepers` has separated its group, it gets none of a backlog. Records of unsplit
 //! partitions are never held back.
 //!
 //! In a group that mixes, these members are not limited although they hold a quiet partition:
@@ -50,14 +50,14 @@ struct GroupQueues {
     members: BTreeMap<String, ClientQueue>,
     /// The partitions in which records arrive steadily, as of the latest planning round.
     streams: BTreeSet<TopicPartition>,
-    lanes: LaneLimits,
+    limits: QuietLimits,
     /// The members that have got no records of a slice since then, because the group is separated.
     withheld: BTreeSet<String>,
 }
 
-/// What the latest planning round has found of a group's lanes.
+/// What the latest planning round has found of a group's backlogs and keepers.
 #[derive(Debug, Default)]
-pub(in crate::elastic) struct LaneLimits {
+pub(in crate::elastic) struct QuietLimits {
     pub(in crate::elastic) backlogs: BTreeSet<TopicPartition>,
     /// Whether records have recently arrived in another partition.
     pub(in crate::elastic) has_quiet_arrivals: bool,
@@ -70,7 +70,7 @@ pub(in crate::elastic) struct LaneLimits {
     pub(in crate::elastic) unaided: BTreeSet<String>,
 }
 
-impl LaneLimits {
+impl QuietLimits {
     /// Iterates over the quiet partitions that a member holds beside another partition.
     fn quiet_of<'a>(&'a self, state: &'a MemberState) -> impl Iterator<Item = TopicPartition> + 'a {
         let held = || partitions_of(&state.current.assigned).chain(partitions_of(&state.current.revoking));
@@ -107,24 +107,24 @@ impl ClientQueues {
         queues.members.retain(|id, _| snapshot.members.contains_key(id));
     }
 
-    fn lanes(&self, group: &str) -> Option<&LaneLimits> {
-        Some(&self.groups.get(group)?.lanes)
+    fn limits(&self, group: &str) -> Option<&QuietLimits> {
+        Some(&self.groups.get(group)?.limits)
     }
 
     /// Returns whether a member holds a quiet partition in which records may arrive. The slices of a standing split
     /// count once a backlog is known, since any of them could be it.
     pub(super) fn expects_quiet_records(&self, group: GroupView<'_>, state: &MemberState) -> bool {
-        self.lanes(group.id).is_some_and(|lanes| {
-            lanes.has_quiet_arrivals
-                && lanes
+        self.limits(group.id).is_some_and(|limits| {
+            limits.has_quiet_arrivals
+                && limits
                     .quiet_of(state)
-                    .any(|tp| !lanes.backlogs.is_empty() || !group.is_split(tp))
+                    .any(|tp| !limits.backlogs.is_empty() || !group.is_split(tp))
         })
     }
 
     pub(super) fn is_unaided(&self, group: &str, member_id: &str) -> bool {
-        self.lanes(group)
-            .is_some_and(|lanes| lanes.unaided.contains(member_id))
+        self.limits(group)
+            .is_some_and(|limits| limits.unaided.contains(member_id))
     }
 
     pub(super) fn get_mut(&mut self, group: &str, member_id: &str) -> Option<&mut ClientQueue> {
@@ -202,8 +202,8 @@ fn demand_of<'a>(
 }
 
 impl Delivery {
-    pub(in crate::elastic) fn set_lanes(&mut self, group: &str, lanes: LaneLimits) {
-        self.queues.groups.entry(group.to_owned()).or_default().lanes = lanes;
+    pub(in crate::elastic) fn set_quiet_limits(&mut self, group: &str, limits: QuietLimits) {
+        self.queues.groups.entry(group.to_owned()).or_default().limits = limits;
     }
 
     /// Returns the members whose slices were withheld for their quiet partitions since the last call.
@@ -234,9 +234,9 @@ impl Delivery {
         }
         let now_ms = step.now.mono_ms;
         for ((group, member_id), (state, mut requests)) in by_member {
-            let lanes = self.queues.lanes(group);
+            let limits = self.queues.limits(group);
             let is_withheld =
-                |tp| lanes.is_some_and(|lanes| lanes.withholds(now_ms, model.view(group), state, tp));
+                |tp| limits.is_some_and(|limits| limits.withholds(now_ms, model.view(group), state, tp));
             let mut is_separating = false;
             for SliceRequest { verdict, .. } in
                 requests.extract_if(.., |request| is_withheld(request.demand.tp))
@@ -289,8 +289,8 @@ impl Delivery {
             return self.queues.expects_quiet_records(group, state);
         }
         self.queues
-            .lanes(group.id)
-            .is_some_and(|lanes| lanes.quiet_of(state).next().is_some())
+            .limits(group.id)
+            .is_some_and(|limits| limits.quiet_of(state).next().is_some())
     }
 
     /// Notes a member's Fetch in its queue. Returns `None` while it is not limited.
@@ -310,7 +310,7 @@ impl Delivery {
         if !queues.members.contains_key(member_id) {
             let first = expected(held().any(|tp| !group.is_split(tp)));
             if first.is_guess
-                && !queues.lanes.has_quiet_arrivals
+                && !queues.limits.has_quiet_arrivals
                 && !held().any(|tp| queues.streams.contains(&tp))
             {
                 return None;

@@ -21,7 +21,7 @@ pub(super) fn decide(inputs: &BalanceInputs) -> Outcome {
         why: None,
     };
     world.give_out();
-    if inputs.changes_lanes() {
+    if inputs.is_for_keepers() {
         world.give_all();
     } else if !inputs.paused {
         while world.even_out_once() {}

@@ -27,7 +27,7 @@ mod deal;
 mod drift;
 pub(super) mod even;
 mod in_flight;
-mod lanes;
+mod keepers;
 mod merges;
 mod slow;
 mod standing;
@@ -243,7 +243,7 @@ impl<'a> Gather<'a> {
                 slots: divided.shares.get(id).map_or(0, |share| share.slots.len() as u32),
             })
             .collect();
-        receivers.retain(|receiver| !self.is_in_other_lane(&receiver.id, (topic, partition)));
+        receivers.retain(|receiver| !self.has_other_role(&receiver.id, (topic, partition)));
         receivers.sort_by(|a, b| (a.load, a.slots, &a.id).cmp(&(b.load, b.slots, &b.id)));
         let slices_max = self.slices_allowed((topic, partition), view);
         let has_room = sharers(divided) < slices_max;

@@ -15,14 +15,14 @@
 //! | return | slots whose fence has not opened in time | They go back to their former owner | `merge.rs` |
 //! | grant | slots without an owner | They get one, whatever the thresholds, cooldowns and pauses | `grant.rs` |
 //! | isolate | a member that is stalled at a slow record | Its other slots go to other members | `slow.rs` |
-//! | relieve keepers | a keeper's slices of a backlog | They go to the helpers | `gather/lanes.rs` |
+//! | relieve keepers | a keeper's slices of a backlog | They go to the helpers | `gather/keepers.rs` |
 //! | balance | whole partitions | They move where that saves a split | `balance.rs` |
 //! | split by time | a member that is behind | Members with time get parts, sized so that all finish together | `gather/capacity.rs` |
 //! | split by number | a backlog above a threshold that is set, or one without a known speed | Members without work get even parts | `split.rs` |
 //! | standing split | a change of members or partitions, under `elastic.split.standing` | Every partition is spread evenly | `gather/standing.rs` |
 //! | deal by speed | slices that have drifted apart | Those that are behind give slots to those that are ahead | `gather/drift.rs` |
 //! | merge | a partition that one member could have read for `elastic.merge.delay.ms` | Its slices go to one member | `merge.rs` |
-//! | change lanes | the quiet partitions of a helper | They go to keepers, and come back with the merge | `gather/lanes.rs` |
+//! | keepers | the quiet partitions of a helper | They go to keepers, and come back with the merge | `gather/keepers.rs` |
 //!
 //! For a split, `load.rs` turns records into seconds of work, `thresholds.rs` says from what size it pays,
 //! and [`cut`] picks the slots. The owner has the partition revoked, and gets its own part back. Under
@@ -52,7 +52,7 @@ mod decision;
 mod gather;
 mod grant;
 mod inputs;
-mod lanes;
+mod keepers;
 mod layout;
 mod load;
 mod log;
@@ -86,8 +86,8 @@ pub use inputs::{
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
 #[doc(hidden)]
-pub use lanes::KEEPER_BUSY_MAX;
-pub(super) use lanes::{Lanes, Transfer};
+pub use keepers::KEEPER_BUSY_MAX;
+pub(super) use keepers::{Roles, Transfer};
 pub(super) use load::ROUGH_RECORDS_MAX;
 pub use load::{
     ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,

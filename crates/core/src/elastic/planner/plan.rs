@@ -52,7 +52,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.give_away(snapshot);
     planning.merge_excess(snapshot);
     planning.isolate(snapshot);
-    for place in &snapshot.memory.lanes.backlogs {
+    for place in &snapshot.memory.roles.backlogs {
         planning.ask_all(planning.gather.relieve_keepers(*place));
     }
     planning.place(snapshot);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::slot::Slot;
 
 use super::counts::SlotCounts;
-use super::lanes::Lanes;
+use super::keepers::Roles;
 use super::load::PartitionTraffic;
 use super::settings::{ElasticSettings, GroupElasticSettings};
 use crate::ids::{Now, Offset, TopicId};
@@ -75,7 +75,7 @@ pub struct Memory {
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
     /// The members whose budgets allow no further revocation now.
     pub(in crate::elastic) out_of_budget: BTreeSet<MemberId>,
-    pub(in crate::elastic) lanes: Lanes,
+    pub(in crate::elastic) roles: Roles,
 }
 
 /// What a member is doing.

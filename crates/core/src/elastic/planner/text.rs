@@ -56,7 +56,7 @@ impl Decision {
                 means(change, &owner),
             ),
             Kind::Merge => format!("{} {} of {of} that had no owner", takers(change), slots(change)),
-            Kind::Balance if self.changes_lanes() => {
+            Kind::Balance if self.is_for_keepers() => {
                 let partitions = list(&change.moves, |moved| moved.of.to_string());
                 if change.why == Why::Quiet {
                     format!(
@@ -68,7 +68,7 @@ impl Decision {
                     )
                 }
             }
-            Kind::Fold if self.changes_lanes() => format!(
+            Kind::Fold if self.is_for_keepers() => format!(
                 "moved {} of {of} from {} to {to}, so that no member reads both a backlog and quiet partitions",
                 slots(change),
                 list(&change.moves, |moved| moved.from.clone().unwrap_or_default()),

@@ -51,7 +51,7 @@ impl Gather<'_> {
         let receivers = self.snapshot.members.iter().filter(|(id, member)| {
             let is_wanted = *id != widest.owner && (source.is_some() || !holders.contains(id));
             is_wanted
-                && self.snapshot.memory.lanes.allows(id, place)
+                && self.snapshot.memory.roles.allows(id, place)
                 && member.takes()
                 && member.topics.contains(&place.0)
         });

@@ -142,7 +142,7 @@ impl<'a> Gather<'a> {
         let Some(to) = loose
             .promised
             .as_ref()
-            .filter(|to| !self.is_in_other_lane(to, (topic, partition)))
+            .filter(|to| !self.has_other_role(to, (topic, partition)))
         else {
             return false;
         };

@@ -136,7 +136,7 @@ impl<'a> Gather<'a> {
     }
 
     fn has_backlog(&self) -> bool {
-        !self.snapshot.memory.lanes.keepers.is_empty()
+        !self.snapshot.memory.roles.keepers.is_empty()
             || self
                 .snapshot
                 .members

@@ -1,7 +1,7 @@
-//! What the planner knows of a group's two *lanes*: the partitions with a backlog, and the quiet ones.
+//! What the planner knows of a group's keepers.
 //!
-//! In a group that has separated them, a *keeper* reads only quiet partitions, and a *helper* only backlogs.
-//! `control::lanes` decides that, and `gather::lanes` makes the moves.
+//! In a group that has separated, a *keeper* reads only quiet partitions, and a *helper* only backlogs.
+//! `control::keepers` decides that, and `gather::keepers` makes the moves.
 //!
 //! Stored decisions have no kind for those moves, and older releases must be able to read them. So they are a balance
 //! or a merge with inputs that no other step produces.
@@ -18,8 +18,9 @@ use crate::group::model::TopicPartition;
 #[doc(hidden)]
 pub const KEEPER_BUSY_MAX: f64 = 0.6;
 
+/// Which partitions have a backlog, and which members are kept for the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::elastic) struct Lanes {
+pub(in crate::elastic) struct Roles {
     pub(in crate::elastic) backlogs: BTreeSet<TopicPartition>,
     /// Empty while the group mixes.
     pub(in crate::elastic) keepers: BTreeSet<MemberId>,
@@ -40,8 +41,8 @@ pub(in crate::elastic) struct Transfer {
     pub(in crate::elastic) is_due: bool,
 }
 
-impl Lanes {
-    /// Returns whether a partition is in a member's lane. In a group that mixes, all are.
+impl Roles {
+    /// Returns whether a member's role lets it read a partition. In a group that mixes, it may read all.
     pub(super) fn allows(&self, member_id: &str, tp: TopicPartition) -> bool {
         self.keepers.is_empty() || self.keepers.contains(member_id) != self.backlogs.contains(&tp)
     }
@@ -60,16 +61,16 @@ pub(super) fn grouped<'t, K: Ord>(
 }
 
 impl BalanceInputs {
-    /// Returns whether all items change lanes. `elastic.split.min.remaining` is never 0.
-    pub(super) fn changes_lanes(&self) -> bool {
+    /// Returns whether all items go to a keeper, or back. `elastic.split.min.remaining` is never 0.
+    pub(super) fn is_for_keepers(&self) -> bool {
         self.min_remaining == 0 && self.members.iter().any(|member| !member.takes)
     }
 }
 
 impl FoldInputs {
-    /// Returns whether the slices leave members of the other lane. After a delay all members take, and a merge
+    /// Returns whether the slices leave members whose role is another. After a delay all members take, and a merge
     /// that cannot wait has the mode off.
-    pub(super) fn changes_lanes(&self) -> bool {
+    pub(super) fn is_for_keepers(&self) -> bool {
         self.mode == Mode::Slices && self.shares.iter().any(|slice| !slice.takes)
     }
 }
@@ -77,10 +78,10 @@ impl FoldInputs {
 impl Decision {
     /// Returns whether it separates quiet partitions from a backlog, or undoes that.
     #[doc(hidden)]
-    pub fn changes_lanes(&self) -> bool {
+    pub fn is_for_keepers(&self) -> bool {
         match &self.inputs {
-            Inputs::Balance(inputs) => inputs.changes_lanes(),
-            Inputs::Fold(inputs) => inputs.changes_lanes(),
+            Inputs::Balance(inputs) => inputs.is_for_keepers(),
+            Inputs::Fold(inputs) => inputs.is_for_keepers(),
             _ => false,
         }
     }

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::holdings::Holding;
-use super::{Round, SeparationCause};
+use super::round::Round;
+use super::separation::SeparationCause;
 use crate::elastic::{MemberId, MemberState, MemberView};
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
@@ -91,7 +92,7 @@ impl Harm {
         let long_ms = round.wait_ms.saturating_add(snapshot.settings.interval_ms);
         let owners = BTreeSet::from_iter(
             round
-                .backlogs()
+                .in_backlogs()
                 .filter(|held| held.is_whole)
                 .map(|held| held.owner),
         );
@@ -129,7 +130,8 @@ impl Harm {
                 if waited_ms > limit_ms && !snapshot.may_have_paused(quiet.owner, quiet.tp) {
                     cause = Some(SeparationCause::Delay);
                 }
-            } else if silences.has_committed && round.lanes.is_empty() && !quiet.member.progress.is_behind {
+            } else if silences.has_committed && round.backlogs.is_empty() && !quiet.member.progress.is_behind
+            {
                 let ages = silences.commit_ms.zip(quiet.oldest_ms);
                 *usual_ms = ages.map_or(0, |(at_ms, oldest_ms)| at_ms.saturating_sub(oldest_ms));
             }

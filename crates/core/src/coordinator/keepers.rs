@@ -1,4 +1,4 @@
-//! The lanes of a group: its backlogs, and the members that are kept for its quiet partitions.
+//! The backlogs of a group, and the members that are kept for its quiet partitions.
 
 use super::Coordinator;
 use super::pauses::Initiator;
@@ -26,9 +26,9 @@ impl Coordinator {
             .has_backlog(group, elastic.ownership.siblings().first(group, tp))
     }
 
-    /// Adds the lanes to the snapshot of a planning round. Returns whether that has changed the group, so that the
+    /// Adds the keepers to the snapshot of a planning round. Returns whether that has changed the group, so that the
     /// snapshot is out of date.
-    pub(super) fn sort_into_lanes(
+    pub(super) fn review_keepers(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
@@ -37,7 +37,7 @@ impl Coordinator {
         let mut rebalance = Rebalance::NotNeeded;
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             let is_drill = elastic.drills.is_in_charge(group.id);
-            rebalance = elastic.control.sort_into_lanes(
+            rebalance = elastic.control.review_keepers(
                 group,
                 &mut elastic.ownership,
                 &mut elastic.delivery,

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Round;
 use super::holdings::Holding;
+use super::round::Round;
 use crate::elastic::planner::{KEEPER_BUSY_MAX, Transfer};
 use crate::elastic::{MemberId, MemberView};
 
@@ -50,7 +50,7 @@ pub(super) fn choose(round: &Round<'_>, before: &BTreeSet<MemberId>, may_dismiss
         round,
         quiet: BTreeMap::new(),
         owners: round
-            .backlogs()
+            .in_backlogs()
             .filter(|held| held.is_whole)
             .map(|held| held.owner)
             .collect(),
@@ -64,7 +64,7 @@ pub(super) fn choose(round: &Round<'_>, before: &BTreeSet<MemberId>, may_dismiss
     let order = chooser.order(before);
     let most = members
         .len()
-        .saturating_sub(round.lanes.readers_on_kafka())
+        .saturating_sub(round.backlogs.readers_on_kafka())
         .max(usize::from(round.never_mixes()));
     let mut candidates = Vec::from_iter(order.iter().copied().filter(|id| !chooser.owners.contains(id)));
     let mut kept = Vec::from_iter(
@@ -149,7 +149,7 @@ impl<'r, 'a> Chooser<'r, 'a> {
 
     /// Returns the members in the order in which they become keepers. The first owner of a backlog has its state cached.
     fn order(&self, before: &BTreeSet<MemberId>) -> Vec<&'a MemberId> {
-        let first_owners = self.round.lanes.first_owners();
+        let first_owners = self.round.backlogs.first_owners();
         let mut order = Vec::from_iter(self.round.snapshot.members.keys());
         order.sort_by_cached_key(|id| {
             (
@@ -255,7 +255,7 @@ impl<'r, 'a> Chooser<'r, 'a> {
         }
         // On Kafka it would not be beside this backlog.
         let is_guest =
-            holding.home.is_some() || !holding.is_whole || !round.lanes.first_owners().contains(id);
+            holding.home.is_some() || !holding.is_whole || !round.backlogs.first_owners().contains(id);
         is_guest && (self.owners.contains(id) || round.slice_readers.contains(id)) && round.has_split()
     }
 

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Round;
+use super::round::Round;
 use crate::elastic::{Handover, MemberId};
-use crate::group::model::{GroupView, TopicPartition};
+use crate::group::model::TopicPartition;
 use crate::limits::{HANDED_OUT_RECORDS_MIN, SPLIT_WORK_MS};
 
 #[derive(Debug, Default)]
@@ -18,14 +18,10 @@ pub(super) struct LongQueues {
 
 impl LongQueues {
     /// Returns the slices to revoke now.
-    pub(super) fn observe(
-        &mut self,
-        group: GroupView<'_>,
-        round: &Round<'_>,
-    ) -> Vec<(TopicPartition, MemberId)> {
+    pub(super) fn observe(&mut self, round: &Round<'_>) -> Vec<(TopicPartition, MemberId)> {
         let snapshot = round.snapshot;
         let before = std::mem::take(&mut self.unlimited);
-        for held in round.backlogs().filter(|held| held.slice.is_some()) {
+        for held in round.in_backlogs().filter(|held| held.slice.is_some()) {
             self.unlimited
                 .entry(held.owner.clone())
                 .or_default()
@@ -42,7 +38,7 @@ impl LongQueues {
             }
         }
         let mut due = Vec::new();
-        for held in round.backlogs() {
+        for held in round.in_backlogs() {
             let Some((earlier, slice)) = receivers.get(held.owner).zip(held.slice) else {
                 continue;
             };
@@ -54,9 +50,7 @@ impl LongQueues {
                         slice.handed_out as f64 * record_s * 1e3
                             > progress.unseen_ms.saturating_add(SPLIT_WORK_MS) as f64
                     });
-            let keeps_queue = group
-                .member(held.owner)
-                .is_some_and(|state| state.member.is_cooperative());
+            let keeps_queue = round.cooperative.contains(held.owner);
             if !is_long || !keeps_queue || held.topic.settings.handover != Handover::Revoke {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The moves between lanes: quiet partitions go to the keepers and later back, and the keepers' slices go to helpers.
+//! The moves for keepers: quiet partitions go to the keepers and later back, and the keepers' slices go to helpers.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::elastic::planner::decision::{Decision, How, Kind};
 use crate::elastic::planner::inputs::{
     BALANCE_ITEMS_MAX, BalanceInputs, FoldInputs, FoldShare, Inputs, Item, ItemTopic, Load,
 };
-use crate::elastic::planner::lanes::{Transfer, grouped};
+use crate::elastic::planner::keepers::{Transfer, grouped};
 use crate::elastic::planner::settings::Mode;
 use crate::elastic::planner::snapshot::{
     DividedView, MemberId, MemberView, PartitionView, Reading, TopicView,
@@ -16,36 +16,36 @@ use crate::slots::SlotSet;
 
 impl<'a> Gather<'a> {
     pub(super) fn is_keeper(&self, member_id: &str) -> bool {
-        self.snapshot.memory.lanes.keepers.contains(member_id)
+        self.snapshot.memory.roles.keepers.contains(member_id)
     }
 
     /// Returns whether a partition is for the keepers, so that no helper gets a part of it.
     pub(super) fn is_kept(&self, place: Place) -> bool {
-        let lanes = &self.snapshot.memory.lanes;
-        !lanes.keepers.is_empty() && !lanes.backlogs.contains(&place)
+        let roles = &self.snapshot.memory.roles;
+        !roles.keepers.is_empty() && !roles.backlogs.contains(&place)
     }
 
-    /// Returns whether a member should get no slots of a partition, because a member of the right lane can take them.
-    pub(super) fn is_in_other_lane(&self, member_id: &str, place: Place) -> bool {
+    /// Returns whether a member should get no slots of a partition, because a member with the right role can take them.
+    pub(super) fn has_other_role(&self, member_id: &str, place: Place) -> bool {
         let snapshot = self.snapshot;
-        let lanes = &snapshot.memory.lanes;
+        let roles = &snapshot.memory.roles;
         let mut takers = snapshot
             .members
             .iter()
             .filter(|(_, member)| member.takes() && member.may_share(place.0));
-        !lanes.allows(member_id, place)
+        !roles.allows(member_id, place)
             && snapshot
                 .topics
                 .get(&place.0)
                 .is_some_and(|view| self.slices_allowed(place, view) > 1)
-            && takers.any(|(id, _)| lanes.allows(id, place))
+            && takers.any(|(id, _)| roles.allows(id, place))
     }
 
     /// Returns whether a member may be interrupted. A group that never mixes needs that to keep its records flowing,
     /// so an operator's pause does not stop it.
     fn may_interrupt(&self, id: &MemberId) -> bool {
         let snapshot = self.snapshot;
-        (!snapshot.paused || snapshot.memory.lanes.never_mixes)
+        (!snapshot.paused || snapshot.memory.roles.never_mixes)
             && snapshot.members.get(id).is_some_and(MemberView::takes)
             && !snapshot.memory.out_of_budget.contains(id)
     }
@@ -98,7 +98,7 @@ impl<'a> Gather<'a> {
         let Some((view, split)) = self.movable_split(place).filter(|_| !self.is_held(place)) else {
             return Vec::new();
         };
-        let keepers = self.snapshot.memory.lanes.keepers.iter();
+        let keepers = self.snapshot.memory.roles.keepers.iter();
         let mut slices = Vec::from_iter(keepers.filter_map(|id| self.spare_slice(id, place, split)));
         slices.retain(|slice| !slice.slots.is_all());
         if slices.is_empty() {
@@ -173,7 +173,7 @@ impl<'a> Gather<'a> {
         'a: 'p,
     {
         let mut readers = BTreeSet::new();
-        for place in &self.snapshot.memory.lanes.backlogs {
+        for place in &self.snapshot.memory.roles.backlogs {
             let mut sharers = match self.partition(*place).map(|(_, partition)| &partition.reading) {
                 Some(Reading::Divided(split)) => sharing(split),
                 _ => BTreeSet::new(),
@@ -193,17 +193,17 @@ impl<'a> Gather<'a> {
     /// Returns the questions that move quiet partitions to keepers, or back, beside the `planned` decisions.
     pub(in crate::elastic::planner) fn move_quiet(&self, planned: &[Decision]) -> Vec<Inputs> {
         let snapshot = self.snapshot;
-        let lanes = &snapshot.memory.lanes;
-        if lanes.to_keepers.is_empty() && lanes.returns.is_empty() {
+        let roles = &snapshot.memory.roles;
+        if roles.to_keepers.is_empty() && roles.returns.is_empty() {
             return Vec::new();
         }
         let readers = self.slice_readers(planned);
         let has_merge = planned.iter().any(|decision| decision.change.kind == Kind::Fold);
-        let to_keepers = lanes
+        let to_keepers = roles
             .to_keepers
             .iter()
             .filter(|transfer| transfer.is_due || readers.contains(&transfer.from));
-        let returns = lanes
+        let returns = roles
             .returns
             .iter()
             .filter(|transfer| transfer.is_due || has_merge);

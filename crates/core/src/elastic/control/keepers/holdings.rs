@@ -26,6 +26,8 @@ pub(super) struct Holding<'a> {
     pub(super) arrivals_per_s: f64,
     /// Whether the partition got a record in the latest planning interval.
     pub(super) has_arrival: bool,
+    /// Whether retention is about to overtake it.
+    pub(super) is_expiring: bool,
 }
 
 impl Holding<'_> {
@@ -83,6 +85,7 @@ pub(super) fn holdings<'a>(
                     oldest_ms: oldest_ms.filter(|_| remaining > 0 || slice.is_none()),
                     arrivals_per_s: per_s * slice.map_or(1.0, ShareView::share_of_arrivals),
                     has_arrival: rates().any(|rate| rate.latest_per_min > 0),
+                    is_expiring: traffic.may_expire_soon(group.id, tp, position_in(tp)),
                 });
             };
             match &partition.reading {
