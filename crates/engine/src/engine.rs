@@ -258,6 +258,13 @@ impl<J: Appender> Engine<J> {
         self.node.groups_mut().0.plant(Some(fault));
     }
 
+    /// Breaks a guarantee on purpose, for simulators.
+    #[cfg(feature = "planted-faults")]
+    #[doc(hidden)]
+    pub fn plant_against(&mut self, guarantee: anabranch_core::cursor::GuaranteeFault) {
+        self.node.groups_mut().0.plant_against(guarantee);
+    }
+
     /// A client has said on its connection what it is; see [`Coordinator::introduced`].
     pub fn introduced(&mut self, caller: &Caller) {
         self.node.groups_mut().0.introduced(caller);

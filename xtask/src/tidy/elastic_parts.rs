@@ -11,6 +11,7 @@ const ROOT: &str = "crates/core/src/elastic/";
 /// Each may use only those before it. Modules that are not listed have no state, or route events to the parts.
 const PARTS: &[&str] = &[
     "planner",
+    "gate",
     "estimator",
     "clients",
     "ownership",

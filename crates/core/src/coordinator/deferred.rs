@@ -75,7 +75,7 @@ impl Coordinator {
         let counts = FirstRecords(plan.first_records);
         let control = &mut self.inner.parts_mut().1.control;
         for mut decision in control.admit(group, &plan.snapshot, plan.decisions) {
-            decision.at_ms = step.now.wall_ms;
+            decision.set_time(step.now.wall_ms);
             let change = decision.change.clone();
             self.apply_decision(Initiator::Takeover, step, group, decision, &counts);
             self.inner.with_hooks(step, group, |elastic, group| {

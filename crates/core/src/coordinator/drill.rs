@@ -49,7 +49,7 @@ impl Coordinator {
                 elastic.plan_hand_over(group, snapshot, member_id)
             });
             for decision in decisions {
-                self.inner.parts_mut().1.control.exempt(group, &decision.change);
+                let decision = self.inner.parts_mut().1.control.exempt(group, decision);
                 self.apply_decision(Initiator::Operator, &mut step, group, decision, &Uncounted);
             }
         }

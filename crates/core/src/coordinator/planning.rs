@@ -10,6 +10,7 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
+use crate::elastic::gate::Permitted;
 use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::{
@@ -231,8 +232,8 @@ impl Coordinator {
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             self.inner.parts_mut().1.postponed.forget_group(group);
             for decision in &result.decisions {
-                self.inner.parts_mut().1.control.exempt(group, &decision.change);
-                self.apply_decision(initiator, &mut step, group, decision.clone(), counts);
+                let decision = self.inner.parts_mut().1.control.exempt(group, decision.clone());
+                self.apply_decision(initiator, &mut step, group, decision, counts);
             }
         }
         (Some(result), step.effects)
@@ -431,10 +432,10 @@ impl Coordinator {
         initiator: Initiator,
         step: &mut Step<'_>,
         group: &str,
-        decision: Decision,
+        decision: Permitted<Decision>,
         counts: &dyn Counts,
     ) {
-        let change = decision.change.clone();
+        let (decision, change) = decision.into_parts();
         let number = self
             .inner
             .with_hooks(step, group, |_, group| Control::record_decision(group, decision));

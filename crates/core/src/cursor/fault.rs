@@ -10,13 +10,37 @@
 pub(crate) struct Planted {
     #[cfg(any(test, feature = "planted-faults"))]
     fault: Option<Fault>,
+    #[cfg(any(test, feature = "planted-faults"))]
+    guarantee: Option<GuaranteeFault>,
 }
 
 impl Planted {
     /// This one, or none.
     #[cfg(any(test, feature = "planted-faults"))]
     pub(crate) const fn new(fault: Option<Fault>) -> Self {
-        Self { fault }
+        Self {
+            fault,
+            guarantee: None,
+        }
+    }
+
+    /// Plants a fault against a guarantee.
+    #[cfg(any(test, feature = "planted-faults"))]
+    pub(crate) const fn against(guarantee: GuaranteeFault) -> Self {
+        Self {
+            fault: None,
+            guarantee: Some(guarantee),
+        }
+    }
+
+    /// Returns whether this fault is planted. Always false in the shipped program.
+    #[inline]
+    pub(crate) fn breaks(self, guarantee: GuaranteeFault) -> bool {
+        #[cfg(any(test, feature = "planted-faults"))]
+        let planted = self.guarantee;
+        #[cfg(not(any(test, feature = "planted-faults")))]
+        let planted = None;
+        planted == Some(guarantee)
     }
 
     /// Whether it is this one. Always false in the shipped program.
@@ -160,4 +184,40 @@ faults! {
         /// OffsetFetch ignores `require_stable`.
         PendingOffsetIgnored,
     }
+}
+
+/// A guarantee of the reference, broken. [`Fault`] is released and exhaustive, so further faults go here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum GuaranteeFault {
+    /// A commit in a slice is answered with success, and not stored.
+    SliceCommitDropped,
+    /// A member at the end of its slice is shown the end of the partition, whatever the other slices have left.
+    EndShownEarly,
+    /// A commit in a slice is stored without its metadata.
+    MetadataDropped,
+    /// Unsplit partitions of co-partitioned topics go to keepers.
+    KeepersMoveSiblings,
+    /// Co-partitioned topics are split in the middle of a stream.
+    SiblingsSplitInStream,
+    /// Their slices merge in the middle of a stream.
+    SiblingsMergeInStream,
+    /// They are split although one has records and no committed offset.
+    UncommittedSiblingIgnored,
+    /// They are split although one has `elastic.mode=off`.
+    SiblingModeIgnored,
+}
+
+impl GuaranteeFault {
+    /// All of them.
+    pub const ALL: &[Self] = &[
+        Self::SliceCommitDropped,
+        Self::EndShownEarly,
+        Self::MetadataDropped,
+        Self::KeepersMoveSiblings,
+        Self::SiblingsSplitInStream,
+        Self::SiblingsMergeInStream,
+        Self::UncommittedSiblingIgnored,
+        Self::SiblingModeIgnored,
+    ];
 }

@@ -101,6 +101,8 @@ pub use commit::{Committed, Why};
 pub use divided::{Chain, ChainState, Divided, Slice, Transit};
 pub(crate) use early_ids::EarlyIds;
 pub use fault::Fault;
+#[doc(hidden)]
+pub use fault::GuaranteeFault;
 pub(crate) use fault::Planted;
 pub use ids::{IdUse, SliceIds, SliceIdsChange};
 pub use last_offset::CommitTarget;

@@ -10,6 +10,7 @@ use anabranch_wire::slot::Slot;
 
 use super::Elastic;
 use super::delivery::SliceFetch;
+use super::gate::{Permitted, Reassignment};
 use crate::cursor::{Position, ReadPlan, Record, SliceId, SliceOffset};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
@@ -265,7 +266,8 @@ impl Elastic {
             }
             DrillAction::Reassign => {
                 for (tp, member_id) in holders(group.view()) {
-                    rebalance |= self.ownership.assign_again(group, tp, Some(&member_id));
+                    let slice = Permitted::for_operator(Reassignment { tp, member_id });
+                    rebalance |= self.ownership.assign_again(group, &slice);
                 }
             }
             DrillAction::Return | DrillAction::End => {

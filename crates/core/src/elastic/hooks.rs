@@ -124,7 +124,8 @@ impl Hooks for Elastic {
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
         let is_planned = |member_id: &str| self.postponed.is_untold(group.id, member_id);
-        self.delivery.review_draining(group, &self.ownership, &is_planned);
+        self.delivery
+            .review_draining(group, &assignment, &self.ownership, &is_planned);
         self.delivery.slow_start.assigned(group, &assignment);
         assignment
     }

@@ -5,6 +5,7 @@
 //! | part | owns | decides |
 //! |---|---|---|
 //! | `planner` | nothing; it is a pure function | which slots move, and why ([`plan`]) |
+//! | `gate` | how often each member has revoked; `control` holds it | whether the broker may interrupt a member |
 //! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
 //! | `estimator` | each member's speed, commit interval and lag; `delivery` holds and feeds it | whether a member is behind or stalled |
@@ -37,6 +38,7 @@ pub(crate) mod delivery;
 pub(crate) mod drill;
 mod estimator;
 mod gain;
+pub(crate) mod gate;
 pub(crate) mod held_back;
 mod hooks;
 pub(crate) mod inference;

@@ -4,7 +4,6 @@
 //! - `snapshot` and `slice_view`: the planner's view of a group.
 //! - `deferred`: the plan for which a node takes a group from Kafka.
 //! - `gains`: what splitting would gain where it is switched off.
-//! - `gate`: how often the planner may interrupt a member.
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `price`: what the latest moves have cost.
@@ -21,7 +20,6 @@
 mod admin;
 mod deferred;
 mod gains;
-mod gate;
 mod hot_keys;
 mod keepers;
 mod planted;
@@ -44,6 +42,7 @@ pub(crate) use gains::is_idle_beside_backlog;
 pub use keepers::{Separation, SeparationCause};
 pub use snapshot::Counts;
 
+use super::gate::{Gate, Permitted};
 use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode};
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
@@ -96,7 +95,7 @@ struct GroupPlanning {
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
     deferred: Option<Box<DeferredPlan>>,
-    gate: gate::Gate,
+    gate: Gate,
     moved_keys: hot_keys::MovedKeys,
     standing: standing::Standing,
     keepers: keepers::Keepers,
@@ -263,13 +262,14 @@ impl Control {
         group: &str,
         snapshot: &Snapshot,
         decisions: Vec<Decision>,
-    ) -> Vec<Decision> {
+    ) -> Vec<Permitted<Decision>> {
         let state = self.group_mut(group);
-        let admitted = state.gate.admit(snapshot, decisions);
+        let permitted = state.gate.admit(snapshot, decisions);
+        let admitted = Vec::from_iter(permitted.iter().map(|decision| &**decision));
         state.prices.decided(snapshot, &admitted);
         state.moved_keys.decided(snapshot, &admitted);
         state.standing.decided(snapshot, &admitted);
-        if !snapshot.memory.roles.keepers.is_empty() && admitted.iter().any(Decision::is_for_keepers) {
+        if !snapshot.memory.roles.keepers.is_empty() && admitted.iter().any(|it| it.is_for_keepers()) {
             state.keepers.moved();
             state.standing.moved_for_keepers();
         }
@@ -278,7 +278,7 @@ impl Control {
                 .iter()
                 .find_map(|decision| SplitCheck::start(snapshot, decision));
         }
-        admitted
+        permitted
     }
 
     /// Sets the plan that waits for a group's takeover, and returns the one before.
@@ -291,24 +291,24 @@ impl Control {
         std::mem::replace(&mut state.deferred, plan.map(Box::new)).map(|plan| *plan)
     }
 
-    /// Notes that an operator has asked for a change, so that it is neither counted nor undone.
-    pub(crate) fn exempt(&mut self, group: &str, change: &Change) {
+    /// Permits a decision that an operator has asked for, which is neither counted nor undone.
+    pub(crate) fn exempt(&mut self, group: &str, decision: Decision) -> Permitted<Decision> {
         let state = self.group_mut(group);
-        state.gate.exempt(change);
-        if matches!(change.kind, Kind::Split | Kind::Steal) {
+        state.gate.budgets.exempt(&decision.change);
+        if matches!(decision.change.kind, Kind::Split | Kind::Steal) {
             state.keepers.overridden();
         }
         state.split_check = None;
+        Permitted::for_operator(decision)
     }
 
     /// Notes that a member has revoked partitions.
     pub(crate) fn revoked(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
         if let Some((state, consumer)) = self.groups.get_mut(group.id).zip(group.view().consumer()) {
             let now_ms = group.now().mono_ms;
-            state
-                .gate
-                .set_members(now_ms, consumer.members.keys(), !consumer.shared.is_empty());
-            state.gate.revoked(now_ms, member_id, !consumer.shared.is_empty());
+            let budgets = &mut state.gate.budgets;
+            budgets.set_members(now_ms, consumer.members.keys(), !consumer.shared.is_empty());
+            budgets.revoked(now_ms, member_id, !consumer.shared.is_empty());
         }
     }
 
@@ -328,7 +328,7 @@ impl Control {
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
-        change: &Change,
+        change: &Permitted<Change>,
     ) -> Rebalance {
         let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
         let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);

@@ -80,7 +80,7 @@ impl Measurement {
 
 impl Prices {
     /// Starts to measure the members that these decisions revoke from.
-    pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[Decision]) {
+    pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[&Decision]) {
         let moves = decisions.iter().flat_map(|decision| &decision.change.moves);
         let revoking = moves.filter(|one| matches!(one.how, How::Divide | How::Regrant | How::Assign));
         for (id, member) in revoking.filter_map(|one| snapshot.members.get_key_value(one.from.as_ref()?)) {

@@ -141,7 +141,10 @@ impl Control {
         self.describe_partitions(view, ownership, &mut snapshot);
         snapshot.estimate_loads();
         if let Some(state) = self.groups.get_mut(view.id) {
-            state.gate.describe(&mut snapshot, ownership.has_splits(view.id));
+            state
+                .gate
+                .budgets
+                .describe(&mut snapshot, ownership.has_splits(view.id));
             state.prices.describe(&mut snapshot);
             state.moved_keys.describe(&mut snapshot);
             state.standing.describe(&mut snapshot);

@@ -93,7 +93,7 @@ impl Standing {
     }
 
     /// Notes which partitions a planning round finds even, and which it spreads.
-    pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[Decision]) {
+    pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[&Decision]) {
         if !snapshot.settings.is_standing || self.waiting_since_ms.is_some() {
             return;
         }

@@ -6,10 +6,13 @@
 //! not waited out for a member that has fetched far more of an unsplit partition than it gets through, nor for one that
 //! has nothing left to do and commits rarely.
 //!
-//! An eager Java consumer that commits after each poll waits in the same way for the planner's moves. Only its last commit
-//! shows that it does not keep a failed batch, which it would retry after the revocation.
+//! An eager or KIP-848 Java consumer that commits after each poll waits in the same way for the planner's moves. Only its
+//! last commit shows that it does not keep a failed batch, which it would retry after the revocation.
+//!
+//! A whole partition that the planner gives to another member is drained as a yielded one is. A partition that stays
+//! with its member is not, so it does not wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Delivery;
 use crate::cursor::SliceOffset;
@@ -17,9 +20,10 @@ use crate::elastic::Snapshot;
 use crate::elastic::clients::{Clients, Family};
 use crate::elastic::estimator::{Estimator, Estimators};
 use crate::elastic::ownership::Ownership;
-use crate::group::model::{GroupView, Model, TopicPartition};
-use crate::group::state::{Member, Sharing};
-use crate::group::{Caller, Connection, Topics};
+use crate::group::assign::Plan;
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::state::{Member, MemberState, Sharing, partitions_of};
+use crate::group::{Caller, Connection};
 use crate::ids::Offset;
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
@@ -44,6 +48,8 @@ struct Wait {
     /// How long a member that has nothing left to do is given for its next commit.
     patience_ms: u64,
     held: BTreeMap<TopicPartition, Held>,
+    /// The unsplit partitions that go to other members.
+    leaving: BTreeSet<TopicPartition>,
 }
 
 /// The first Fetch of a partition that got no records.
@@ -88,31 +94,30 @@ impl Wait {
     }
 }
 
-/// Returns the least fraction of the uncommitted offsets that are records, in the partitions that a member has to
-/// yield. The others are transaction markers and aborted records.
+/// Returns the least fraction of the uncommitted offsets that are records, in some partitions. The others are
+/// transaction markers and aborted records.
 fn records_per_offset(
-    group: GroupView<'_>,
+    group: &GroupEdit<'_, '_>,
     ownership: &Ownership,
-    topics: &dyn Topics,
-    member_id: &str,
+    partitions: impl Iterator<Item = TopicPartition>,
 ) -> f64 {
-    let own = yields(group).filter(|(_, id)| *id == member_id);
-    own.filter_map(|(tp, _)| {
-        let from = ownership.positions(group).lowest(tp)?;
+    let topics = group.topics();
+    let fractions = partitions.filter_map(|tp| {
+        let from = ownership.positions(group.view()).lowest(tp)?;
         let offsets = topics.log_end(tp.0, tp.1).saturating_sub(from);
         (offsets > 0).then(|| topics.records_from(tp.0, tp.1, from) as f64 / offsets as f64)
-    })
-    .fold(1.0, f64::min)
+    });
+    fractions.fold(1.0, f64::min)
 }
 
 /// Counts a member's uncommitted records in the slices that it has to yield.
 fn uncommitted_sum(group: GroupView<'_>, ownership: &Ownership, member_id: &str) -> u64 {
-    let own = yields(group).filter(|(_, id)| *id == member_id);
-    own.filter_map(|(tp, _)| {
-        let (name, _) = group.held_chain(tp, member_id)?;
-        Some(ownership.positions(group).uncommitted(tp, name))
-    })
-    .fold(0, u64::saturating_add)
+    yields_of(group, member_id)
+        .filter_map(|tp| {
+            let (name, _) = group.held_chain(tp, member_id)?;
+            Some(ownership.positions(group).uncommitted(tp, name))
+        })
+        .fold(0, u64::saturating_add)
 }
 
 /// Returns the milliseconds for the work of a full flow control window and one more commit.
@@ -144,47 +149,88 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
         }))
 }
 
+/// Iterates over the partitions that one member has to yield.
+fn yields_of<'a>(group: GroupView<'a>, member_id: &'a str) -> impl Iterator<Item = TopicPartition> {
+    yields(group)
+        .filter(move |(_, id)| *id == member_id)
+        .map(|(tp, _)| tp)
+}
+
+/// Returns the unshared partitions with records that a new assignment takes from a member.
+fn leaving(group: &GroupEdit<'_, '_>, state: &MemberState, assignment: &Plan) -> BTreeSet<TopicPartition> {
+    let view = group.view();
+    let topics = group.topics();
+    let target = assignment.get(&state.member.member_id);
+    let stays = |tp: TopicPartition| {
+        let partitions = target.and_then(|target| target.get(&tp.0));
+        partitions.is_some_and(|partitions| partitions.contains(&tp.1))
+    };
+    // The fetches of other topics go to other nodes.
+    let is_led = |tp: TopicPartition| {
+        topics
+            .by_id(tp.0)
+            .is_some_and(|it| view.model.reach.leads(it.name))
+    };
+    let has_records = |tp: TopicPartition| topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1);
+    partitions_of(&state.current.assigned)
+        .filter(|tp| !stays(*tp) && view.sharers(*tp).is_none() && is_led(*tp) && has_records(*tp))
+        .collect()
+}
+
 impl Draining {
-    /// Lists the members to wait for. `is_planned` tells those that revoke only for the planner.
+    /// Lists the members to wait for under a new assignment. `is_planned` tells those that revoke only for the planner.
     pub(super) fn review(
         &mut self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        now_ms: u64,
+        edit: &GroupEdit<'_, '_>,
+        assignment: &Plan,
         estimators: &Estimators,
         ownership: &Ownership,
         is_planned: &dyn Fn(&str) -> bool,
     ) {
+        let group = edit.view();
+        let now_ms = edit.now().mono_ms;
         let before = self.groups.remove(group.id).unwrap_or_default();
         // A split that has to end does not wait, and a transaction commits the offsets with the work.
         if group.must_end_splits().is_some() || group.has_transactional_slices() {
             return;
         }
-        for state in yields(group).filter_map(|(_, id)| group.member(id)) {
+        let yielding = BTreeSet::from_iter(yields(group).map(|(_, id)| id));
+        for state in group.members() {
             let (member, epoch) = (&state.member, state.current.epoch);
-            if member.habits().family != Family::JavaClassic {
+            let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
+            let is_planned = is_planned(&member.member_id);
+            let is_yielding = yielding.contains(member.member_id.as_str());
+            let is_java = matches!(member.habits().family, Family::JavaClassic | Family::JavaConsumer);
+            if !is_java || !(is_yielding || is_planned || running.is_some()) {
+                continue;
+            }
+            let mut leaving = leaving(edit, state, assignment);
+            // A join or a leave takes partitions as on Kafka.
+            leaving.retain(|tp| is_planned || running.is_some_and(|wait| wait.leaving.contains(tp)));
+            if !is_yielding && leaving.is_empty() {
                 continue;
             }
             let estimator = estimators.get(group.id, &member.member_id);
             let measured_ms = estimator.and_then(|estimator| estimator.commits().interval_ms);
             let mut interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
-            let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
-            if !member.is_cooperative() && running.is_none() {
-                if interval_ms > EACH_POLL_INTERVAL_MS_MAX || !is_planned(&member.member_id) {
+            if !(member.is_classic() && member.is_cooperative()) && running.is_none() {
+                if interval_ms > EACH_POLL_INTERVAL_MS_MAX || !is_planned {
                     continue;
                 }
                 // The wait must outlast the two responses that it has, and the silence after a failure in the second.
                 interval_ms += HANDED_OUT_AHEAD_MS;
             }
-            let wait = running.cloned().unwrap_or_else(|| Wait {
+            let drained = yields_of(group, &member.member_id).chain(leaving.iter().copied());
+            let mut wait = running.cloned().unwrap_or_else(|| Wait {
                 epoch,
-                records_per_offset: records_per_offset(group, ownership, topics, &member.member_id),
+                records_per_offset: records_per_offset(edit, ownership, drained),
                 since_ms: now_ms,
                 patience_ms: match measured_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS) {
                     ms if ms > 2 * COMMIT_INTERVAL_ASSUMED_MS => 0,
                     ms => ms.max(COMMIT_INTERVAL_ASSUMED_MS) + HANDED_OUT_AHEAD_MS,
                 },
                 held: BTreeMap::new(),
+                leaving: BTreeSet::new(),
                 until_ms: now_ms.saturating_add(if group.is_returning() {
                     // Its partitions are unsplit, so the member may have fetched far ahead.
                     2 * LOOKALIKE_WAIT_MS_MAX
@@ -194,6 +240,7 @@ impl Draining {
                     wait_ms(interval_ms, speed.map(|speed| speed.ms_for(records)))
                 }),
             });
+            wait.leaving = leaving;
             self.groups
                 .entry(group.id.to_owned())
                 .or_default()
@@ -240,7 +287,7 @@ impl Draining {
                 sharing == Some(&Sharing::Yields) || group.is_returning() || group.brakes().is_suspended;
             waits
                 .get_mut(member_id)
-                .filter(|_| is_yielded)
+                .filter(|wait| is_yielded || (wait.leaving.contains(&tp) && group.is_owner(tp, member_id)))
                 .is_some_and(|wait| {
                     wait.holds(tp, caller.connection, arrived_ms, now_ms)
                         || (group.is_returning() && now_ms < wait.until_ms + LOOKALIKE_WAIT_MS_MAX)
@@ -259,7 +306,7 @@ pub(in crate::elastic) struct FetchProgress {
 }
 
 impl Delivery {
-    /// Returns whether a member is still expected to commit records of a partition that it has to yield.
+    /// Returns whether a member is still expected to commit records of a partition that it has to revoke.
     pub(in crate::elastic) fn awaits_commits(
         &self,
         (group, ownership): (GroupView<'_>, &Ownership),
@@ -280,8 +327,13 @@ impl Delivery {
         let positions = ownership.positions(group);
         let estimator = self.estimators.get(group.id, member_id);
         let is_futile = |left| estimator.is_some_and(|estimator| wait.is_futile(estimator, left));
-        let mut own = yields(group).filter(|(tp, id)| *id == member_id && !wait.has_idled(*tp, now_ms));
-        own.any(|(tp, _)| {
+        let leaving = wait
+            .leaving
+            .iter()
+            .copied()
+            .filter(|tp| group.is_owner(*tp, member_id));
+        let drained = yields_of(group, member_id).chain(leaving);
+        drained.filter(|tp| !wait.has_idled(*tp, now_ms)).any(|tp| {
             let progress = progress(&state.member, tp);
             if group.is_split(tp) {
                 return group

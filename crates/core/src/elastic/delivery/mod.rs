@@ -65,7 +65,8 @@ use super::estimator::{Estimator, Estimators, Work};
 use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
-use crate::cursor::{Committed, Cursor, Note, Plain, Position, SliceId, Why};
+use crate::cursor::{Committed, Cursor, GuaranteeFault, Note, Plain, Position, SliceId, Why};
+use crate::group::assign::Plan;
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
@@ -106,11 +107,17 @@ impl Delivery {
         (slice, offset): (SliceId, Offset),
         commit: &Plain,
     ) {
-        let note = Note {
+        if ownership.planted().breaks(GuaranteeFault::SliceCommitDropped) {
+            return;
+        }
+        let mut note = Note {
             metadata: portable_metadata(&commit.metadata),
             commit_ms: commit.commit_ms,
             expires_ms: commit.expires_ms,
         };
+        if ownership.planted().breaks(GuaranteeFault::MetadataDropped) {
+            note.metadata.clear();
+        }
         let uncommitted = |group: GroupView<'_>, ownership: &Ownership| {
             let chain = group.split_cursor(tp).and_then(|split| split.chain_of(member_id));
             chain.map_or(0, |(name, _)| ownership.positions(group).uncommitted(tp, name))
@@ -307,17 +314,12 @@ impl Delivery {
     pub(crate) fn review_draining(
         &mut self,
         group: &GroupEdit<'_, '_>,
+        assignment: &Plan,
         ownership: &Ownership,
         is_planned: &dyn Fn(&str) -> bool,
     ) {
-        self.draining.review(
-            group.view(),
-            group.topics(),
-            group.now().mono_ms,
-            &self.estimators,
-            ownership,
-            is_planned,
-        );
+        self.draining
+            .review(group, assignment, &self.estimators, ownership, is_planned);
     }
 
     /// Runs [`GapStalls::check`].

@@ -23,6 +23,7 @@ mod gap_stalls;
 mod lull;
 mod lulls;
 mod partition_state;
+mod planted;
 mod positions;
 mod sibling_gate;
 mod stalled_split;

@@ -7,15 +7,18 @@
 //! - at a lull, before the owner has got into the backlog (`lulls`);
 //! - from a change of the membership until they are next seen without a backlog. A change during a lull does not
 //!   count, since the split at the lull serves it;
-//! - while only one of them has had records since they last had no backlog;
+//! - while only one of them has had records since they last had no backlog, and the others none for a lull's time;
 //! - at an operator's request, in a declared group, and under `elastic.handover=seamless`.
 //!
-//! Slots without an owner are granted at any time, and merges wait for a quiet time anyway.
+//! Slots without an owner are granted at any time. The snapshot also says for how long at most one sibling has had
+//! records, by which the gate holds back merges and keepers.
 
 use std::collections::BTreeMap;
 
 use super::lull::{Lull, Stage};
 use super::lulls::Lulls;
+use super::planted;
+use crate::cursor::GuaranteeFault;
 use crate::elastic::inference::{Inference, is_elsewhere};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
@@ -52,6 +55,24 @@ struct History {
     caught_up_at: BTreeMap<TopicId, Offset>,
     /// Since when all their records have been processed and none has come, in monotonic milliseconds.
     quiet_since_ms: Option<u64>,
+    /// The end of each log with records, and since when it has been seen there, in monotonic milliseconds.
+    ends: BTreeMap<TopicId, (Offset, u64)>,
+}
+
+impl History {
+    fn note_end(&mut self, now_ms: u64, topic: TopicId, end: Offset) {
+        if end > 0 && self.ends.get(&topic).is_none_or(|(before, _)| *before != end) {
+            self.ends.insert(topic, (end, now_ms));
+        }
+    }
+
+    /// Returns the milliseconds for which at most one sibling has got records.
+    fn silence_ms(&self, now_ms: u64) -> u64 {
+        let mut grown_ms = Vec::from_iter(self.ends.values().map(|(_, at_ms)| *at_ms));
+        grown_ms.sort_unstable();
+        let second_latest_ms = grown_ms.iter().nth_back(1);
+        second_latest_ms.map_or(u64::MAX, |at_ms| now_ms.saturating_sub(*at_ms))
+    }
 }
 
 impl SiblingGate {
@@ -84,6 +105,9 @@ impl SiblingGate {
                     .map(|topic| Progress::of(group, ownership, snapshot, (*topic, partition)));
                 let progress: Vec<Progress> = progress.collect();
                 let history = self.histories.get_or_default(group.id, (*first, partition));
+                for topic in set {
+                    history.note_end(now_ms, *topic, group.topics().log_end(*topic, partition));
+                }
                 if history.changes_seen != changes {
                     (history.changes_seen, history.follows_change) = (changes, changes > 0);
                     history.small_since_ms = None;
@@ -148,6 +172,10 @@ impl SiblingGate {
                     ) = (0, None);
                 }
             }
+            if inference.is_some() {
+                self.describe_silences(group.id, set, snapshot);
+            }
+            planted::falsify_siblings(snapshot, set, ownership);
             let (Some(&first), Some(combined)) = (set.first(), combine(snapshot, set)) else {
                 continue;
             };
@@ -166,8 +194,9 @@ impl SiblingGate {
                     _ if is_apart => Some(ON_ITS_WAY.to_owned()),
                     Some(Stage::Ready) => without_offset(group, ownership, &siblings),
                     Some(Stage::Collecting) if inference.is_some() => Some(inference?.refusal(HELD_BACK)),
-                    _ => without_offset(group, ownership, &siblings)
-                        .or_else(|| Some(inference?.refusal(&self.in_mid_stream(group, &siblings)?))),
+                    _ => without_offset(group, ownership, &siblings).or_else(|| {
+                        Some(inference?.refusal(&self.in_mid_stream(group, ownership, &siblings)?))
+                    }),
                 });
                 if let (Reading::Plain(unsplit), Some(lull)) = (&mut view.reading, lull(partition)) {
                     unsplit.kept = lull.begun_slots();
@@ -182,15 +211,36 @@ impl SiblingGate {
         self.lulls.forget_group(group);
     }
 
-    fn in_mid_stream(&self, group: &GroupEdit<'_, '_>, siblings: &[TopicPartition]) -> Option<String> {
+    /// Adds to a snapshot the partitions of a set that members may join.
+    fn describe_silences(&self, group: &str, set: &[TopicId], snapshot: &mut Snapshot) {
+        let Some((first, view)) = set.first().and_then(|id| snapshot.topics.get_key_value(id)) else {
+            return;
+        };
+        for tp in view.partitions.keys().map(|partition| (*first, *partition)) {
+            let history = self.histories.get(group, tp);
+            let silence_ms = history.map_or(0, |history| history.silence_ms(snapshot.now.mono_ms));
+            snapshot.memory.joined_silence_ms.insert(tp, silence_ms);
+        }
+    }
+
+    fn in_mid_stream(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        siblings: &[TopicPartition],
+    ) -> Option<String> {
         let history = self.histories.get(group.id, *siblings.first()?);
         let has_had_records = |(topic, partition): &&TopicPartition| {
             let caught_up_at = history.and_then(|history| history.caught_up_at.get(topic).copied());
             let from = caught_up_at.unwrap_or_else(|| group.topics().log_start(*topic, *partition));
             group.topics().records_from(*topic, *partition, from) > 0
         };
+        // A stream is committed from time to time, and its members may still wait for the other halves.
+        let are_others_silent =
+            history.is_none_or(|history| history.silence_ms(group.now().mono_ms) >= SIBLING_LULL_MS);
         let may_move = history.is_some_and(|history| history.follows_change)
-            || siblings.iter().filter(has_had_records).count() <= 1;
+            || (are_others_silent && siblings.iter().filter(has_had_records).count() <= 1)
+            || ownership.planted().breaks(GuaranteeFault::SiblingsSplitInStream);
         (!may_move).then(|| {
             "and moving keys in the middle of their backlog could separate records that the members join; they are \
              split at the start of the group, in a burst after a quiet time, when a member joins or leaves, or by \
@@ -255,6 +305,12 @@ fn without_offset(
     ownership: &Ownership,
     siblings: &[TopicPartition],
 ) -> Option<String> {
+    if ownership
+        .planted()
+        .breaks(GuaranteeFault::UncommittedSiblingIgnored)
+    {
+        return None;
+    }
     let (topics, positions) = (group.topics(), ownership.positions(group.view()));
     let (topic, partition) = siblings.iter().find(|tp| {
         positions.committed(**tp).is_none() && topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Ownership;
 use super::sharers::{are_targets_stale, may_have_old_position, shared};
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
+use crate::elastic::gate::Permitted;
 use crate::elastic::{Change, Handover, How, Move, Why};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -16,7 +17,7 @@ impl Ownership {
     pub(in crate::elastic) fn apply_change(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
-        change: &Change,
+        change: &Permitted<Change>,
     ) -> Rebalance {
         let mut rebalance = Rebalance::NotNeeded;
         for (tp, moves) in self.moves_in_siblings(group, change) {

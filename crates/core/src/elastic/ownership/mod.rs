@@ -121,6 +121,12 @@ impl Ownership {
         self.planted.is(fault)
     }
 
+    /// Returns what is injected. It is empty in the shipped broker.
+    #[inline]
+    pub(super) fn planted(&self) -> Planted {
+        self.planted
+    }
+
     pub(super) fn grants(&self) -> &PendingGrants {
         &self.grants
     }

@@ -7,6 +7,7 @@ use super::Ownership;
 use super::sharers::shared;
 use crate::cursor::{Fault, Plain};
 use crate::elastic::clients::Certain;
+use crate::elastic::gate::{Permitted, Reassignment};
 use crate::group::GroupChange;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -93,21 +94,28 @@ impl Ownership {
         Rebalance::Needed
     }
 
-    /// Makes a member revoke a partition and get its slots again. Without a member, one gets all slots. No slot's
-    /// position changes.
+    /// Revokes a partition and its siblings from all sharers, and gives one of them all slots. No slot's position
+    /// changes.
+    pub(in crate::elastic) fn assign_to_one(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: &Permitted<TopicPartition>,
+    ) -> Rebalance {
+        let mut rebalance = Rebalance::NotNeeded;
+        for sibling in self.siblings.of(group.id, **tp) {
+            rebalance |= self.revoke_from_all(group, sibling);
+        }
+        rebalance
+    }
+
+    /// Makes a member revoke a partition and get its slots again. No slot's position changes.
     pub(in crate::elastic) fn assign_again(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
-        tp: TopicPartition,
-        member_id: Option<&str>,
+        slice: &Permitted<Reassignment>,
     ) -> Rebalance {
-        let Some(member_id) = member_id else {
-            let mut rebalance = Rebalance::NotNeeded;
-            for sibling in self.siblings.of(group.id, tp) {
-                rebalance |= self.revoke_from_all(group, sibling);
-            }
-            return rebalance;
-        };
+        let tp = slice.tp;
+        let member_id = slice.member_id.as_str();
         let own = group
             .view()
             .held_chain(tp, member_id)

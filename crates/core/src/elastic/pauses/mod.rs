@@ -121,8 +121,7 @@ impl<'a> PauseGuard<'a> {
                 () if has_paused(signs) && is_quiet() => MAY_HAVE_PAUSED,
                 // It would be revoked together with a co-partitioned one that has a backlog.
                 () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
-                () if !has_backlog => continue,
-                () if !self.is_consuming(*tp, signs) => MAY_HAVE_PAUSED,
+                () if has_backlog && !self.is_consuming(*tp, signs) => MAY_HAVE_PAUSED,
                 () if revokes_paused => PAUSED_OTHER,
                 () => continue,
             };

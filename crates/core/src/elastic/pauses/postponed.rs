@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::is_ended_by_operator;
 use crate::elastic::estimator::Estimator;
+use crate::elastic::gate::{Permitted, Reassignment};
 use crate::elastic::{Change, Elastic, Handover, How, Snapshot};
 use crate::group::Topics;
 use crate::group::hooks::Rebalance;
@@ -172,7 +173,9 @@ impl Elastic {
                     .silent_since_ms(view, group.topics(), &one.to, group.now().mono_ms)
                     .is_some()
             {
-                rebalance |= self.ownership.assign_again(group, tp, Some(&one.to));
+                let member_id = one.to.clone();
+                let slice = Permitted::for_operator(Reassignment { tp, member_id });
+                rebalance |= self.ownership.assign_again(group, &slice);
             }
         }
         rebalance

@@ -390,7 +390,7 @@ fn sharers(divided: &DividedView) -> u32 {
 }
 
 /// Those members.
-fn sharing(divided: &DividedView) -> BTreeSet<&MemberId> {
+pub(super) fn sharing(divided: &DividedView) -> BTreeSet<&MemberId> {
     let holders = divided.shares.keys();
     let coming = divided
         .transits

@@ -3,7 +3,8 @@
 //! It is a pure function, [`plan()`], from a [`Snapshot`] of one group to a [`Plan`]. It runs every
 //! `elastic.interval.ms`, and when the group's assignment changes. It measures nothing: the snapshot has each
 //! member's speed and commit interval, and whether it is behind or stalled, from the `estimator`. It moves
-//! nothing either: the gate in `control` admits each decision, and `ownership` turns its [`Move`]s into revocations
+//! nothing either: the `gate` admits each decision by the rules in `interruptions.rs`, and
+//! `ownership` turns its [`Move`]s into revocations
 //! and grants.
 //!
 //! # One plan
@@ -52,6 +53,7 @@ mod decision;
 mod gather;
 mod grant;
 mod inputs;
+mod interruptions;
 mod keepers;
 mod layout;
 mod load;
@@ -85,6 +87,7 @@ pub use inputs::{
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
+pub(super) use interruptions::{Interruption, Purpose};
 #[doc(hidden)]
 pub use keepers::KEEPER_BUSY_MAX;
 pub(super) use keepers::{Roles, Transfer};

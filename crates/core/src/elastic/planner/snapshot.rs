@@ -75,6 +75,9 @@ pub struct Memory {
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
     /// The members whose budgets allow no further revocation now.
     pub(in crate::elastic) out_of_budget: BTreeSet<MemberId>,
+    /// The partitions of co-partitioned topics that members may join, each with the milliseconds for which at most one
+    /// of those topics has had records.
+    pub(in crate::elastic) joined_silence_ms: BTreeMap<(TopicId, i32), u64>,
     pub(in crate::elastic) roles: Roles,
 }
 

@@ -17,6 +17,7 @@ use super::seeks::SteerKind;
 use super::{Steering, name_of};
 use crate::cursor::{Chain, Fault, SliceId};
 use crate::elastic::clients::{Certain, Clients};
+use crate::elastic::gate::{self, Permitted};
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -81,7 +82,16 @@ impl Reassignment {
             "{name} is assigned again at the same positions: a member does not fetch its slice, and a client with its \
              client id and address fetches the log"
         ));
-        ownership.assign_again(group, self.tp, self.member_id.as_deref())
+        match self.member_id.clone() {
+            Some(member_id) => {
+                let slice = gate::Reassignment {
+                    tp: self.tp,
+                    member_id,
+                };
+                ownership.assign_again(group, &Permitted::for_stuck_member(slice))
+            }
+            None => ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp)),
+        }
     }
 }
 

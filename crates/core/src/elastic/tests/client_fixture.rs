@@ -50,7 +50,11 @@ pub(super) struct Room {
 
 impl Room {
     pub(super) fn new() -> Self {
-        let bench = Bench::new(&[("t", 2)]);
+        Self::with_partitions(2)
+    }
+
+    pub(super) fn with_partitions(partitions: i32) -> Self {
+        let bench = Bench::new(&[("t", partitions)]);
         let t = bench.topics.id("t");
         Self { bench, t, tokens: 0 }
     }

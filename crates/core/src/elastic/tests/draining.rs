@@ -8,12 +8,13 @@ use super::planning::Log;
 use super::sharers::{half, moves};
 use super::steering::{fetch_at, fetcher};
 use crate::cursor::SliceOffset;
-use crate::elastic::How;
+use crate::elastic::{Change, How};
 use crate::group::Token;
 use crate::group::elastic::Screening;
 use crate::group::hooks::Hooks;
 use crate::group::step::Step;
-use crate::group::tests::fixture::{Bench, classic};
+use crate::group::tests::fixture::{Bench, alive, classic, modern};
+use crate::slots::SlotSet;
 
 /// Returns a group whose first member has committed offset 100 and is to share its only partition.
 pub(super) fn about_to_split(assignor: &str) -> (Room, String) {
@@ -23,12 +24,7 @@ pub(super) fn about_to_split(assignor: &str) -> (Room, String) {
 }
 
 fn with_two_members(assignor: &str) -> (Room, [String; 2]) {
-    let bench = Bench::new(&[("t", 1)]);
-    let mut room = Room {
-        t: bench.topics.id("t"),
-        bench,
-        tokens: 0,
-    };
+    let mut room = Room::with_partitions(1);
     room.bench.topics.ends.insert((room.t, 0), 5_000);
     let [a, b] = ["a", "b"].map(|name| room.enter(&Bench::caller_of(name), classic("", assignor, &["t"])));
     commit(&mut room, &a, 100);
@@ -261,4 +257,79 @@ fn an_eager_listener_is_told_of_a_planned_move_only_after_its_last_batch() {
     }
     commit(&mut room, &a, 260);
     assert!(is_told(&mut room, &a));
+}
+
+/// Has the planner make a change.
+fn plan(bench: &mut Bench, change: &Change) {
+    let (model, elastic) = bench.coordinator.inner_mut().parts_mut();
+    elastic.postponed.planned(model.view("g"));
+    let topics = bench.topics.clone();
+    let mut step = Step::new(bench.now, &topics);
+    super::apply(&mut bench.coordinator, &mut step, change);
+    bench.take(step.effects);
+}
+
+#[test]
+fn a_whole_partition_that_moves_is_drained_and_one_that_stays_is_served() {
+    let mut room = Room::with_partitions(4);
+    let enter = |room: &mut Room, name: &str, id: &str| {
+        room.enter(&Bench::caller_of(name), classic(id, "cooperative-sticky", &["t"]))
+    };
+    let a = enter(&mut room, "a", "");
+    for partition in 0..4 {
+        room.bench.topics.ends.insert((room.t, partition), 5_000);
+    }
+    commit(&mut room, &a, 100);
+    let b = enter(&mut room, "b", "");
+    // A join takes partitions as on Kafka.
+    assert!(is_told(&mut room, &a));
+    for (name, id) in [("a", &a), ("a", &a), ("b", &b)] {
+        enter(&mut room, name, id);
+    }
+    assert_eq!(
+        Vec::from_iter(room.state(&a).current.assigned[&room.t].keys()),
+        [&0, &1]
+    );
+    let change = moves((room.t, 0), How::Assign, Some(&a), &[(&b, SlotSet::all())]);
+    plan(&mut room.bench, &change);
+    let screening = fetch_at(&mut room.bench, "a", (room.t, 0), 300);
+    assert_eq!(screening, Screening::Withhold { shows_end: false });
+    assert_eq!(fetch_at(&mut room.bench, "a", (room.t, 1), 0), Screening::Serve);
+    commit(&mut room, &a, 200);
+    assert!(!is_told(&mut room, &a));
+    commit(&mut room, &a, 300);
+    assert!(is_told(&mut room, &a));
+}
+
+#[test]
+fn a_listener_of_the_consumer_protocol_is_told_of_a_planned_move_only_after_its_last_batch() {
+    let mut bench = Bench::new(&[("t", 1)]);
+    let tp = (bench.topics.id("t"), 0);
+    bench.topics.ends.insert(tp, 5_000);
+    let [mut epoch, _] = ["a", "b"].map(|name| bench.consumer(&modern(name, &["t"])).unwrap().member_epoch);
+    let mut is_told = |bench: &mut Bench, committed| {
+        bench.now.mono_ms += 1_000;
+        assert!(bench.commit("a", epoch, "t", 0, committed).is_ok());
+        epoch = bench.consumer(&alive("a", epoch, None)).unwrap().member_epoch;
+        let state = bench.coordinator.model().view("g").member("a").unwrap();
+        !state.current.revoking.is_empty()
+    };
+    for offset in [100, 140, 180] {
+        assert!(!is_told(&mut bench, offset));
+    }
+    plan(
+        &mut bench,
+        &moves(
+            tp,
+            How::Divide,
+            Some("a"),
+            &[("a", half(false)), ("b", half(true))],
+        ),
+    );
+    assert_eq!(
+        fetch_at(&mut bench, "a", tp, 260),
+        Screening::Withhold { shows_end: false }
+    );
+    assert!(!is_told(&mut bench, 220));
+    assert!(is_told(&mut bench, 260));
 }

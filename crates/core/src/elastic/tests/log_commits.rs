@@ -3,6 +3,7 @@
 use super::deleted_records::lost;
 use super::moves::World;
 use super::steering::{at_work, fetcher, just_split, log_offset};
+use crate::elastic::gate::Permitted;
 use crate::group::OffsetLookup;
 use crate::ids::Offset;
 
@@ -205,7 +206,7 @@ fn a_member_that_is_to_get_all_slots_keeps_that_grant_until_it_has_revoked() {
         let (model, elastic) = coordinator.inner_mut().parts_mut();
         let _ = elastic
             .ownership
-            .assign_again(&mut model.edit(step, "g"), key, None);
+            .assign_to_one(&mut model.edit(step, "g"), &Permitted::for_stuck_member(key));
     });
     world.leave("b");
     let grants = world.bench.coordinator.elastic().ownership.grants();

@@ -64,12 +64,14 @@ mod timeouts;
 mod transactions;
 
 use super::Change;
+use super::gate::Permitted;
 use crate::group::Coordinator;
 use crate::group::step::Step;
 
 /// Applies moves to group "g" as if the planner had decided them.
 fn apply(coordinator: &mut Coordinator, step: &mut Step<'_>, change: &Change) {
     coordinator.change(step, "g", |elastic, group| {
-        elastic.control.apply(group, &mut elastic.ownership, change)
+        let change = Permitted::for_operator(change.clone());
+        elastic.control.apply(group, &mut elastic.ownership, &change)
     });
 }

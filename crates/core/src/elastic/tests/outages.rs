@@ -1,10 +1,13 @@
 //! Members of a declared group that pause and retry while their store is down.
 
+use super::client_fixture::Room;
 use super::moves::World;
+use super::planning::Log;
 use super::sharers::{half, moves};
-use super::steering::{at_work, log_offset};
+use super::steering::{at_work, fetch_at, log_offset};
 use crate::elastic::{How, Mode};
 use crate::group::Order;
+use crate::group::tests::fixture::{Bench, classic};
 
 /// Returns a group whose owner "a" has fetched up to offset 2,000 and paused. A backlog has grown since.
 fn paused() -> World {
@@ -105,5 +108,30 @@ fn a_member_that_has_sought_out_of_its_new_slice_is_told_of_a_move() {
         let group = world.bench.coordinator.model().view("g");
         let chain = group.held_chain(world.key(), "b").map(|(name, _)| name);
         assert_eq!(chain != before.slice(), has_sought);
+    }
+}
+
+#[test]
+fn an_eager_member_that_has_paused_one_partition_keeps_its_quiet_ones_too() {
+    for (assignor, expected) in [("sticky", [true, true]), ("cooperative-sticky", [true, false])] {
+        let mut room = Room::with_partitions(2);
+        let [a, _] = ["a", "b"].map(|name| {
+            let topics: &[&str] = if name == "a" { &["t"] } else { &[] };
+            room.enter(&Bench::caller_of(name), classic("", assignor, topics))
+        });
+        fetch_at(&mut room.bench, "a", (room.t, 0), 0);
+        for _ in 0..5 {
+            room.bench.now.mono_ms += 1_000;
+            fetch_at(&mut room.bench, "a", (room.t, 1), 0);
+        }
+        let bench = &mut room.bench;
+        let snapshot = bench
+            .coordinator
+            .look_at(bench.now, &bench.topics, "g", &Log { end: 0 });
+        let snapshot = snapshot.unwrap();
+        assert_eq!(
+            [0, 1].map(|partition| snapshot.may_have_paused(&a, (room.t, partition))),
+            expected
+        );
     }
 }

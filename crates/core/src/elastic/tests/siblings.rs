@@ -148,6 +148,49 @@ fn a_steady_stream_counts_as_caught_up_after_a_while() {
 }
 
 #[test]
+fn a_backlog_in_one_topic_is_split_only_once_the_stream_in_the_other_has_stopped() {
+    let mut join = burst(Join::empty(), [100, 100]);
+    for _ in 0..2 {
+        join.write("u", 1);
+        join.commit("a", "u", join.bench.topics.ends[&join.tp("u")]);
+        join.live(1);
+    }
+    join.write("t", 20_000);
+    join.commit("a", "t", 200);
+    join.live(1);
+    assert_eq!(join.holders(), 1);
+    join.live(4);
+    assert_eq!(join.holders(), 2);
+}
+
+#[test]
+fn slices_do_not_merge_while_both_topics_get_records_unless_the_group_is_enabled() {
+    for (is_enabled, holders_in_stream) in [(false, 2), (true, 1)] {
+        let mut join = Join::with_backlog(&["b"]);
+        join.bench.topics.elastic.merge_delay_ms = 8_000;
+        join.live(3);
+        if is_enabled {
+            join.bench.topics.declared = BOTH.map(|topic| join.tp(topic).0).into();
+        }
+        // Each pair is committed before the next planning round, and is followed by a lull.
+        for _ in 0..6 {
+            for topic in BOTH {
+                join.write(topic, 1);
+                for member in ["a", "b"] {
+                    if !join.slots(member, topic).is_empty() {
+                        join.drain(member, topic);
+                    }
+                }
+            }
+            join.live(5);
+        }
+        assert_eq!(join.holders(), holders_in_stream);
+        join.live(10);
+        assert_eq!(join.holders(), 1);
+    }
+}
+
+#[test]
 fn a_sibling_with_records_and_no_committed_offset_is_waited_for() {
     let mut join = Join::empty();
     join.join("a", &BOTH);

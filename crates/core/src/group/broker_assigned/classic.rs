@@ -253,10 +253,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
         let must_rejoin = self.blocks_rebalance(step.topics, group, id);
-        if must_rejoin
-            && !self.hooks.defers_rejoin(self.model.view(group), id, now.mono_ms)
-            && !self.is_postponed(step, group, id)
-        {
+        if must_rejoin && !self.is_postponed(step, group, id) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }

@@ -17,7 +17,8 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(super) fn is_postponed(&mut self, step: &mut Step<'_>, group: &str, member_id: &str) -> bool {
         self.must_rejoin(group, member_id)
             && self.with_hooks(step, group, |hooks, group| {
-                hooks.postpones_assignment(group, member_id)
+                hooks.defers_rejoin(group.view(), member_id, group.now().mono_ms)
+                    || hooks.postpones_assignment(group, member_id)
             })
     }
 

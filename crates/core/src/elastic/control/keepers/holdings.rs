@@ -18,6 +18,7 @@ pub(super) struct Holding<'a> {
     pub(super) home: Option<&'a MemberId>,
     /// Whether it has all keys of the partition, as on Kafka.
     pub(super) is_whole: bool,
+    /// Whether it could go to a keeper, if it is quiet.
     pub(super) is_movable: bool,
     pub(super) remaining: u64,
     pub(super) position: Offset,
@@ -76,10 +77,7 @@ pub(super) fn holdings<'a>(
                         .home(group.id, tp)
                         .filter(|home| *home != owner && slice.is_none()),
                     is_whole: slice.is_none_or(|slice| slice.slots.is_all()),
-                    // The application of a static member keeps state for its partitions.
-                    is_movable: is_elastic
-                        && partition.excluded.is_none()
-                        && (slice.is_some() || !member.is_static),
+                    is_movable: is_elastic && partition.excluded.is_none() && !snapshot.stays_with(owner, tp),
                     remaining,
                     position: position_in(tp),
                     oldest_ms: oldest_ms.filter(|_| remaining > 0 || slice.is_none()),

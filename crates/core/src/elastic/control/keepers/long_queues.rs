@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::round::Round;
+use crate::elastic::gate::Reassignment;
+use crate::elastic::planner::Purpose;
 use crate::elastic::{Handover, MemberId};
 use crate::group::model::TopicPartition;
 use crate::limits::{HANDED_OUT_RECORDS_MIN, SPLIT_WORK_MS};
@@ -18,7 +20,7 @@ pub(super) struct LongQueues {
 
 impl LongQueues {
     /// Returns the slices to revoke now.
-    pub(super) fn observe(&mut self, round: &Round<'_>) -> Vec<(TopicPartition, MemberId)> {
+    pub(super) fn observe(&mut self, round: &Round<'_>) -> Vec<Reassignment> {
         let snapshot = round.snapshot;
         let before = std::mem::take(&mut self.unlimited);
         for held in round.in_backlogs().filter(|held| held.slice.is_some()) {
@@ -54,17 +56,13 @@ impl LongQueues {
             if !is_long || !keeps_queue || held.topic.settings.handover != Handover::Revoke {
                 continue;
             }
-            let must_wait = snapshot.paused
-                || progress.revoking_since_ms.is_some()
-                || held.partition.excluded.is_some()
-                || snapshot.memory.out_of_budget.contains(held.owner)
-                || snapshot
-                    .unrevocable
-                    .contains_key(&(held.owner.clone(), held.tp.0, held.tp.1));
-            if must_wait {
-                self.unlimited.insert(held.owner.clone(), (*earlier).clone());
+            if snapshot.may_give(Purpose::EmptyQueue, held.owner, held.tp) {
+                due.push(Reassignment {
+                    tp: held.tp,
+                    member_id: held.owner.clone(),
+                });
             } else {
-                due.push((held.tp, held.owner.clone()));
+                self.unlimited.insert(held.owner.clone(), (*earlier).clone());
             }
         }
         due

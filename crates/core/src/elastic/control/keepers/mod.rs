@@ -79,12 +79,12 @@ impl Control {
         }
         snapshot.memory.roles = review.roles;
         let mut rebalance = Rebalance::NotNeeded;
-        for (tp, member_id) in review.long_queues {
+        for slice in state.gate.admit(snapshot, review.long_queues) {
             group.notice(format!(
-                "{member_id} gets a quiet partition, so its slice of partition {} is revoked once to empty its queue",
-                tp.1
+                "{} gets a quiet partition, so its slice of partition {} is revoked once to empty its queue",
+                slice.member_id, slice.tp.1
             ));
-            rebalance |= ownership.assign_again(group, tp, Some(&member_id));
+            rebalance |= ownership.assign_again(group, &slice);
         }
         rebalance
     }

@@ -12,6 +12,7 @@ use super::phase::Phase;
 use super::round::{Circumstances, Round};
 use super::separation::{Separation, SeparationCause};
 use crate::elastic::delivery::QuietLimits;
+use crate::elastic::gate::Reassignment;
 use crate::elastic::planner::{Roles, Transfer};
 use crate::elastic::{MemberId, Snapshot};
 use crate::group::model::TopicPartition;
@@ -39,8 +40,8 @@ pub(super) struct Review {
     pub(super) roles: Roles,
     /// For `delivery`. Of co-partitioned backlogs it has only the first.
     pub(super) limits: QuietLimits,
-    /// The slices to revoke once, each with its member.
-    pub(super) long_queues: Vec<(TopicPartition, MemberId)>,
+    /// The slices to revoke once.
+    pub(super) long_queues: Vec<Reassignment>,
     /// A member that begins to mix although `elastic.quiet.wait.ms` is 0.
     pub(super) mixes_against_setting: Option<MemberId>,
 }
@@ -100,7 +101,7 @@ impl Keepers {
             BTreeSet::new()
         };
         let mut long_queues = self.long_queues.observe(round);
-        long_queues.retain(|(_, member_id)| !is_separated || mixing.contains(member_id));
+        long_queues.retain(|slice| !is_separated || mixing.contains(&slice.member_id));
         let valid_ms = snapshot.settings.interval_ms.saturating_add(WITHHELD_MS_MAX);
         Review {
             roles: Roles {
@@ -200,7 +201,7 @@ impl Keepers {
             let is_backlog = round.backlogs.contains(held.tp);
             let is_welcome =
                 member.topics.contains(&held.tp.0) && (is_backlog || !round.slice_readers.contains(home));
-            (is_welcome && held.partition.excluded.is_none()).then(|| Transfer {
+            is_welcome.then(|| Transfer {
                 tp: held.tp,
                 from: held.owner.clone(),
                 to: home.clone(),

@@ -7,11 +7,10 @@ use crate::elastic::planner::decision::{Decision, How, Kind};
 use crate::elastic::planner::inputs::{
     BALANCE_ITEMS_MAX, BalanceInputs, FoldInputs, FoldShare, Inputs, Item, ItemTopic, Load,
 };
+use crate::elastic::planner::interruptions::{Interruption, Purpose};
 use crate::elastic::planner::keepers::{Transfer, grouped};
 use crate::elastic::planner::settings::Mode;
-use crate::elastic::planner::snapshot::{
-    DividedView, MemberId, MemberView, PartitionView, Reading, TopicView,
-};
+use crate::elastic::planner::snapshot::{DividedView, MemberId, PartitionView, Reading, TopicView};
 use crate::slots::SlotSet;
 
 impl<'a> Gather<'a> {
@@ -41,35 +40,11 @@ impl<'a> Gather<'a> {
             && takers.any(|(id, _)| roles.allows(id, place))
     }
 
-    /// Returns whether a member may be interrupted. A group that never mixes needs that to keep its records flowing,
-    /// so an operator's pause does not stop it.
-    fn may_interrupt(&self, id: &MemberId) -> bool {
-        let snapshot = self.snapshot;
-        (!snapshot.paused || snapshot.memory.roles.never_mixes)
-            && snapshot.members.get(id).is_some_and(MemberView::takes)
-            && !snapshot.memory.out_of_budget.contains(id)
-    }
-
-    /// Returns whether a member can give up a partition without losing a pause or a position.
-    fn may_revoke(&self, id: &MemberId, place: Place) -> bool {
-        let snapshot = self.snapshot;
-        self.may_interrupt(id)
-            && !snapshot.may_have_paused_any(id)
-            && !snapshot.unrevocable.contains_key(&(id.clone(), place.0, place.1))
-    }
-
     /// Returns a member's slice if it can give that up now.
     fn spare_slice(&self, id: &MemberId, place: Place, split: &DividedView) -> Option<FoldShare> {
         let slice = split.shares.get(id).filter(|slice| !slice.holds_suspect)?;
-        let is_settled = self
-            .snapshot
-            .members
-            .get(id)?
-            .progress
-            .revoking_since_ms
-            .is_none()
-            && split.transits.iter().all(|transit| transit.source != *id);
-        (is_settled && self.may_revoke(id, place)).then(|| FoldShare {
+        let is_settled = split.transits.iter().all(|transit| transit.source != *id);
+        (is_settled && self.snapshot.may_give(Purpose::Keepers, id, place)).then(|| FoldShare {
             member: id.clone(),
             slots: slice.slots.clone(),
             remaining: slice.remaining,
@@ -88,8 +63,7 @@ impl<'a> Gather<'a> {
         let Reading::Divided(split) = &partition.reading else {
             return None;
         };
-        let may_move =
-            self.slices_allowed(place, view) > 1 && partition.excluded.is_none() && partition.ids_left > 1;
+        let may_move = self.slices_allowed(place, view) > 1 && partition.ids_left > 1;
         may_move.then_some((view, split))
     }
 
@@ -145,10 +119,7 @@ impl<'a> Gather<'a> {
             let widest = split.shares.iter().max_by_key(|(_, slice)| slice.slots.len());
             return widest.map(|(id, _)| id).into_iter().collect();
         }
-        // The revocation of a member that reads the partition waits until it consumes.
-        able.retain(|(id, _)| {
-            self.may_interrupt(id) && (readers.contains(id) || !snapshot.may_have_paused_any(id))
-        });
+        able.retain(|(id, _)| snapshot.may_get(Purpose::Keepers, id, place));
         able.sort_by_key(|(id, _)| (!readers.contains(id), self.load(id)));
         let mut helpers = Vec::new();
         for (id, member) in able {
@@ -199,20 +170,23 @@ impl<'a> Gather<'a> {
         }
         let readers = self.slice_readers(planned);
         let has_merge = planned.iter().any(|decision| decision.change.kind == Kind::Fold);
-        let to_keepers = roles
-            .to_keepers
-            .iter()
-            .filter(|transfer| transfer.is_due || readers.contains(&transfer.from));
+        let is_ready = |purpose, transfer: &Transfer| {
+            let interruption = Interruption {
+                purpose,
+                tp: transfer.tp,
+                from: &transfer.from,
+                to: &transfer.to,
+            };
+            !self.is_held(transfer.tp) && snapshot.may_interrupt(interruption)
+        };
+        let to_keepers = roles.to_keepers.iter().filter(|transfer| {
+            (transfer.is_due || readers.contains(&transfer.from)) && is_ready(Purpose::Keepers, transfer)
+        });
         let returns = roles
             .returns
             .iter()
-            .filter(|transfer| transfer.is_due || has_merge);
-        let ready = to_keepers.chain(returns).filter(|transfer| {
-            !self.is_held(transfer.tp)
-                && self.may_revoke(&transfer.from, transfer.tp)
-                && self.may_interrupt(&transfer.to)
-                && !snapshot.may_have_paused_any(&transfer.to)
-        });
+            .filter(|transfer| (transfer.is_due || has_merge) && is_ready(Purpose::Home, transfer));
+        let ready = to_keepers.chain(returns);
         let (whole, slices): (Vec<_>, Vec<_>) = ready.partition(|transfer| {
             self.partition(transfer.tp)
                 .is_some_and(|(_, partition)| matches!(partition.reading, Reading::Plain(_)))

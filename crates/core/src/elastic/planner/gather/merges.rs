@@ -208,7 +208,9 @@ impl Gather<'_> {
             });
         }
         let (member, share) = divided.shares.first_key_value()?;
-        if !share.slots.is_all() || !divided.one_position || !takes(member) {
+        // The end of the last split would take partitions from former keepers, unseen by the gate.
+        let awaits_returns = mode == Mode::Slices && !self.snapshot.memory.roles.returns.is_empty();
+        if !share.slots.is_all() || !divided.one_position || !takes(member) || awaits_returns {
             return None;
         }
         Some(Inputs::Plain(Box::new(PlainInputs {

@@ -1,6 +1,6 @@
-//! The gate behind the planner: it bounds how often a member revokes, whatever the planner proposes.
+//! The bound on how often a member revokes, whatever the planner proposes.
 //!
-//! It uses no estimate. A decision passes only if both rules allow it for every member that it interrupts:
+//! It uses no estimate. A move passes only if both rules allow it for every member that it interrupts:
 //!
 //! - The *cooldown* spreads the moves out. It doubles with each one. A calm shortens it, and a join or leave
 //!   ends it. A merge has a delay of its own instead, and a move for keepers cannot wait.
@@ -12,7 +12,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::elastic::{Change, Decision, How, Kind, MemberId, MemberState, Move, Snapshot, Why};
+use crate::elastic::planner::{Interruption, Purpose};
+use crate::elastic::{Change, MemberId, MemberState, Snapshot};
 use crate::limits::{MOVE_COOLDOWN_MS_MAX, MOVE_COOLDOWN_MS_MIN};
 
 /// The most revocations of one member in any time of this length.
@@ -45,14 +46,14 @@ const HOUR_MS: u64 = 3_600_000;
 const REMEMBERED: usize = 20;
 
 /// Each such time without a move takes one doubling of the cooldown back.
-const CALM_MS: u64 = 300_000;
+pub(super) const CALM_MS: u64 = 300_000;
 
 /// A join or leave explains a revocation for so long.
 const CAUSED_WITHIN_MS: u64 = 60_000;
 
 /// The moves of one group's members.
 #[derive(Debug, Default)]
-pub(super) struct Gate {
+pub(in crate::elastic) struct Budgets {
     members: BTreeMap<MemberId, MemberMoves>,
     /// The members that have timed out in a move, and have not joined again.
     timed_out: usize,
@@ -144,9 +145,9 @@ impl MemberMoves {
     }
 }
 
-impl Gate {
+impl Budgets {
     /// Notes the members of the group, in the order of their ids.
-    pub(super) fn set_members<'a>(
+    pub(in crate::elastic) fn set_members<'a>(
         &mut self,
         now_ms: u64,
         ids: impl Iterator<Item = &'a MemberId> + Clone,
@@ -175,15 +176,19 @@ impl Gate {
     }
 
     /// Notes that a member has revoked partitions. Without splits, only an admitted move is the broker's doing.
-    pub(super) fn revoked(&mut self, now_ms: u64, member_id: &str, has_splits: bool) {
+    pub(in crate::elastic) fn revoked(&mut self, now_ms: u64, member_id: &str, has_splits: bool) {
         if let Some(moves) = self.members.get_mut(member_id) {
             moves.revoked(now_ms, has_splits);
         }
     }
 
     /// Keeps the revocations of an operator's request out of the budgets.
-    pub(super) fn exempt(&mut self, change: &Change) {
-        for id in change.moves.iter().flat_map(ends) {
+    pub(in crate::elastic) fn exempt(&mut self, change: &Change) {
+        for id in change
+            .moves
+            .iter()
+            .flat_map(|one| one.from.iter().chain([&one.to]))
+        {
             if let Some(moves) = self.members.get_mut(id) {
                 moves.expected.get_or_insert(Charge::Free);
             }
@@ -191,7 +196,7 @@ impl Gate {
     }
 
     /// Adds to a snapshot how long each member has to be left alone.
-    pub(super) fn describe(&mut self, snapshot: &mut Snapshot, has_splits: bool) {
+    pub(in crate::elastic) fn describe(&mut self, snapshot: &mut Snapshot, has_splits: bool) {
         let now_ms = snapshot.now.mono_ms;
         self.set_members(now_ms, snapshot.members.keys(), has_splits);
         let is_gated = snapshot
@@ -213,30 +218,39 @@ impl Gate {
         }
     }
 
-    /// Drops the decisions of a round that come too early for a member. The others count as one move.
-    pub(super) fn admit(&mut self, snapshot: &Snapshot, mut decisions: Vec<Decision>) -> Vec<Decision> {
+    /// Returns whether both members of an interruption have room for it, in a round that proposes so many `moves`.
+    pub(super) fn have_room(
+        &self,
+        snapshot: &Snapshot,
+        interruption: Interruption<'_>,
+        moves: usize,
+    ) -> bool {
         let now_ms = snapshot.now.mono_ms;
         // A member may have to revoke once to give and once to take, and again if slots reach it at different times.
-        let moves: usize = decisions.iter().map(|decision| decision.change.moves.len()).sum();
         let further = moves.saturating_sub(1).min(FURTHER_MAX);
-        decisions.retain(|decision| {
-            let change = &decision.change;
-            let mut members = interrupted(snapshot, change).filter_map(|id| self.members.get(id));
-            members.all(|moves| {
-                if decision.is_for_keepers() && !snapshot.memory.roles.keepers.is_empty() {
-                    moves.keeper_wait_ms(now_ms) == 0
-                } else if is_merge(change) || decision.is_for_keepers() {
-                    moves.budget_wait_ms(now_ms, |_| further) == 0
-                } else {
-                    moves.wait_ms(now_ms) == 0
-                }
-            })
-        });
+        let mut members = counted(snapshot, interruption).filter_map(|id| self.members.get(id));
+        members.all(|member| {
+            let wait_ms = match interruption.purpose {
+                Purpose::Split | Purpose::Balance => member.wait_ms(now_ms),
+                Purpose::Merge | Purpose::Home => member.budget_wait_ms(now_ms, |_| further),
+                Purpose::Keepers | Purpose::EmptyQueue => member.keeper_wait_ms(now_ms),
+            };
+            wait_ms == 0
+        })
+    }
+
+    /// Counts the admitted interruptions of a round as one move of each of their members.
+    pub(super) fn charge<'a>(
+        &mut self,
+        snapshot: &Snapshot,
+        admitted: impl Iterator<Item = Interruption<'a>>,
+    ) {
+        let now_ms = snapshot.now.mono_ms;
         let mut moved: BTreeMap<&MemberId, bool> = BTreeMap::new();
-        for decision in &decisions {
-            let change = &decision.change;
-            for id in interrupted(snapshot, change) {
-                *moved.entry(id).or_default() |= !is_merge(change) && !decision.is_for_keepers();
+        for interruption in admitted {
+            for id in counted(snapshot, interruption) {
+                *moved.entry(id).or_default() |=
+                    matches!(interruption.purpose, Purpose::Split | Purpose::Balance);
             }
         }
         for (id, has_cooldown) in moved {
@@ -253,50 +267,19 @@ impl Gate {
                 moves.start_cooldown(now_ms);
             }
         }
-        decisions
     }
 }
 
-fn is_merge(change: &Change) -> bool {
-    matches!(change.kind, Kind::Fold | Kind::Plain)
-}
-
-fn has_to_end(snapshot: &Snapshot, change: &Change) -> bool {
-    let is_trial = |one: &Move| snapshot.merge_at.contains_key(&(one.of.topic, one.of.partition));
-    change.why == Why::SwitchedOff && !change.moves.iter().any(is_trial)
-}
-
-/// Iterates over the moves of a change that revoke, and that could wait.
-fn revoking<'a>(snapshot: &Snapshot, change: &'a Change) -> impl Iterator<Item = &'a Move> + use<'a> {
-    let may_wait = !has_to_end(snapshot, change);
-    change.moves.iter().filter(move |one| {
-        may_wait
-            && one.from.is_some()
-            && matches!(one.how, How::Divide | How::Regrant | How::Assign | How::Plain)
-    })
-}
-
-fn ends(one: &Move) -> impl Iterator<Item = &MemberId> {
-    one.from.iter().chain([&one.to])
-}
-
-/// Iterates over the members that a change may make revoke, as far as the gate applies.
+/// Iterates over the members of an interruption in whose budgets it counts.
 ///
-/// It does not apply to slots without an owner, to a split that has to end, and where the operator has set
-/// `elastic.split.cooldown.ms`. An idle member has nothing to revoke.
-fn interrupted<'a>(snapshot: &'a Snapshot, change: &'a Change) -> impl Iterator<Item = &'a MemberId> {
-    let gated = revoking(snapshot, change).filter(|one| {
-        let topic = snapshot.topics.get(&one.of.topic);
-        topic.is_some_and(|topic| topic.settings.adaptive.cooldown)
-    });
-    gated.flat_map(ends).filter(|id| {
-        snapshot
-            .members
-            .get(*id)
-            .is_some_and(|member| member.state != MemberState::Idle)
-    })
+/// It counts in none where the operator has set `elastic.split.cooldown.ms`. An idle member has nothing to revoke.
+fn counted<'a>(snapshot: &Snapshot, interruption: Interruption<'a>) -> impl Iterator<Item = &'a MemberId> {
+    let topic = snapshot.topics.get(&interruption.tp.0);
+    let is_bounded = topic.is_some_and(|topic| topic.settings.adaptive.cooldown);
+    [interruption.from, interruption.to]
+        .into_iter()
+        .filter(move |id| {
+            let member = snapshot.members.get(*id);
+            is_bounded && member.is_some_and(|member| member.state != MemberState::Idle)
+        })
 }
-
-#[cfg(test)]
-#[path = "gate_test.rs"]
-mod tests;

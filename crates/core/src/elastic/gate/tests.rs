@@ -1,9 +1,13 @@
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 
+use super::budgets::CALM_MS;
 use super::*;
+use crate::elastic::planner::MAY_HAVE_PAUSED;
 use crate::elastic::{
-    Commits, DivideInputs, ElasticSettings, Eligibility, Inputs, MemberView, Move, PartitionRef, Progress,
-    TopicView,
+    Commits, DivideInputs, ElasticSettings, Eligibility, Inputs, Kind, MemberState, MemberView, PartitionRef,
+    PartitionView, PlainView, Progress, Reading, TopicView,
 };
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
@@ -20,18 +24,25 @@ struct Group {
 impl Group {
     fn of(members: u8) -> Self {
         let mut group = Self::default();
+        let partition = PartitionView {
+            reading: Reading::Plain(PlainView::default()),
+            ids_left: 1_000,
+            quiet_since_ms: None,
+            awaits_yield: false,
+            excluded: None,
+        };
         let topic = TopicView {
             name: "orders".into(),
             settings: ElasticSettings::default(),
             excluded: None,
             divided_ms: None,
-            partitions: BTreeMap::new(),
+            partitions: BTreeMap::from([(0, partition)]),
         };
         group.snapshot.topics.insert(TOPIC, topic);
         for id in 0..members {
             group.join(id);
         }
-        group.gate.describe(&mut group.snapshot, false);
+        group.gate.budgets.describe(&mut group.snapshot, false);
         group
     }
 
@@ -50,15 +61,15 @@ impl Group {
         self.snapshot.members.insert(id.to_string(), member);
     }
 
-    fn round(&mut self, after_ms: u64, proposed: Vec<Decision>) -> Vec<Decision> {
+    fn round(&mut self, after_ms: u64, proposed: Vec<Decision>) -> Vec<Permitted<Decision>> {
         self.snapshot.now.mono_ms += after_ms;
-        self.gate.describe(&mut self.snapshot, true);
+        self.gate.budgets.describe(&mut self.snapshot, true);
         self.gate.admit(&self.snapshot, proposed)
     }
 
     fn revoke(&mut self, after_ms: u64) {
         self.snapshot.now.mono_ms += after_ms;
-        self.gate.revoked(self.snapshot.now.mono_ms, "0", true);
+        self.gate.budgets.revoked(self.snapshot.now.mono_ms, "0", true);
     }
 
     fn admits(&mut self, kind: Kind, how: How) -> bool {
@@ -149,6 +160,7 @@ fn revocations_that_were_not_planned_use_the_budget_unless_an_operator_asked() {
             if is_ordered {
                 group
                     .gate
+                    .budgets
                     .exempt(&decision(Kind::Split, How::Regrant, 0, 1).change);
             }
             group.revoke(1_000);
@@ -185,6 +197,132 @@ fn a_merge_of_many_slices_needs_room_for_several_revocations() {
     }
     assert!(group.round(1, vec![merge.clone()]).is_empty());
     assert_eq!(group.round(300_000, vec![merge]).len(), 1);
+}
+
+/// A proposal of member 0 for member 1.
+struct For(Purpose, [MemberId; 2]);
+
+impl Proposal for For {
+    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+        let [from, to] = &self.1;
+        vec![Interruption {
+            purpose: self.0,
+            tp: (TOPIC, 0),
+            from,
+            to,
+        }]
+    }
+
+    fn moves(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn every_purpose_is_held_against_every_rule() {
+    use Purpose::{Balance, EmptyQueue, Home, Keepers, Merge, Split};
+    const ALL: &[Purpose] = &[Split, Balance, Merge, Keepers, Home, EmptyQueue];
+    fn giver(group: &mut Group) -> &mut MemberView {
+        group.snapshot.members.get_mut("0").unwrap()
+    }
+    fn pause(group: &mut Group, id: &str, partition: i32) {
+        let key = (id.to_owned(), TOPIC, partition);
+        group.snapshot.unrevocable.insert(key, MAY_HAVE_PAUSED.to_owned());
+    }
+    fn join(group: &mut Group, silence_ms: u64) {
+        group
+            .snapshot
+            .memory
+            .joined_silence_ms
+            .insert((TOPIC, 0), silence_ms);
+    }
+    type Arrange = fn(&mut Group);
+    let rows: [(&str, Arrange, &[Purpose]); 12] = [
+        ("nothing is in the way", |_| {}, &[]),
+        (
+            "an operator has paused the group",
+            |group| group.snapshot.paused = true,
+            ALL,
+        ),
+        (
+            "the giver has paused the partition",
+            |group| pause(group, "0", 0),
+            ALL,
+        ),
+        (
+            "the giver has paused another one",
+            |group| pause(group, "0", 1),
+            &[Keepers, Home],
+        ),
+        (
+            "the receiver has paused",
+            |group| pause(group, "1", 1),
+            &[Balance, Keepers, Home],
+        ),
+        (
+            "the giver is static",
+            |group| giver(group).is_static = true,
+            &[Keepers],
+        ),
+        (
+            "the giver is away",
+            |group| giver(group).state = MemberState::Away,
+            ALL,
+        ),
+        (
+            "the giver is being drained",
+            |group| giver(group).progress.revoking_since_ms = Some(0),
+            &[EmptyQueue],
+        ),
+        (
+            "the giver has used its budget",
+            |group| (0..6).for_each(|_| group.revoke(1)),
+            ALL,
+        ),
+        (
+            "co-partitioned topics are in a stream",
+            |group| {
+                join(group, 0);
+                let topic = group.snapshot.topics.get_mut(&TOPIC).unwrap();
+                topic.partitions.get_mut(&0).unwrap().excluded = Some("in a stream".into());
+            },
+            ALL,
+        ),
+        (
+            "they are in a lull",
+            |group| join(group, 3_000),
+            &[Balance, Merge, Keepers, Home],
+        ),
+        (
+            "they have long been silent",
+            |group| join(group, 3_600_000),
+            &[Keepers],
+        ),
+    ];
+    for (name, arrange, expected) in rows {
+        let is_refused = |purpose: &Purpose| {
+            let mut group = Group::of(2);
+            arrange(&mut group);
+            let proposal = For(*purpose, ["0".into(), "1".into()]);
+            group.gate.admit(&group.snapshot, vec![proposal]).is_empty()
+        };
+        assert_eq!(
+            Vec::from_iter(ALL.iter().copied().filter(is_refused)),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_split_that_has_to_end_and_slots_without_an_owner_pass_every_rule() {
+    let mut group = Group::of(2);
+    group.snapshot.paused = true;
+    let mut end = decision(Kind::Fold, How::Regrant, 0, 1);
+    assert!(group.round(1, vec![end.clone()]).is_empty());
+    end.change.why = Why::SwitchedOff;
+    assert_eq!(group.round(1, vec![end]).len(), 1);
+    assert!(group.admits(Kind::Merge, How::Grant));
 }
 
 fn proposals() -> impl Strategy<Value = Vec<Decision>> {

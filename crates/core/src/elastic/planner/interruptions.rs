@@ -1,0 +1,168 @@
+//! Whether the broker may make a member revoke, for a move that could wait.
+//!
+//! These rules use no estimate of speed. The gate applies them to every such move. The planner and the keepers ask them
+//! beforehand, so that they spend their moves elsewhere.
+//!
+//! | rule | a member keeps what it has |
+//! |---|---|
+//! | co-partitioned topics | while a move could separate records that it joins |
+//! | pauses | while it may have paused, since a revocation would cancel that |
+//! | static members | while it is away. Its whole partitions never go to a keeper |
+//! | draining | while it has yet to commit and revoke for an earlier move |
+//! | the budget | once it has revoked too often; the gate has the exact count |
+
+use super::decision::{Decision, Kind};
+use super::gather::sharing;
+use super::snapshot::{MemberId, MemberState, Reading, Snapshot};
+use crate::group::model::TopicPartition;
+use crate::limits::SIBLING_LULL_MS;
+
+/// What a move is for. The rules match on this without a default, so a new purpose has to be held against each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::elastic) enum Purpose {
+    /// Slots go to members with time: a split, a steal, evening out, or keeping slices together.
+    Split,
+    /// A whole partition goes to a member with less work.
+    Balance,
+    /// Slices merge, or a partition returns to log offsets.
+    Merge,
+    /// A quiet partition goes to a keeper, or a keeper's slice of a backlog to a helper.
+    Keepers,
+    /// A partition returns from a former keeper.
+    Home,
+    /// A member revokes a slice and gets it again, which empties its queue.
+    EmptyQueue,
+}
+
+/// One member gives up a partition or a slice for another, or for itself.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::elastic) struct Interruption<'a> {
+    pub(in crate::elastic) purpose: Purpose,
+    pub(in crate::elastic) tp: TopicPartition,
+    pub(in crate::elastic) from: &'a MemberId,
+    pub(in crate::elastic) to: &'a MemberId,
+}
+
+impl Decision {
+    /// Returns what a decision of this planning round is for.
+    pub(in crate::elastic) fn purpose(&self, snapshot: &Snapshot) -> Purpose {
+        if self.is_for_keepers() {
+            let has_keepers = !snapshot.memory.roles.keepers.is_empty();
+            return if has_keepers {
+                Purpose::Keepers
+            } else {
+                Purpose::Home
+            };
+        }
+        match self.change.kind {
+            Kind::Split | Kind::Steal | Kind::Isolate | Kind::Merge | Kind::Return => Purpose::Split,
+            Kind::Balance => Purpose::Balance,
+            Kind::Fold | Kind::Plain => Purpose::Merge,
+        }
+    }
+}
+
+impl Snapshot {
+    /// Returns whether both members of a move may be interrupted now.
+    pub(in crate::elastic) fn may_interrupt(&self, it: Interruption<'_>) -> bool {
+        self.may_give(it.purpose, it.from, it.tp) && self.may_get(it.purpose, it.to, it.tp)
+    }
+
+    /// Returns whether a member may be made to revoke a partition now.
+    pub(in crate::elastic) fn may_give(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
+        self.is_available(purpose, id)
+            && !self.could_tear_joins(purpose, tp)
+            && !self.could_cancel_pause(purpose, id, tp)
+            && !self.is_draining(purpose, id, tp)
+            && (purpose != Purpose::Keepers || !self.stays_beside_keepers(id, tp))
+    }
+
+    /// Returns whether a member may be given slots of a partition now. An eager one revokes all that it has for that.
+    pub(in crate::elastic) fn may_get(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
+        let keeps_pauses = match purpose {
+            // A member that reads the partition revokes only once it consumes again, and a member that has paused
+            // gets no other.
+            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue => true,
+            Purpose::Keepers if self.reads_backlog(id, tp) => true,
+            Purpose::Balance | Purpose::Keepers | Purpose::Home => !self.may_have_paused_any(id),
+        };
+        self.is_available(purpose, id) && keeps_pauses
+    }
+
+    /// Returns whether a member keeps a quiet partition for as long as its group has keepers, so that it has to be one.
+    pub(in crate::elastic) fn stays_with(&self, id: &MemberId, tp: TopicPartition) -> bool {
+        // The application of a static member keeps state for its partitions.
+        let is_static = self.members.get(id).is_some_and(|member| member.is_static);
+        (is_static && !self.has_slices(tp)) || self.memory.joined_silence_ms.contains_key(&tp)
+    }
+
+    fn stays_beside_keepers(&self, id: &MemberId, tp: TopicPartition) -> bool {
+        !self.memory.roles.backlogs.contains(&tp) && self.stays_with(id, tp)
+    }
+
+    /// Returns whether an operator's pause, a member's absence and its budget allow a move.
+    fn is_available(&self, purpose: Purpose, id: &MemberId) -> bool {
+        let Some(member) = self.members.get(id) else {
+            return false;
+        };
+        let is_present = !matches!(member.state, MemberState::Away | MemberState::Leaving);
+        let has_budget = !self.memory.out_of_budget.contains(id);
+        match purpose {
+            Purpose::Split | Purpose::Balance | Purpose::Merge => !self.paused && is_present,
+            Purpose::EmptyQueue => !self.paused && is_present && has_budget,
+            // A group that never mixes needs these moves to keep its records flowing.
+            Purpose::Keepers | Purpose::Home => {
+                (!self.paused || self.memory.roles.never_mixes) && member.takes() && has_budget
+            }
+        }
+    }
+
+    /// Returns whether a move now could separate the records of co-partitioned topics.
+    fn could_tear_joins(&self, purpose: Purpose, tp: TopicPartition) -> bool {
+        let is_excluded = self.partition(tp).is_none_or(|view| view.excluded.is_some());
+        // A move that helps nobody waits for much more than a lull.
+        let is_in_stream = || {
+            let delay_ms = self.topics.get(&tp.0).map_or(0, |it| it.settings.merge_delay_ms);
+            let silence_ms = self.memory.joined_silence_ms.get(&tp);
+            silence_ms.is_some_and(|ms| *ms < delay_ms.max(SIBLING_LULL_MS))
+        };
+        match purpose {
+            Purpose::Split | Purpose::Keepers | Purpose::EmptyQueue => is_excluded,
+            Purpose::Balance | Purpose::Merge => is_in_stream(),
+            Purpose::Home => is_excluded || is_in_stream(),
+        }
+    }
+
+    fn could_cancel_pause(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
+        let is_unrevocable = self.unrevocable.contains_key(&(id.clone(), tp.0, tp.1));
+        match purpose {
+            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue => is_unrevocable,
+            // The other reasons concern slices, and Kafka's assignors move whole partitions too.
+            Purpose::Balance => self.may_have_paused(id, tp),
+            // The pause of a quiet partition shows late, so that of any other counts.
+            Purpose::Keepers | Purpose::Home => is_unrevocable || self.may_have_paused_any(id),
+        }
+    }
+
+    /// Returns whether a move has to wait until a member has revoked for an earlier one.
+    fn is_draining(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
+        let member = self.members.get(id);
+        let is_revoking = member.is_some_and(|member| member.progress.revoking_since_ms.is_some());
+        match purpose {
+            // These join the earlier move: the member is drained once, and revokes once.
+            Purpose::Split | Purpose::Balance | Purpose::Merge | Purpose::Home => false,
+            Purpose::Keepers => is_revoking && self.has_slices(tp),
+            Purpose::EmptyQueue => is_revoking,
+        }
+    }
+
+    fn has_slices(&self, tp: TopicPartition) -> bool {
+        matches!(self.partition(tp), Some(view) if matches!(view.reading, Reading::Divided(_)))
+    }
+
+    fn reads_backlog(&self, id: &MemberId, tp: TopicPartition) -> bool {
+        let reading = self.partition(tp).map(|view| &view.reading);
+        self.memory.roles.backlogs.contains(&tp)
+            && matches!(reading, Some(Reading::Divided(split)) if sharing(split).contains(id))
+    }
+}
