@@ -5,9 +5,9 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-use anabranch_core::cursor::Fault;
+use anabranch_core::cursor::{Fault, GuaranteeFault};
 
-use crate::broker::Mutant;
+use crate::broker::{Mutant, Settings};
 use crate::focus::Focus;
 use crate::plan::{Backend, Layout, Plan};
 use crate::world::{Keep, World};
@@ -37,6 +37,8 @@ const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurabl
 enum Rule {
     /// It is tried on the embedded log.
     Split(Fault),
+    /// So is this one.
+    Guarantee(GuaranteeFault),
     Upstream(Mutant, Layout),
 }
 
@@ -44,6 +46,7 @@ impl std::fmt::Debug for Rule {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Split(fault) => fault.fmt(f),
+            Self::Guarantee(fault) => fault.fmt(f),
             Self::Upstream(mutant, _) => mutant.fmt(f),
         }
     }
@@ -89,15 +92,12 @@ pub struct Trial<'a> {
 impl Trial<'_> {
     fn chosen(&self) -> std::io::Result<Vec<Rule>> {
         let split = || {
-            Fault::ALL
-                .iter()
-                .chain(Fault::AROUND)
-                .filter(|_| !self.only_upstream)
+            let faults = Fault::ALL.iter().chain(Fault::AROUND).copied().map(Rule::Split);
+            let guarantees = GuaranteeFault::ALL.iter().copied().map(Rule::Guarantee);
+            faults.chain(guarantees).filter(|_| !self.only_upstream)
         };
         let all = || {
             split()
-                .copied()
-                .map(Rule::Split)
                 .chain(UPSTREAM.map(|mutant| Rule::Upstream(mutant, Layout::Fixed)))
                 .chain(MOVES.map(|mutant| Rule::Upstream(mutant, Layout::Spread)))
         };
@@ -201,6 +201,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
     let fault = match rule {
         Rule::Split(fault) => fault,
+        Rule::Guarantee(fault) => return can_break(fault, &draw(Backend::Embedded)),
         Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_elastic(),
     };
     let plan = draw(Backend::Embedded);
@@ -224,9 +225,34 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     is_of_kind && plan.broker.is_elastic()
 }
 
+/// Returns whether a run is of the kind in which a guarantee can be broken so.
+fn can_break(fault: GuaranteeFault, plan: &Plan) -> bool {
+    let joins = plan.groups.iter().any(|group| group.joins);
+    let is_protected = joins && !plan.broker.is_declared() && !plan.broker.is_seamless();
+    match fault {
+        GuaranteeFault::SliceCommitDropped
+        | GuaranteeFault::EndShownEarly
+        | GuaranteeFault::MetadataDropped => plan.broker.is_elastic(),
+        GuaranteeFault::KeepersMoveSiblings => {
+            is_protected
+                && plan
+                    .broker
+                    .elastic
+                    .iter()
+                    .any(|(key, _)| *key == "elastic.quiet.wait.ms")
+        }
+        GuaranteeFault::SiblingsSplitInStream | GuaranteeFault::SiblingsMergeInStream => is_protected,
+        GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => joins,
+    }
+}
+
 fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
     match rule {
         Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault)).finish(),
+        Rule::Guarantee(fault) => {
+            let arrange = |broker: &mut Settings| broker.broken_guarantee = is_broken.then_some(fault);
+            Run::arranged(seed, Keep::Nothing, arrange).finish()
+        }
         Rule::Upstream(mutant, layout) => {
             Run::upstream(seed, layout, Keep::Nothing, is_broken.then_some(mutant)).finish()
         }

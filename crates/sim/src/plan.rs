@@ -125,9 +125,10 @@ impl Plan {
             has_queues,
             switches_handover: is_elastic && !is_narrow && rng.percent(SWITCH_PERCENT),
             switches_order: false,
+            switches_mode: joins && is_embedded && rng.percent(SWITCH_PERCENT),
             keeps_records: has_backlog,
             focus,
-            partitions: joins.then(|| rng.between(1, 2) as i32).or(is_narrow.then_some(1)),
+            partitions: joins.then(|| 1 << rng.below(3)).or(is_narrow.then_some(1)),
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
         draw_producers(rng, scope, backend, &mut clients);
@@ -215,7 +216,8 @@ const BACKLOG_MS: u64 = 45_000;
 
 /// How many of a hundred runs whose groups divide partitions have one group that joins two topics by key, and which.
 const JOIN_PERCENT: u64 = 12;
-const JOINED: [&str; 2] = [STEADY, SHRINKING];
+pub(crate) const JOINING_GROUP: &str = "alpha";
+pub(crate) const JOINED: [&str; 2] = [STEADY, SHRINKING];
 
 /// How many of a hundred runs without a backlog or a focus have a compacted topic.
 const TABLE_PERCENT: u64 = 25;
@@ -225,7 +227,8 @@ const SCRIPT_PERCENT: u64 = 40;
 /// How many of a hundred runs without a backlog, a focus or a join have transactions.
 const TRANSACTIONS_PERCENT: u64 = 25;
 
-/// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
+/// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way. As many of those with
+/// a join change `elastic.mode`.
 const SWITCH_PERCENT: u64 = 15;
 
 /// Sets `elastic.order` in some of the runs that split and have no focus. `groups` are the administrator's.
@@ -303,7 +306,7 @@ fn draw_transactions(
 
 fn joining_group() -> Group {
     Group {
-        name: "alpha".to_owned(),
+        name: JOINING_GROUP.to_owned(),
         topics: JOINED.map(str::to_owned).to_vec(),
         backlog_until_ms: None,
         joins: true,
@@ -329,6 +332,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         intrusion: None,
         focus: None,
         fault: None,
+        broken_guarantee: None,
         upstream: None,
     }
 }

@@ -141,6 +141,8 @@ impl Run {
         oracle.replay.ignore_keys(plan.broker.ignores_keys());
         oracle.batches.may_be_cut = plan.broker.is_elastic() || plan.broker.braking != Braking::Never;
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
+        oracle.joins.is_watched = oracle.callbacks.topics_are_joined;
+        oracle.joins.was_declared = plan.broker.is_declared() || plan.broker.is_seamless();
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         crate::entity::arrange(seed, &mut plan, &mut oracle);
         if keep == Keep::Whole {

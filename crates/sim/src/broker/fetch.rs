@@ -21,6 +21,7 @@ use super::upstream::{FetchResponse, Preparation};
 use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
 use crate::oracle::scripts::Standing;
+use crate::oracle::slice_of;
 use crate::oracle::transactions::OUTPUT;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -228,7 +229,18 @@ impl Process {
             moved.mark(look.to_mut());
         }
         let found = fetching.fetch.topics.iter().zip(look.iter()).zip(reads);
-        let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
+        // kafka-go cannot read an empty response with another high watermark.
+        let needs_end = fetching.caller.client_id.contains("kafka-go");
+        let got = found.map(|((topic, seen), read)| {
+            let got = self.got(ctx, topic, seen, read);
+            if let Ok(seen) = seen
+                && !needs_end
+            {
+                ctx.oracle
+                    .judge(ctx.oracle.check_end(self.node(), &got, seen.end()));
+            }
+            got
+        });
         (got.collect(), after.max(leased.unwrap_or_default()))
     }
 
@@ -296,6 +308,12 @@ impl Process {
             self.pass_on(outcome);
         }
         for (seen, topic) in look.iter().zip(&fetch.topics) {
+            if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first()) {
+                let tp = (*id, want.partition);
+                ctx.oracle
+                    .reach
+                    .seen(tp, slice_of(want.offset), seen.bounds.high_watermark);
+            }
             if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first())
                 && !self.has_left(*id)
                 && !self.is_deleted(ctx, *id)

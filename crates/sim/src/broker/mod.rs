@@ -22,6 +22,7 @@ mod life;
 mod operating;
 mod planning;
 mod queueing;
+mod rounds;
 mod stepped;
 mod transacting;
 mod upstream;
@@ -40,7 +41,7 @@ use journal::Watched;
 use planning::Planning;
 use queueing::Queueing;
 
-use anabranch_core::cursor::Fault;
+use anabranch_core::cursor::{Fault, GuaranteeFault};
 use anabranch_core::group::{Caller, Notice, Reply, Token};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
@@ -88,6 +89,8 @@ pub struct Settings {
     pub focus: Option<Focus>,
     /// A rule that is broken on purpose.
     pub fault: Option<Fault>,
+    /// A guarantee that is broken on purpose.
+    pub broken_guarantee: Option<GuaranteeFault>,
     /// `None` on the embedded log.
     pub upstream: Option<Upstream>,
 }

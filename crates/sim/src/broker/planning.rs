@@ -2,19 +2,15 @@
 //! read again, then the planner is asked, counts what it asks for, and is asked again; each step at a moment that chance
 //! chooses, so that anything may happen in between.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
-use anabranch_core::cursor::{Cursor, Record};
-use anabranch_core::group::state::Sharing;
+use anabranch_core::cursor::Record;
 use anabranch_engine::counting::{CountTask, Counting, Thought};
 use anabranch_engine::recalling::RecallTask;
 use anabranch_engine::slices::{FromDisk, Source, SourceError};
 
 use super::Process;
 use crate::oracle::Violation;
-use crate::oracle::commits::Key;
-use crate::oracle::exemptions::Exemption;
-use crate::oracle::steering::{EVIDENT_MS, PAUSE};
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -134,70 +130,16 @@ impl Process {
     }
 
     fn ask(&mut self, ctx: &mut Ctx<'_>, life: u64, thought: Thought) {
-        let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
-        // While responses are held back no member can fetch, so a pause does not show.
         self.update_group_time(ctx);
-        let can_show = self.time.stood_at_ms + EVIDENT_MS < ctx.world.now().mono_ms;
-        pauses.retain(|(key, member)| can_show && self.keeps(key, member));
-        let marked = self.marked_groups();
+        let before = self.before_round(ctx);
         let (wanted, outcome) = self.engine.plan(self.group_now(ctx), thought.counted());
         self.pass_on(outcome);
-        let now_marked = self.marked_groups();
-        for group in now_marked.difference(&marked) {
-            ctx.oracle.marking(group);
-        }
-        for (key, member) in pauses {
-            ctx.saw(Sight::PauseEvident);
-            if !self.is_revoking(&key, &member) {
-                continue;
-            }
-            // A split that has to end is revoked from all members. The mark is checked before a member hears of that.
-            if now_marked.contains(&key.0) {
-                ctx.oracle.exemptions.note(Exemption::PauseCancelled);
-            } else if self.is_split_switched_off(&key) {
-                ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
-            } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
-                ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
-            } else {
-                let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
-                let detail = format!("{key:?} is revoked from {member}: {news:?}");
-                ctx.oracle.judge(Err(Violation::new(PAUSE, detail).about(&key)));
-            }
-        }
+        self.after_round(ctx, before);
         let Some(tasks) = thought.to_count(wanted) else {
             return self.wait(ctx, life);
         };
         self.planning.stage = Stage::Counting { tasks, thought };
         self.soon(ctx, life, READING_MS_MAX);
-    }
-
-    fn marked_groups(&self) -> BTreeSet<String> {
-        let groups = self.node().groups().groups().iter();
-        let marked = groups.filter(|(_, group)| group.never_split.is_some());
-        marked.map(|(id, _)| id.clone()).collect()
-    }
-
-    /// Returns whether a partition is still split although the operator has set `elastic.mode=off` for its topic.
-    fn is_split_switched_off(&self, (group, tp): &Key) -> bool {
-        let group = self.node().groups().groups().get(group);
-        let cursor = group.and_then(|group| group.cursors.get(tp));
-        let topic = self.node().topic_by_id(tp.0);
-        let mode = topic.and_then(|topic| topic.configs.get("elastic.mode"));
-        matches!(cursor, Some(Cursor::Divided(_))) && mode.is_some_and(|mode| mode == "off")
-    }
-
-    /// Returns whether a member is to revoke a partition that it shares or is going to share.
-    fn is_revoking(&self, (group, tp): &Key, member: &str) -> bool {
-        let group = self.node().groups().groups().get(group);
-        let sharers = group.and_then(|group| group.consumer()?.shared.get(tp));
-        sharers.and_then(|sharers| sharers.get(member)) == Some(&Sharing::Yields)
-    }
-
-    /// Returns whether a member is to keep a partition: it is not shared, or the member is listed as a holder.
-    fn keeps(&self, (group, tp): &Key, member: &str) -> bool {
-        let group = self.node().groups().groups().get(group);
-        let sharers = group.and_then(|group| group.consumer()?.shared.get(tp));
-        sharers.is_none_or(|sharers| sharers.get(member) == Some(&Sharing::Holds))
     }
 
     fn wait(&mut self, ctx: &mut Ctx<'_>, life: u64) {

@@ -16,6 +16,7 @@ use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
 use crate::oracle::callbacks::HANDOVER;
 use crate::oracle::commits::{Key, NONE};
+use crate::oracle::metadata;
 use crate::oracle::topics::Change;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -74,6 +75,8 @@ pub struct Scope {
     pub switches_handover: bool,
     /// `elastic.order` of a topic changes while groups read it.
     pub switches_order: bool,
+    /// `elastic.mode` of one of two co-partitioned topics changes while a group reads them.
+    pub switches_mode: bool,
     /// No records are deleted, so that a backlog lasts.
     pub keeps_records: bool,
     /// What the run is arranged for.
@@ -142,6 +145,10 @@ impl Admin {
             let is_of_queues = self.scope.has_queues && ctx.world.rng.percent(50);
             let topic = if is_of_queues { QUEUED } else { STEADY };
             return self.topic(ctx, topic, Change::Set(ORDER.to_owned(), value));
+        }
+        if self.scope.switches_mode && ctx.world.rng.percent(15) {
+            let value = ctx.world.rng.percent(50).then(|| "off".to_owned());
+            return self.topic(ctx, STEADY, Change::Set("elastic.mode".to_owned(), value));
         }
         let deserted = |group: &&String| {
             let found = ctx.oracle.replay.groups().groups().get(*group);
@@ -313,11 +320,12 @@ impl Admin {
 
     fn commit(&mut self, ctx: &mut Ctx<'_>, key: Key, value: i64) {
         let step = ctx.world.step();
+        ctx.oracle.reach.committed(key.1, value);
         let partition = CommitPartition {
             partition: key.1.1,
             offset: value,
             leader_epoch: -1,
-            metadata: None,
+            metadata: Some(metadata::of_partition(key.1.1)),
         };
         let request = OffsetCommit {
             version: 10,
@@ -397,7 +405,7 @@ impl Admin {
             }
             Change::Create(_) if self.deleted.contains_key(name) => ctx.saw(Sight::TopicReborn),
             Change::Grow(_) => ctx.saw(Sight::TopicGrown),
-            Change::Set(key, _) if key == "elastic.mode" => ctx.saw(Sight::QueueModeLeft),
+            Change::Set(key, _) if key == "elastic.mode" && name == QUEUED => ctx.saw(Sight::QueueModeLeft),
             Change::Set(key, _) if key == ORDER => ctx.saw(Sight::OrderSwitched),
             Change::Set(key, _) if key == HANDOVER => ctx.saw(Sight::HandoverSwitched),
             _ => {}

@@ -93,8 +93,9 @@ impl Outsider {
         for (topic, partitions) in topics {
             let TopicRef::Id(id) = topic else { continue };
             for found in partitions.iter().filter(|found| found.error.is_ok()) {
-                let tp = (id, found.partition);
-                ctx.oracle.found(&(group.clone(), tp), None, found.offset, step);
+                let key = (group.clone(), (id, found.partition));
+                ctx.oracle.found(&key, None, found.offset, step);
+                ctx.oracle.judge(ctx.oracle.metadata.read(&key, found, step));
             }
         }
     }

@@ -36,6 +36,9 @@
 //! | `work` | 3: a slot's records in order, one member at a time |
 //! | `slices`, `rested` | 4: ids are durable before they are seen, and grow; a slice is read as it is |
 //! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
+//! | `joins` | keys of co-partitioned topics move only when that separates no records |
+//! | `partition_end` | a member is shown the end only of the whole partition |
+//! | `metadata` | commit metadata survives splits and merges |
 //! | `idle` | no member is idle beside a backlog that could be split |
 //! | `rising` | offsets never fall for a living member |
 //! | `steering` | pauses and seeks on assignment are respected |
@@ -63,14 +66,17 @@ pub mod exemptions;
 pub mod idempotence;
 pub mod idle;
 pub mod jobs;
+pub mod joins;
 pub mod ledger;
 pub mod log_start;
 pub mod marks;
 mod members;
+pub mod metadata;
 pub mod moves;
 pub mod order;
 pub mod outside;
 pub mod ownership;
+pub mod partition_end;
 pub mod producer_ids;
 mod programs;
 pub mod progress;
@@ -199,6 +205,9 @@ pub struct Oracles {
     /// Upstream mode: the names of the topics that Kafka has deleted.
     pub deleted_in_kafka: std::collections::BTreeMap<anabranch_core::ids::TopicId, String>,
     pub jobs: jobs::Jobs,
+    pub joins: joins::Joins,
+    pub metadata: metadata::Metadata,
+    pub reach: partition_end::Reach,
     pub chains: chains::Chains,
     /// The step of the run.
     pub step: u64,
@@ -264,6 +273,9 @@ impl Oracles {
             steering: steering::Steering::default(),
             replays: replays::Replays::default(),
             jobs: jobs::Jobs::default(),
+            joins: joins::Joins::default(),
+            metadata: metadata::Metadata::default(),
+            reach: partition_end::Reach::default(),
             chains: chains::Chains::default(),
             moves: moves::Moves::default(),
             deleted_in_kafka: [].into(),

@@ -16,6 +16,7 @@ use super::exemptions::{Exemption, Exemptions};
 use super::ledger::Ledger;
 use super::log_start::LogStart;
 use super::marks::Marks;
+use super::metadata::Metadata;
 use super::outside::Outside;
 use super::progress::{Causes, Facts, Progress};
 use super::queues::Queues;
@@ -58,6 +59,7 @@ pub struct Watch<'a> {
     pub chains: &'a mut Chains,
     pub removals: &'a mut Removals,
     pub marks: &'a mut Marks,
+    pub metadata: &'a mut Metadata,
     pub exemptions: &'a mut Exemptions,
     /// What is seen.
     pub sights: &'a mut Vec<Sight>,
@@ -88,6 +90,7 @@ impl Oracles {
             commits: &mut self.commits,
             chains: &mut self.chains,
             marks: &mut self.marks,
+            metadata: &mut self.metadata,
             exemptions: &mut self.exemptions,
             delivery: &self.delivery,
             log_start: &self.log_start,
@@ -138,6 +141,7 @@ impl Watch<'_> {
     pub(super) fn changed(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
         self.story.group_changed(self.step, change);
         self.starts.changed(node, change);
+        self.metadata.changed(node, change, self.step);
         match change {
             GroupChange::CursorEdits {
                 group,

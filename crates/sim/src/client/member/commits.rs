@@ -8,7 +8,7 @@ use super::{Application, Call, Member, Phase, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
 use crate::oracle::commits::check_map_commit;
-use crate::oracle::slice_of;
+use crate::oracle::{log_offset, metadata, slice_of};
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -113,7 +113,7 @@ impl Member {
                 partition: *partition,
                 offset: *offset,
                 leader_epoch: -1,
-                metadata: None,
+                metadata: Some(metadata::of_partition(*partition)),
             };
             (TopicRef::Id(*id), vec![partition])
         };
@@ -144,6 +144,7 @@ impl Member {
             ctx.oracle
                 .commits
                 .began((self.habits.group.clone(), *tp), *offset, step);
+            ctx.oracle.reach.committed(*tp, log_offset(*offset));
         }
     }
 

@@ -177,6 +177,7 @@ impl Member {
                 let is_known = is_wanted || slice_of(found.offset).is_some();
                 let member = is_known.then_some(self.member_id.as_str());
                 ctx.oracle.found(&key, member, found.offset, step);
+                ctx.oracle.judge(ctx.oracle.metadata.read(&key, found, step));
                 if !is_wanted || self.seeks_on_assignment(ctx, (*tp, *serial), found.offset) {
                     continue;
                 }

@@ -1,0 +1,140 @@
+//! Shows the oracles what a planning round has moved: against a pause, or in co-partitioned topics.
+
+use std::collections::BTreeSet;
+
+use anabranch_core::cursor::Cursor;
+use anabranch_core::elastic::Entry;
+use anabranch_core::group::state::Sharing;
+
+use super::Process;
+use crate::oracle::commits::Key;
+use crate::oracle::exemptions::Exemption;
+use crate::oracle::steering::{EVIDENT_MS, PAUSE};
+use crate::oracle::{Violation, joins};
+use crate::plan::JOINING_GROUP;
+use crate::run::Ctx;
+use crate::sights::Sight;
+
+/// What was so before a planning round.
+pub(super) struct BeforeRound {
+    /// The evident pauses of partitions that their members were to keep.
+    pauses: Vec<(Key, String)>,
+    marked: BTreeSet<String>,
+    /// The id of the newest entry in the decision log of the group that joins.
+    last_entry: Option<u64>,
+}
+
+impl Process {
+    pub(super) fn before_round(&self, ctx: &mut Ctx<'_>) -> BeforeRound {
+        let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
+        // While responses are held back no member can fetch, so a pause does not show.
+        let can_show = self.time.stood_at_ms + EVIDENT_MS < ctx.world.now().mono_ms;
+        pauses.retain(|(key, member)| can_show && self.keeps(key, member));
+        let mut last_entry = None;
+        if self.watches_joins(ctx) {
+            ctx.oracle.joins.observe(self.node(), ctx.world.elapsed_ms());
+            last_entry = self
+                .node()
+                .groups()
+                .decisions_of(JOINING_GROUP)
+                .next_back()
+                .map(|entry| entry.0);
+        }
+        BeforeRound {
+            pauses,
+            marked: self.marked_groups(),
+            last_entry,
+        }
+    }
+
+    pub(super) fn after_round(&self, ctx: &mut Ctx<'_>, before: BeforeRound) {
+        let marked = self.marked_groups();
+        for group in marked.difference(&before.marked) {
+            ctx.oracle.marking(group);
+        }
+        for (key, member) in before.pauses {
+            ctx.saw(Sight::PauseEvident);
+            if !self.is_revoking(&key, &member) {
+                continue;
+            }
+            // A split that has to end is revoked from all members. The mark is checked before a member hears of that.
+            if marked.contains(&key.0) {
+                ctx.oracle.exemptions.note(Exemption::PauseCancelled);
+            } else if self.is_split_switched_off(ctx, &key) {
+                ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
+            } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
+                ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
+            } else {
+                let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
+                let detail = format!("{key:?} is revoked from {member}: {news:?}");
+                ctx.oracle.judge(Err(Violation::new(PAUSE, detail).about(&key)));
+            }
+        }
+        if self.watches_joins(ctx) {
+            self.check_joins(ctx, before.last_entry);
+        }
+    }
+
+    /// A node plans for several groups, so there a call of the planner need not be a round of the one that joins.
+    fn watches_joins(&self, ctx: &Ctx<'_>) -> bool {
+        ctx.oracle.joins.is_watched && self.owner.is_none()
+    }
+
+    fn check_joins(&self, ctx: &mut Ctx<'_>, last_entry: Option<u64>) {
+        let entries = self.node().groups().decisions_of(JOINING_GROUP).rev();
+        for (_, entry, _) in entries.take_while(|(id, ..)| Some(*id) > last_entry) {
+            let Entry::Decided(decision) = entry else { continue };
+            for moved in &decision.change.moves {
+                let verdict = ctx.oracle.joins.check(self.node(), moved, ctx.world.elapsed_ms());
+                ctx.oracle.judge(verdict);
+            }
+        }
+    }
+
+    fn marked_groups(&self) -> BTreeSet<String> {
+        let groups = self.node().groups().groups().iter();
+        let marked = groups.filter(|(_, group)| group.never_split.is_some());
+        marked.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns whether a partition is still split although the operator has set `elastic.mode=off` for its topic, or
+    /// for one that is co-partitioned with it.
+    fn is_split_switched_off(&self, ctx: &Ctx<'_>, (group, tp): &Key) -> bool {
+        let cursor = self.node().groups().cursor_of(group, *tp);
+        let topic = self.node().topic_by_id(tp.0);
+        let mode = topic.and_then(|topic| topic.configs.get("elastic.mode"));
+        let is_off = mode.is_some_and(|mode| mode == "off")
+            || (ctx.oracle.joins.is_watched && joins::is_switched_off(self.node()));
+        matches!(cursor, Some(Cursor::Divided(_))) && is_off
+    }
+
+    /// Returns whether a member is to revoke a partition: one that it shares or is going to share, or a whole one.
+    fn is_revoking(&self, (group, tp): &Key, member: &str) -> bool {
+        let group = self.node().groups().groups().get(group);
+        let Some(consumer) = group.and_then(|group| group.consumer()) else {
+            return false;
+        };
+        if let Some(sharers) = consumer.shared.get(tp) {
+            return sharers.get(member) == Some(&Sharing::Yields);
+        }
+        consumer.members.get(member).is_some_and(|state| {
+            let stays = state.target.get(&tp.0).is_some_and(|all| all.contains(&tp.1));
+            let is_held = state
+                .current
+                .assigned
+                .get(&tp.0)
+                .is_some_and(|all| all.contains_key(&tp.1));
+            is_held && !stays
+        })
+    }
+
+    /// Returns whether a member is to keep a partition: it is in its target and not shared, or the member is listed as
+    /// a holder.
+    fn keeps(&self, key: &Key, member: &str) -> bool {
+        let group = self.node().groups().groups().get(&key.0);
+        match group.and_then(|group| group.consumer()?.shared.get(&key.1)) {
+            Some(sharers) => sharers.get(member) == Some(&Sharing::Holds),
+            None => !self.is_revoking(key, member),
+        }
+    }
+}
