@@ -294,7 +294,7 @@ impl Application {
             Scaling::Fixed | Scaling::Autoscaler { .. } => {}
             Scaling::Joins { early, at_s } => first.from_s = (member >= early).then_some(at_s),
             Scaling::Kill { at_s } | Scaling::Hang { at_s } => {
-                first.to_s = (member + 1 == self.members).then_some(at_s)
+                first.to_s = (member + 1 == self.members).then_some(at_s);
             }
             Scaling::Doubling {
                 interval_s,
