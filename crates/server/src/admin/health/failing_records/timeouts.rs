@@ -14,7 +14,8 @@ pub(super) fn describe(health: &mut Health, node: &Node) {
     let overdue = node.groups().overdue_members(&health.group);
     let names = Vec::from_iter(overdue.iter().filter_map(|(member_id, _)| {
         let member = &group?.consumer()?.members.get(member_id)?.member;
-        Some(format!("{member_id} at {}", host_of_origin(&member.client_host)))
+        let host = host_of_origin(&member.client_host).trim_start_matches('/');
+        Some(format!("{member_id} at {host}"))
     }));
     if names.is_empty() {
         return;
