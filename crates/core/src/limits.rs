@@ -266,6 +266,7 @@ limits! {
             "Decisions and refusals that are kept of each group, the newest of them.";
         DECISIONS_PER_GROUP_BYTES_MAX: usize = MIB, "decisions.per.group.bytes.max", "bytes",
             "Size of the decisions and refusals that are kept of each group, with the inputs they were made from.";
+        #[doc(hidden)]
         DECISIONS_BYTES_MAX: usize = 16 * MIB, "decisions.bytes.max", "bytes",
             "Size of the decisions and refusals of all groups of a broker or node. Beyond it the longest logs are shortened, each to one entry at least.";
         QUEUE_DECISIONS_PER_TOPIC_MAX: usize = 128, "queue.decisions.per.topic.max", "entries",

@@ -1,7 +1,5 @@
 //! What the search for a failing record adds to the state of a consumer group.
 
-mod timeouts;
-
 use anabranch_core::group::elastic::FailingState;
 use anabranch_core::node::Node;
 
@@ -9,13 +7,8 @@ use super::diagnosis::plural;
 use crate::admin::model::Health;
 use crate::admin::visibility::Visibility;
 
-/// Puts the most urgent failing record of a group into its health, and the members that are waited for after a timeout.
+/// Puts the most urgent failing record of a group into its health.
 pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
-    describe_record(health, node, visible);
-    timeouts::describe(health, node);
-}
-
-fn describe_record(health: &mut Health, node: &Node, visible: &Visibility) {
     let (group, groups) = (&health.group, node.groups());
     let Some(target) = node.share_settings(group).dead_letter_topic else {
         return;

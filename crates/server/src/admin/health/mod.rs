@@ -16,6 +16,7 @@ mod ordering;
 mod retention;
 mod share_groups;
 mod slice_ids;
+mod timeouts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -191,6 +192,7 @@ pub(super) async fn take(
     brakes::describe(&mut health, set, limiter);
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
+        timeouts::describe(&mut health, core.node());
         checked_items::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
         let now = core.group_clock.now(broker.clock.now());

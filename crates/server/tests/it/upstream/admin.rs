@@ -87,22 +87,31 @@ async fn pages_of_partitions_are_kafkas_with_the_node_as_leader() {
     direct.create_topic("c", 2, &[]).await;
     let id = owner_id(&mut through).await;
     for (names, response_partition_limit) in [(&["c", "b", "a"][..], 2), (&["a", "c"], 3), (&[], 1)] {
-        let topics = names.iter().map(|name| describe_topic_partitions::TopicRequest {
-            name: (*name).to_owned(),
-        });
-        let mut request = DescribeTopicPartitionsRequest {
-            topics: topics.collect(),
-            response_partition_limit,
-            cursor: None,
+        // A node lists all topics but those of its state.
+        let listed = if names.is_empty() {
+            &["__consumer_offsets", "a", "c"]
+        } else {
+            names
         };
+        let [mut request, mut of_kafka] = [names, listed].map(|names| {
+            let topics = names.iter().map(|name| describe_topic_partitions::TopicRequest {
+                name: (*name).to_owned(),
+            });
+            DescribeTopicPartitionsRequest {
+                topics: topics.collect(),
+                response_partition_limit,
+                cursor: None,
+            }
+        });
         for _ in 0..7 {
-            let mut expected = direct.call(0, &request).await;
+            let mut expected = direct.call(0, &of_kafka).await;
             for one in expected.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
                 (one.leader_id, one.leader_epoch, one.replica_nodes, one.isr_nodes) =
                     (id, -1, vec![id], vec![id]);
             }
             assert_eq!(through.call(0, &request).await, expected);
-            request.cursor = expected.next_cursor;
+            request.cursor.clone_from(&expected.next_cursor);
+            of_kafka.cursor = expected.next_cursor;
         }
     }
 }

@@ -278,7 +278,7 @@ fn quiet_partitions_go_to_as_few_keepers_as_have_room() {
         (
             "co-partitioned topics stay with their members",
             |group| {
-                group.snapshot.memory.joined_silence_ms = (0..4).map(|n| ((TOPIC, n), u64::MAX)).collect()
+                group.snapshot.memory.joined_silence_ms = (0..4).map(|n| ((TOPIC, n), u64::MAX)).collect();
             },
             "",
             ["bcd", "", ""],
@@ -288,7 +288,7 @@ fn quiet_partitions_go_to_as_few_keepers_as_have_room() {
             |group| {
                 MEMBERS
                     .into_iter()
-                    .for_each(|id| group.member(id).is_static = true)
+                    .for_each(|id| group.member(id).is_static = true);
             },
             "",
             ["bcd", "", ""],
