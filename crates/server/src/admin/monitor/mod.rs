@@ -113,6 +113,8 @@ struct Backlog {
     offsets: Range<Offset>,
     last_stable: Offset,
     positions: Vec<Offset>,
+    /// The offsets that an operator has skipped.
+    skipped: BTreeSet<Offset>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -312,13 +314,17 @@ impl Observed {
         {
             let positions = stalls::positions(node, group, progress);
             *followed += positions.len();
+            let key = (progress.topic.id, progress.partition);
+            let state = node.groups().groups().get(group);
+            let skipped = state.and_then(|state| state.skipped.get(&key));
             self.backlogs.push(Backlog {
                 topic: progress.topic.name.clone(),
-                key: (progress.topic.id, progress.partition),
+                key,
                 log: log.id(),
                 offsets: progress.committed.max(progress.start)..progress.end,
                 last_stable: log.last_stable_offset(),
                 positions: positions.iter().map(|position| position.offset).collect(),
+                skipped: skipped.cloned().unwrap_or_default(),
             });
         }
         2 + holders * SHORT_PORTION
@@ -335,7 +341,7 @@ impl Observed {
         for backlog in &self.backlogs {
             for place in backlog.positions.iter().map(|offset| (backlog.key, *offset)) {
                 let continued = known(&place).map(|wait| wait.after(elapsed_ms, backlog.last_stable));
-                let mut wait = continued.unwrap_or(Wait::at(place.1));
+                let mut wait = continued.unwrap_or(Wait::at(place.1)).past(&backlog.skipped);
                 if self.is_suspended {
                     wait.waited_ms = 0;
                 }

@@ -4,7 +4,7 @@
 //! The core's estimator says how long a wait is a stall. But the wait is counted here, by offset and not by member: an
 //! application that crashes at a record comes back as a new member each time, and none of those is stalled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Pieces};
@@ -68,6 +68,15 @@ impl Wait {
             _ => self.waited_ms + elapsed_ms,
         };
         Self { waited_ms, ..self }
+    }
+
+    /// Resumes the search if the record has been skipped. A position that nobody reads does not move at a skip.
+    pub(super) fn past(self, skipped: &BTreeSet<Offset>) -> Self {
+        let record = match self.record {
+            FirstRecord::At(offset) if skipped.contains(&offset) => FirstRecord::NotBefore(offset + 1),
+            record => record,
+        };
+        Self { record, ..self }
     }
 
     pub(super) fn stalled_at(&self) -> Option<Offset> {
@@ -273,5 +282,16 @@ mod tests {
         wait.record = FirstRecord::At(10);
         assert_eq!(wait.stalled_at(), None);
         assert_eq!(wait.after(STALL_MS_MIN, 11).stalled_at(), Some(10));
+    }
+
+    #[test]
+    fn a_position_does_not_wait_at_a_record_that_has_been_skipped() {
+        let mut wait = Wait::at(9).after(STALL_MS_MIN, 20);
+        wait.record = FirstRecord::At(10);
+        assert_eq!(wait.past(&BTreeSet::from([12])).stalled_at(), Some(10));
+        assert_eq!(
+            wait.past(&BTreeSet::from([10])).record,
+            FirstRecord::NotBefore(11)
+        );
     }
 }
