@@ -2,7 +2,9 @@
 long, a record that cannot be worked on."""
 
 import time
+from typing import Any
 
+from ..context import Context
 from ..errors import Late
 from ..workers import FENCED_SECONDS, SOON_SECONDS, Workers, now_us
 from . import console
@@ -140,21 +142,37 @@ def _stood_still(log, window):
 # So that what lies behind a record that holds its member up is not too little to be moved.
 FINE = {"elastic_split_min_remaining": "50", "elastic_steal_min_remaining": "50"}
 SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
+# The search for a record advances when a member is removed. By default the second member that times out is waited for.
+NO_WAIT = {"elastic_removed_wait_ms": "0"}
 
 
-# In the consumer protocol librdkafka stays a member until the record is done, and its commit counts.
-@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION, seamless=True)
-@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION)
-def slow_record(context, **options):
-    """A record takes 8 s, the poll interval is 5: other keys are done in time, it is named, and late commits have no effect."""
+def _meet_slow_record(context: Context, settings: dict[str, str], options: dict[str, Any]) -> tuple[Workers, int]:
+    """Splits a partition among three members, and writes a record that outlasts their poll interval. Returns them and its offset."""
     work = {"slow_key": "slow", "slow_ms": 8000}
-    crew = Workers(context, record_us=500, work=work, settings=BY_NUMBER, max_poll_ms=5000, session_ms=SESSION_MS, **options)
+    crew = Workers(context, record_us=500, work=work, settings=settings, max_poll_ms=5000, session_ms=SESSION_MS, **options)
     crew.write(12_000, keys=200)
     crew.gather("m1", "m2", "m3", apart=True)
     crew.spread(3)
     crew.drain()
     at = len(crew.written) + 500
     crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
+    return crew, at
+
+
+@elastic("slow-record-awaited", variants=("", "-cooperative"), who=("librdkafka",), short=(), settings=SESSION)
+def slow_record_awaited(context: Context, **options: Any) -> None:
+    """A record takes 8 s, the poll interval is 5: a member is waited for until it has done the record, and the group catches up."""
+    crew, _ = _meet_slow_record(context, BY_NUMBER, options)
+    crew.until(FENCED_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
+    check(not crew.judge().missing(), "a record came to nobody")
+
+
+# In the consumer protocol librdkafka stays a member until the record is done, and its commit counts.
+@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION, seamless=True)
+@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION)
+def slow_record(context, **options):
+    """A record takes 8 s, the poll interval is 5, nobody is waited for: other keys are done in time, it is named, late commits have no effect."""
+    crew, at = _meet_slow_record(context, {**BY_NUMBER, **NO_WAIT}, options)
     begun = now_us()
     # Under `revoke` a second member keeps the record's neighbours until its own poll interval is over.
     crew.until(15 if crew.seamless else 20, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
@@ -212,7 +230,7 @@ def slow_skipped(context, **options):
 def poison(context):
     """No member can work on a certain record: the other keys go on, nothing is divided again and again; skipped by an operator, the rest of
     its share follows in order, and no member was stopped for that."""
-    crew = Workers(context, work={"poison_key": "bad"}, settings=FINE)
+    crew = Workers(context, work={"poison_key": "bad"}, settings={**FINE, **NO_WAIT})
     drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
     crew.write(12_000, keys=500)
     for name, driver in drivers.items():
