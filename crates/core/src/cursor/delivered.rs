@@ -1,7 +1,7 @@
 //! Whether a split partition has been delivered to its end.
 
 use super::divided::{Chain, ChainState, Divided};
-use super::live::Live;
+use super::live::{Live, Mark};
 use super::offset::SliceId;
 use super::pieces::Pieces;
 use crate::ids::Offset;
@@ -34,13 +34,17 @@ fn is_fetched(live: &Live, name: SliceId, chain: &Chain, log_end: Offset) -> boo
     if searched.is_some_and(|(_, to)| to >= log_end) {
         return true;
     }
+    // After a restart only a bound of the deliveries is known, and a member that has gone back fetches them again.
+    let is_exact = live.mark(name) == Mark::Clear;
     chain.slices.iter().enumerate().all(|(at, slice)| {
         let Some(first) = slice.pieces.lowest() else {
             return true;
         };
         let from = first.max(if at == 0 { chain.pos } else { slice.start });
         let found = live.slice(name, slice.id);
-        let next = found.map_or(from, |found| found.unsearched(found.known.max(from)));
+        let next = found.map_or(from, |found| {
+            found.unsearched(if is_exact { found.known.max(from) } else { from })
+        });
         next >= slice.to.map_or(log_end, |to| to.min(log_end))
     })
 }

@@ -47,6 +47,18 @@ fn the_end_is_shown_when_all_slices_are_delivered_and_needs_no_commit() {
 }
 
 #[test]
+fn a_restart_does_not_make_the_records_of_another_slice_count_as_delivered() {
+    let (mut world, a, b) = one_ahead();
+    world.restart();
+    world.recall(&[(200, 4_000), (600, 4_000), (999, 5)]);
+    world.search(a, 1_000);
+    assert!(!world.shows_end(a), "nobody has fetched the record at 600");
+    world.read(b, &[(600, 4_000)], 1_000);
+    world.search(moved(b, 1_000), 1_000);
+    assert!(world.shows_end(a));
+}
+
+#[test]
 fn records_of_slots_without_an_owner_hide_the_end() {
     let (mut world, a, b) = one_ahead();
     world.search(b, 1_000);
