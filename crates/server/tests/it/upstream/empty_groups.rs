@@ -87,8 +87,11 @@ async fn until_lag_is(node: &Node, lag: Option<f64>) {
 }
 
 async fn with_three_records() -> TestServer {
-    let kafka = spread::with_topics(&["t"]).await;
-    kafka.client().await.produce("t", 0, numbered(0..3)).await;
+    let kafka = kafka().await;
+    let mut client = kafka.client().await;
+    // The records' timestamps are of 1970, so the first check of the retention would delete them.
+    client.create_topic("t", 1, &[("retention.ms", "-1")]).await;
+    client.produce("t", 0, numbered(0..3)).await;
     kafka
 }
 
