@@ -8,10 +8,15 @@ const STILL_MS: u64 = 20_000;
 /// and waits for that before it takes the next.
 const RECORD_MS: u64 = 100;
 
+/// With `elastic.quiet.wait.ms=0` the broker withholds a slice for so long from a member that it cannot move, milliseconds.
+pub(crate) const NEVER_MIXING_MS: u64 = 120_000;
+
 /// How long a run waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Patience {
     since_ms: u64,
+    /// How long the operator's settings let the broker withhold records, milliseconds.
+    withheld_ms: u64,
     /// What was left at the beginning, and the least since; nothing while nobody knows.
     left: Option<(u64, u64)>,
     /// When there was less left than ever before.
@@ -23,9 +28,15 @@ impl Patience {
     pub(crate) fn from(now_ms: u64) -> Self {
         Self {
             since_ms: now_ms,
+            withheld_ms: 0,
             left: None,
             progress_ms: now_ms,
         }
+    }
+
+    /// Also waits for records that the broker may withhold for so many milliseconds.
+    pub(crate) fn beside_withholding(self, withheld_ms: u64) -> Self {
+        Self { withheld_ms, ..self }
     }
 
     /// So much is left now, if anybody knows. Says whether that is the end of waiting.
@@ -39,6 +50,7 @@ impl Patience {
         }
         let first = self.left.map_or(0, |(first, _)| first);
         let (waited_ms, still_ms) = (now_ms - self.since_ms, now_ms - self.progress_ms);
+        let waited_ms = waited_ms.saturating_sub(self.withheld_ms);
         let is_long = waited_ms > AT_LEAST_MS + first.saturating_mul(RECORD_MS);
         waited_ms > AT_LEAST_MS && (still_ms > STILL_MS || is_long)
     }

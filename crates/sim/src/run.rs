@@ -19,7 +19,7 @@ pub use ctx::Ctx;
 
 use crate::broker::brakes::Braking;
 use crate::broker::{Broker, Cluster, Mutant, node_options};
-use crate::calm::Patience;
+use crate::calm::{NEVER_MIXING_MS, Patience};
 use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
@@ -91,6 +91,7 @@ pub struct Run {
     paused: BTreeMap<usize, u64>,
     stage: Stage,
     chaos_ms: u64,
+    never_mixes: bool,
 }
 
 impl Run {
@@ -153,6 +154,7 @@ impl Run {
             net: Net::default(),
             oracle,
             sights: Sights::default(),
+            never_mixes: plan.broker.never_mixes(),
             broker: Broker::new(world.rng.bits(), plan.broker),
             clients: plan.clients,
             groups: plan.groups,
@@ -336,7 +338,7 @@ impl Run {
                     faults.heal(ctx, broker);
                     clients.iter_mut().for_each(|client| client.settle(ctx));
                 });
-                self.stage = Stage::Calm(Patience::from(now_ms));
+                self.stage = Stage::Calm(self.patience(now_ms));
                 self.world.after_ms(1_000, Event::Fault);
             }
             Stage::Calm(mut patience) => {
@@ -346,7 +348,7 @@ impl Run {
                     .as_ref()
                     .is_none_or(|cluster| cluster.has_healed(now_ms));
                 if !has_healed {
-                    (patience, self.oracle.idle) = (Patience::from(now_ms), Default::default());
+                    (patience, self.oracle.idle) = (self.patience(now_ms), Default::default());
                 }
                 for group in self
                     .groups
@@ -365,7 +367,7 @@ impl Run {
                 match self.check_drained() {
                     // The groups have drained in time, but a lapse of the moving group may yet kill a node.
                     Ok(()) if !self.broker.cluster.as_deref().is_none_or(Cluster::has_moved_back) => {
-                        self.stage = Stage::Calm(Patience::from(now_ms));
+                        self.stage = Stage::Calm(self.patience(now_ms));
                     }
                     Ok(()) => {
                         self.world.trace(format_args!("== drained"));
@@ -395,6 +397,10 @@ impl Run {
             }
             Stage::Last { .. } | Stage::Done => self.world.after_ms(500, Event::Fault),
         }
+    }
+
+    fn patience(&self, now_ms: u64) -> Patience {
+        Patience::from(now_ms).beside_withholding(if self.never_mixes { NEVER_MIXING_MS } else { 0 })
     }
 
     /// Why the queues of a topic are not yet as they are to stay.

@@ -118,6 +118,11 @@ impl Settings {
     pub fn is_seamless(&self) -> bool {
         self.elastic.contains(&(HANDOVER, "seamless".to_owned()))
     }
+
+    /// Returns whether the broker's value of `elastic.quiet.wait.ms` is 0.
+    pub(crate) fn never_mixes(&self) -> bool {
+        self.elastic.contains(&("elastic.quiet.wait.ms", "0".to_owned()))
+    }
 }
 
 /// An answer on its way out.

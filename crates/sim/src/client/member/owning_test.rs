@@ -129,7 +129,7 @@ fn a_plain_answer_to_the_holder_of_a_share_is_wrong_only_if_it_would_begin_there
                 partition: tp.1,
                 offset: ctx.oracle.replay.groups().committed(&key.0, tp).unwrap(),
                 leader_epoch: -1,
-                metadata: String::new(),
+                metadata: crate::oracle::metadata::of_partition(tp.1),
                 error: ErrorCode::None,
             };
             let answer = Answer::Offsets(vec![(TopicRef::Id(tp.0), vec![found])]);

@@ -102,6 +102,8 @@ pub(super) struct Figures {
     /// The records that were never processed: those that retention deleted or an offset reset skipped, and the others.
     pub(super) expired: usize,
     pub(super) unprocessed: usize,
+    /// Whether a member has exceeded `max.poll.interval.ms` while it worked.
+    pub(super) has_overlong_batches: bool,
     pub(super) has_deleted_commit: bool,
     pub(super) out_of_order: usize,
     pub(super) first_slice_s: Option<f64>,
@@ -245,6 +247,8 @@ impl Figures {
             moves: Moves::of(history),
             expired,
             unprocessed: history.unprocessed - expired,
+            has_overlong_batches: history.timeouts > 0
+                && !matches!(application.scaling, Scaling::Hang { .. }),
             has_deleted_commit: history.has_deleted_commit,
             out_of_order: history.out_of_order.len(),
             first_slice_s: history.first_slice.map(seconds),
@@ -391,12 +395,16 @@ impl Comparison {
                     "the broker causes {revocations} revocations while the store is down"
                 ))
             }
-            Oracle::NoLoss => (off.unprocessed + elastic.unprocessed > 0).then(|| {
-                format!(
-                    "{} records are never processed, and {} with the mode off",
-                    elastic.unprocessed, off.unprocessed
-                )
-            }),
+            Oracle::NoLoss => {
+                // On Kafka too, an application whose batches time out repeats them for ever.
+                let off_must_end = !off.has_overlong_batches;
+                (elastic.unprocessed > 0 || (off_must_end && off.unprocessed > 0)).then(|| {
+                    format!(
+                        "{} records are never processed, and {} with the mode off",
+                        elastic.unprocessed, off.unprocessed
+                    )
+                })
+            }
             Oracle::KeyOrder => (off.out_of_order + elastic.out_of_order > 0).then(|| {
                 format!(
                     "{} records overtake their key's previous one, and {} with the mode off",

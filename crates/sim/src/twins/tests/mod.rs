@@ -210,6 +210,18 @@ fn a_set_passes_by_the_thresholds_of_its_oracles() {
 }
 
 #[test]
+fn only_the_off_twin_may_never_end_and_only_if_its_batches_time_out() {
+    let mut stuck = healthy();
+    stuck.off.unprocessed = 1;
+    assert!(!passes(&[(1, &stuck)]));
+    stuck.off.has_overlong_batches = true;
+    assert!(passes(&[(1, &stuck)]));
+    stuck.elastic.unprocessed = 1;
+    stuck.elastic.has_overlong_batches = true;
+    assert!(!passes(&[(1, &stuck)]));
+}
+
+#[test]
 fn a_kind_that_is_counted_apart_fails_no_set_but_still_counts_as_harm() {
     let mut slower = healthy();
     slower.elastic.p99_wait_s = 60.0;
