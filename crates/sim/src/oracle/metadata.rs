@@ -1,5 +1,6 @@
 //! Commit metadata survives splits and merges. Every client of a run commits the same text in a partition, so once that
-//! is durable, every read of the committed offset must return it.
+//! is durable, every read of the committed offset must return it. The exception is the copy that Kafka has of a split
+//! partition's offset, whose metadata is a node's mark.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,9 @@ impl Metadata {
     /// The metadata is lost, or of another partition.
     pub fn read(&self, key: &Key, found: &FetchedOffset, began: u64) -> Verdict {
         let is_stored = found.offset >= 0 && self.since.get(key).is_some_and(|since| *since < began);
-        if !is_stored || found.metadata == of_partition(key.1.1) {
+        let is_mark = found.metadata.starts_with("anabranch:")
+            && found.metadata.ends_with(&format!(":{}", found.offset));
+        if !is_stored || is_mark || found.metadata == of_partition(key.1.1) {
             return Ok(());
         }
         Err(Violation::new(SENTENCE, format!("{key:?}: {found:?}")).about(key))
