@@ -224,7 +224,8 @@ fn the_planner_gives_nothing_to_a_member_that_is_waited_for() {
 #[test]
 fn a_kip848_member_that_leaves_between_batches_is_removed_at_once() {
     let mut java = World::after_batch(JAVA, LONG_MS);
-    let (key, from) = (java.key(), java.position("b"));
+    let key = java.key();
+    let from = java.position("b");
     fetch_at(&mut java.bench, "b", key, from.to_wire());
     java.leave("b");
     assert!(!java.has_keys("b"));

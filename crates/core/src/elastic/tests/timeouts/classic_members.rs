@@ -199,7 +199,8 @@ fn a_classic_member_is_removed_when_its_client_joins_under_a_new_id_or_an_operat
 #[test]
 fn heartbeats_do_not_prolong_the_wait_of_a_member_that_does_not_rejoin() {
     let mut group = Classic::after_batch("kgo 1.20.0", None, LONG_MS);
-    let (id, other) = (group.id.clone(), group.join(2, ""));
+    let id = group.id.clone();
+    let other = group.join(2, "");
     let key = group.world.key();
     group.world.act(&moves(
         key,
