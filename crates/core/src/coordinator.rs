@@ -16,6 +16,7 @@
 //! - `slot_schemes`: how the records of each partition get their slots.
 //! - `reading`: which topics a group reads, and where it stands without a commit.
 //! - `history`: what has happened to each group.
+//! - `deferral`: the requests and the planning rounds of `group defer`.
 //! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
@@ -23,6 +24,7 @@ mod admin_offsets;
 mod brakes;
 mod custody;
 mod dead_letters;
+mod deferral;
 mod deferred;
 mod deleted_records;
 mod drill;

@@ -34,6 +34,7 @@ mod caveats;
 pub(crate) mod clients;
 pub(crate) mod control;
 pub(crate) mod dead_letters;
+pub(crate) mod deferral;
 pub(crate) mod delivery;
 pub(crate) mod drill;
 mod estimator;

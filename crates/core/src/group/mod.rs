@@ -85,6 +85,15 @@ pub use topics_read::TopicsRead;
 
 pub use crate::coordinator::{Coordinator, PlanningPass};
 
+/// The types of `group defer` that the methods of [`Coordinator`] take and return.
+#[doc(hidden)]
+pub mod deferral {
+    pub use crate::elastic::deferral::report::{
+        DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRequest, DeferralRole,
+        MIN_LAG_DEFAULT, NotDeferred,
+    };
+}
+
 /// The types of elastic groups that the methods of [`Coordinator`] take and return.
 pub mod elastic {
     pub use super::model::client::{ClientFacts, ClientSoftware, Version};

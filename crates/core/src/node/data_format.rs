@@ -6,6 +6,7 @@ use super::Node;
 use crate::Refused;
 use crate::config::{Scope, Values, lookup};
 use crate::data_format::SETTINGS;
+use crate::group::deferral::{DeferralRequest, MIN_LAG_DEFAULT};
 
 impl Node {
     /// Returns the data format that the deployment is at.
@@ -29,6 +30,27 @@ impl Node {
             self.data_format
         );
         Err(Refused::new(ErrorCode::InvalidConfig, message))
+    }
+
+    /// Returns a request to defer a group's backlog. Without `keepers` it asks for half of the members.
+    ///
+    /// # Errors
+    /// INVALID_CONFIG before the data format that boundaries need, and INVALID_REQUEST for 0 keepers.
+    #[doc(hidden)]
+    pub fn deferral_request(
+        &self,
+        keepers: Option<u16>,
+        min_lag: Option<u64>,
+    ) -> Result<DeferralRequest, Refused> {
+        self.require_data_format(9, "`anabranch group defer`")?;
+        if keepers == Some(0) {
+            let message = "the number of keepers is 0; give at least 1, or cancel the deferral";
+            return Err(Refused::new(ErrorCode::InvalidRequest, message));
+        }
+        Ok(DeferralRequest {
+            keepers,
+            min_lag: min_lag.unwrap_or(MIN_LAG_DEFAULT),
+        })
     }
 
     /// Checks that the deployment's format allows all of these settings. INVALID_CONFIG.

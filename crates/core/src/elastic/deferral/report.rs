@@ -1,0 +1,186 @@
+//! What operators ask of a deferral, and what they are told.
+
+use crate::ids::{Offset, TopicId};
+
+/// The least lag, in records, with which a partition gets a boundary unless the operator names another.
+pub const MIN_LAG_DEFAULT: u64 = 500;
+
+/// An operator's request to defer. [`Node::deferral_request`](crate::node::Node::deferral_request) makes one if the data
+/// format allows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeferralRequest {
+    /// `None` is half of the members, or the present number in a group that defers.
+    pub(crate) keepers: Option<u16>,
+    pub(crate) min_lag: u64,
+}
+
+/// A deferral that is planned or running.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeferralReport {
+    /// How far it has come.
+    pub phase: DeferralPhase,
+    /// The number of keepers that was asked for; 0 after a cancel.
+    pub keepers: u16,
+    /// The members, in the order of their ids.
+    pub members: Vec<DeferralMember>,
+    /// All partitions that the group reads.
+    pub partitions: Vec<DeferralPartition>,
+    /// Whether the keepers are behind, and the lag of the new records has been growing.
+    pub needs_keepers: bool,
+    /// A clause that names the members which have yet to revoke.
+    pub waits_for: Option<String>,
+}
+
+impl DeferralReport {
+    /// Estimates the uncommitted records before the boundaries.
+    pub fn backlog(&self) -> u64 {
+        let each = self.partitions.iter().map(|partition| partition.backlog);
+        each.fold(0, u64::saturating_add)
+    }
+
+    /// Estimates all other uncommitted records.
+    pub fn new_records(&self) -> u64 {
+        let each = self.partitions.iter().map(|partition| partition.new_records);
+        each.fold(0, u64::saturating_add)
+    }
+}
+
+/// How far a deferral has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeferralPhase {
+    /// It is a dry run.
+    Planned,
+    /// The members revoke their partitions. The boundaries are not final.
+    Starting,
+    /// The boundaries are stored, and some slots of the new records have yet to reach a keeper.
+    Assigning,
+    /// The keepers read the new records, or the group has no members.
+    Running,
+    /// The group has no keepers. Its boundaries go when the backlog has reached them.
+    Cancelled,
+    /// The backlog has reached the boundaries, and the members revoke their partitions.
+    Ending,
+}
+
+impl DeferralPhase {
+    /// Returns its name in JSON, which never changes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Planned => "planned",
+            Self::Starting => "starting",
+            Self::Assigning => "assigning",
+            Self::Running => "running",
+            Self::Cancelled => "cancelled",
+            Self::Ending => "ending",
+        }
+    }
+}
+
+/// A member of a group that defers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeferralMember {
+    /// Its id.
+    pub member_id: String,
+    /// What it reads, or is about to.
+    pub role: DeferralRole,
+}
+
+/// What a member reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeferralRole {
+    /// New records only.
+    Keeper,
+    /// The backlog only.
+    Backlog,
+    /// Both, in log order: it is alone, or the deferral was cancelled.
+    Both,
+    /// Nothing.
+    Idle,
+}
+
+impl DeferralRole {
+    /// Returns its name in JSON, which never changes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Keeper => "keeper",
+            Self::Backlog => "backlog",
+            Self::Both => "both",
+            Self::Idle => "idle",
+        }
+    }
+}
+
+/// A partition of a group that defers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeferralPartition {
+    /// The topic and the partition's number.
+    pub key: (TopicId, i32),
+    /// The offset of the first new record; `None` if a keeper reads the whole partition.
+    pub boundary: Option<Offset>,
+    /// About so many records before the boundary are uncommitted.
+    pub backlog: u64,
+    /// About so many other records are uncommitted.
+    pub new_records: u64,
+}
+
+/// Why a group does not defer, or a deferral is not changed. It displays as a clause without a full stop.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotDeferred {
+    /// The group does not exist.
+    #[error("there is no such group")]
+    NoGroup,
+    /// The operator has not declared the order of its records.
+    #[error("it is not enabled; run `anabranch group enable` first")]
+    NotEnabled,
+    /// A topic, a member or the group's state stands in the way. The text may name topics.
+    #[error("{0}")]
+    Unfit(String),
+    /// An operator has suspended it.
+    #[error("it is suspended; run `anabranch group continue` first")]
+    Suspended,
+    /// No partition would get a boundary.
+    #[error(
+        "no partition with a committed offset has a lag of {min_lag} records; the largest is {largest}, and --min-lag \
+         sets the limit"
+    )]
+    NoLag {
+        /// The lag that a partition needs, in records.
+        min_lag: u64,
+        /// The largest that one has.
+        largest: u64,
+    },
+    /// No member would be left for the backlog.
+    #[error("{asked} keepers would leave none of its {members} members for the backlog; lower --keepers")]
+    TooManyKeepers {
+        /// The number in the request.
+        asked: u16,
+        /// The members that read the lagging topics.
+        members: usize,
+    },
+    /// There is nothing to cancel.
+    #[error("it has no deferred backlog")]
+    NotDeferring,
+    /// The group, or one of its topics, is not at this node yet. The text may name topics.
+    #[error("{0}; retry")]
+    NotHeld(String),
+    /// The members that the text names have not revoked in time.
+    #[error("its members have not revoked their partitions within 15 s, so the group goes on as before: {0}")]
+    NotRevoked(String),
+}
+
+impl NotDeferred {
+    /// Returns its code in JSON, which never changes.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::NoGroup => "not-found",
+            Self::NotEnabled => "not-enabled",
+            Self::Unfit(_) => "not-possible",
+            Self::Suspended => "suspended",
+            Self::NoLag { .. } => "no-lag",
+            Self::TooManyKeepers { .. } => "too-many-keepers",
+            Self::NotDeferring => "not-deferring",
+            Self::NotHeld(_) => "not-held",
+            Self::NotRevoked(_) => "not-revoked",
+        }
+    }
+}
