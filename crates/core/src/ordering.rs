@@ -1,6 +1,9 @@
 //! How a record gets its slot in a group: by its key, its offset, or an ordering key (`elastic.order.by`).
 
+mod deferral;
+
 use std::fmt;
+use std::sync::Arc;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
 pub use anabranch_ordering::{OrderBy, OrderingKey, PackedKey, SETTING, slot_of};
@@ -9,10 +12,14 @@ pub use anabranch_ordering::{Part, Source};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 
+pub(crate) use deferral::even_of;
+#[doc(hidden)]
+pub use deferral::{Deferral, FREED_SLOTS, RecordsLeft};
+
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
 
-/// All that decides the slot of a record. A cursor keeps one scheme for as long as it is split.
+/// All that decides the slot of a record. A split cursor changes its scheme only to begin or end a deferral.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum SlotScheme {
@@ -20,6 +27,9 @@ pub enum SlotScheme {
     Rule(SlotRule),
     /// By the value of an ordering key.
     Ordered(OrderingKey),
+    /// By one of the others, and by the side of a boundary that the record is on.
+    #[doc(hidden)]
+    Deferred(Arc<Deferral>),
 }
 
 impl SlotScheme {
@@ -28,11 +38,37 @@ impl SlotScheme {
     /// The scheme under `elastic.order=none`.
     pub const UNORDERED: Self = Self::Rule(SlotRule::IgnoringKeys);
 
+    /// Returns the boundary and the slots of new records, if the scheme has them.
+    #[doc(hidden)]
+    pub fn deferral(&self) -> Option<&Deferral> {
+        match self {
+            Self::Deferred(deferral) => Some(deferral),
+            Self::Rule(_) | Self::Ordered(_) => None,
+        }
+    }
+
+    /// Returns the scheme without its boundary.
+    #[doc(hidden)]
+    pub fn ordinary(&self) -> &Self {
+        self.deferral().map_or(self, Deferral::ordinary)
+    }
+
+    /// Returns the slot of the record at `offset` that has this slot under [`Self::ordinary`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn place(&self, ordinary: Slot, offset: Offset) -> Slot {
+        match self {
+            Self::Deferred(deferral) => deferral.place(ordinary, offset),
+            Self::Rule(_) | Self::Ordered(_) => ordinary,
+        }
+    }
+
     /// Returns the rule for an index that was made with [`Self::ordering_key`].
     pub fn rule(&self) -> SlotRule {
         match self {
             Self::Rule(rule) => *rule,
             Self::Ordered(_) => SlotRule::CURRENT,
+            Self::Deferred(deferral) => deferral.ordinary().rule(),
         }
     }
 
@@ -41,6 +77,7 @@ impl SlotScheme {
         match self {
             Self::Rule(_) => None,
             Self::Ordered(key) => Some(key),
+            Self::Deferred(deferral) => deferral.ordinary().ordering_key(),
         }
     }
 
@@ -49,15 +86,20 @@ impl SlotScheme {
         match self {
             Self::Rule(rule) => rule.slot(record.key, base_offset, offset),
             Self::Ordered(key) => key.slot(record),
+            Self::Deferred(deferral) => {
+                deferral.place(deferral.ordinary().slot(record, base_offset, offset), offset)
+            }
         }
     }
 
-    /// Returns whether a split under this scheme keeps all order that one under `other` does.
+    /// Returns whether a split under this scheme keeps all order that one under `other` does. A boundary is
+    /// left out of the comparison, since no setting asks for it.
     pub fn keeps_order_of(&self, other: &Self) -> bool {
-        *other == Self::UNORDERED || (*self != Self::UNORDERED && self.ordering_key() == other.ordering_key())
+        let is_unordered = |scheme: &Self| *scheme.ordinary() == Self::UNORDERED;
+        is_unordered(other) || (!is_unordered(self) && self.ordering_key() == other.ordering_key())
     }
 
-    /// Writes its kind, which is not 0, and its ordering key.
+    /// Writes its kind, which is not 0, and its ordering key or its boundary.
     pub(crate) fn put(&self, e: &mut Encoder) {
         match self {
             Self::Rule(SlotRule::ByBatch) => e.u8(1),
@@ -67,11 +109,27 @@ impl SlotScheme {
                 e.u8(4);
                 put_key(e, key);
             }
+            Self::Deferred(deferral) => {
+                e.u8(5);
+                deferral.put(e);
+            }
         }
     }
 
     /// Reads the scheme whose `kind` was just read. `unknown` is the error for a kind that does not exist.
     pub(crate) fn get(d: &mut Decoder<'_>, kind: u8, unknown: &'static str) -> Result<Self, CodecError> {
+        match kind {
+            5 => Deferral::get(d).map(|deferral| Self::Deferred(Arc::new(deferral))),
+            _ => Self::get_ordinary(d, kind, unknown),
+        }
+    }
+
+    /// Does [`Self::get`] where no boundary can be.
+    pub(crate) fn get_ordinary(
+        d: &mut Decoder<'_>,
+        kind: u8,
+        unknown: &'static str,
+    ) -> Result<Self, CodecError> {
         match kind {
             1 => Ok(Self::Rule(SlotRule::ByBatch)),
             2 => Ok(Self::Rule(SlotRule::ByOffset)),
@@ -89,6 +147,7 @@ impl fmt::Display for SlotScheme {
             Self::Rule(SlotRule::IgnoringKeys) => "none",
             Self::Rule(_) => "key",
             Self::Ordered(key) => key.as_str(),
+            Self::Deferred(deferral) => return deferral.ordinary().fmt(f),
         })
     }
 }

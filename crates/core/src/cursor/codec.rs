@@ -215,7 +215,7 @@ const WORDS_BYTES: usize = 512;
 
 /// Runs of slots, each as the distance from the first slot where it could begin and its length less one; or all words
 /// if that is not longer.
-fn put_slots(e: &mut Encoder, slots: &SlotSet) {
+pub(crate) fn put_slots(e: &mut Encoder, slots: &SlotSet) {
     let mut runs = Encoder::new();
     let mut behind = 0;
     runs.list(slots.runs(), |e, (first, last)| {
@@ -236,7 +236,7 @@ fn put_slots(e: &mut Encoder, slots: &SlotSet) {
     }
 }
 
-fn get_slots(d: &mut Decoder<'_>) -> Read<SlotSet> {
+pub(crate) fn get_slots(d: &mut Decoder<'_>) -> Read<SlotSet> {
     match d.u8()? {
         0 => get_runs(d),
         1 => {

@@ -25,7 +25,7 @@ pub struct Divided {
     pub(super) chains: BTreeMap<SliceId, Chain>,
     /// Slots that nobody has, each with the offset from which it waits.
     pub(super) loose: Pieces,
-    /// Which slot a record is in. Fixed in the step that splits the cursor.
+    /// Which slot a record is in. Set in the step that splits the cursor, and changed only by a deferral.
     pub(super) scheme: SlotScheme,
 }
 

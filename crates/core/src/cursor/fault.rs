@@ -206,6 +206,10 @@ pub enum GuaranteeFault {
     UncommittedSiblingIgnored,
     /// They are split although one has `elastic.mode=off`.
     SiblingModeIgnored,
+    /// A deferral frees slots that resume elsewhere than the slots that take over their backlog.
+    UnequalPairsFreed,
+    /// At the end of a deferral all slots resume at the boundary.
+    DeferralEndsAtBoundary,
 }
 
 impl GuaranteeFault {

@@ -43,6 +43,7 @@
 //! | a chain is marked as rewound | [`Step::refresh`], as soon as there is room |
 //! | an operator's reset, a member that cannot read slices | [`Step::collapse`] |
 //! | records are deleted | [`Step::save_searched`] before the log start moves. [`Divided::is_overtaken`] makes a Fetch out of range; [`Step::pass_deleted`] when the client has reset its offset |
+//! | an operator defers the backlog; it is drained | `Step::defer`; `Step::end_deferral`. Nobody may hold anything |
 //! | an operator gives up on a record | [`Step::skip`] |
 //! | start of the program | replay; then for each divided cursor [`Live::recover`], [`SliceIds::strays`], and in the background [`Divided::recall_wanted`] and [`Step::recall`]. Until that is done the chains are blind: commits move positions, but nothing settles and nothing is released. A recovery grants, frees and expels nothing |
 //!
@@ -64,11 +65,12 @@
 //! `successor` where a chain's next slice begins · `seek` positions set by applications ·
 //! `last_offset` commits without the + 1 · `transactions` commits with their output ·
 //! `early_ids` ids that return beside a frozen member · `in_hand` what a member has not committed ·
-//! `view` for the planner · `fault` planted faults.
+//! `defer` a boundary between backlog and new records · `view` for the planner · `fault` planted faults.
 
 mod change;
 mod codec;
 mod commit;
+mod defer;
 mod deleted;
 mod delivered;
 mod divided;
@@ -96,8 +98,11 @@ mod tests;
 
 pub use crate::sieve::Sieve;
 pub use change::{CursorChange, Edit, Note};
-pub(crate) use codec::{get_pieces, get_plain, put_pieces, put_plain};
+pub(crate) use codec::{get_pieces, get_plain, get_slots, put_pieces, put_plain, put_slots};
 pub use commit::{Committed, Why};
+#[doc(hidden)]
+pub use defer::DeferRefusal;
+pub(crate) use defer::choose_freed;
 pub use divided::{Chain, ChainState, Divided, Slice, Transit};
 pub(crate) use early_ids::EarlyIds;
 pub use fault::Fault;

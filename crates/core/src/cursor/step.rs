@@ -114,6 +114,8 @@ pub struct Step<'a> {
     /// Receives the cursor as it was before the first edit that can change an owner.
     pub(crate) former: Option<&'a mut Option<Cursor>>,
     pub(super) changes: Changes,
+    /// Whether the cursor has changed in a way that no [`Edit`] describes.
+    pub(super) is_replaced: bool,
 }
 
 impl<'a> Step<'a> {
@@ -130,6 +132,7 @@ impl<'a> Step<'a> {
             takes_early: false,
             former: None,
             changes: Changes::default(),
+            is_replaced: false,
         }
     }
 
@@ -169,12 +172,24 @@ impl<'a> Step<'a> {
             *former = Some(self.cursor.clone());
         }
         let change = CursorChange { version, edit };
-        let mut gone = change.apply(self.cursor);
+        let gone = change.apply(self.cursor);
         self.follow(&change.edit);
         if let Edit::Advance { front, pos, .. } = change.edit {
             self.reached(front, pos);
         }
         self.changes.cursor.push(change);
+        self.retire(gone);
+        debug_assert_eq!(
+            match &*self.cursor {
+                Cursor::Divided(divided) if self.live.planted.any().is_none() => divided.check(),
+                Cursor::Divided(_) | Cursor::Plain(_) => Ok(()),
+            },
+            Ok(())
+        );
+    }
+
+    /// Returns ids that mean nothing any more to the partition's pool.
+    pub(super) fn retire(&mut self, mut gone: Vec<SliceId>) {
         if !gone.is_empty() {
             gone.sort_unstable();
             gone.dedup();
@@ -185,13 +200,6 @@ impl<'a> Step<'a> {
             self.ids.apply(&retired);
             self.changes.ids.push(retired);
         }
-        debug_assert_eq!(
-            match &*self.cursor {
-                Cursor::Divided(divided) if self.live.planted.any().is_none() => divided.check(),
-                Cursor::Divided(_) | Cursor::Plain(_) => Ok(()),
-            },
-            Ok(())
-        );
     }
 
     fn follow(&mut self, edit: &Edit) {

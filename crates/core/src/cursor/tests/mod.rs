@@ -3,6 +3,7 @@
 mod bench;
 mod codec;
 mod commits;
+mod defer;
 mod expiry;
 mod explore;
 mod moves;

@@ -83,7 +83,10 @@ impl Ownership {
         tp: TopicPartition,
     ) -> bool {
         let split = self.splits.get(group.id, tp);
-        (split.is_none_or(|split| split.floors.is_empty()) && !self.has_skip_ahead(group, tp))
+        // Until a keeper has committed, one offset would describe the cursor, and the boundary would be lost with it.
+        let deferral = group.split_cursor(tp).and_then(Divided::deferral);
+        let defers = deferral.is_some_and(|deferral| deferral.keepers() > 0);
+        (split.is_none_or(|split| split.floors.is_empty()) && !self.has_skip_ahead(group, tp) && !defers)
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices

@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::Slot;
-
 use super::Ownership;
 use crate::cursor::Record;
 use crate::elastic::clients::Family;
@@ -20,7 +18,8 @@ use crate::slots::SlotSet;
 /// What is known of the last committed records of one partition.
 #[derive(Debug, Default)]
 pub(super) struct LastRecords {
-    pub(super) by_member: BTreeMap<String, Slot>,
+    /// The slot of each member's last record; after the end of a deferral, the slots that it may be in.
+    pub(super) by_member: BTreeMap<String, SlotSet>,
     /// The records around the committed offset while the first split is pending. Their deliveries are not tracked.
     unsplit: Vec<Record>,
 }
@@ -67,7 +66,9 @@ impl Ownership {
         self.small_ids.committed(group, tp, member_id);
         if let Some(last) = last.filter(|_| may_revoke_in_background(group, member_id)) {
             let records = self.last_records.get_or_default(group.id, tp);
-            records.by_member.insert(member_id.to_owned(), last.slot);
+            records
+                .by_member
+                .insert(member_id.to_owned(), SlotSet::from_iter([last.slot]));
         }
     }
 
@@ -82,21 +83,15 @@ impl Ownership {
             .into_iter()
             .filter(|_| !view.is_split(tp));
         if let Some(last) = unsplit.find(|record| Some(record.offset + 1) == committed) {
-            records.by_member.insert(member_id.to_owned(), last.slot);
+            records
+                .by_member
+                .insert(member_id.to_owned(), SlotSet::from_iter([last.slot]));
         }
-        let is_own = |slot: &Slot| {
-            !view.is_split(tp)
-                || view
-                    .held_chain(tp, member_id)
-                    .is_some_and(|(_, chain)| chain.slots().contains(*slot))
-        };
-        let kept: SlotSet = records
-            .by_member
-            .get(member_id)
-            .copied()
-            .filter(is_own)
-            .into_iter()
-            .collect();
+        let mut kept = records.by_member.get(member_id).cloned().unwrap_or_default();
+        if view.is_split(tp) {
+            let own = view.held_chain(tp, member_id).map(|(_, chain)| chain.slots());
+            kept = kept.intersection(&own.unwrap_or_default());
+        }
         let commit_means_done = group.topics().commit_evidence(group.id, tp.0) == CommitEvidence::Latest;
         if commit_means_done || self.grants.of_member(group.id, tp, member_id).is_empty() {
             return;

@@ -21,11 +21,14 @@
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
+//! - `boundaries`: the start and the end of a deferral;
 //! - `skipped`: records that an operator has skipped; `resets`: offsets that tools commit;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
 mod apply_decision;
+#[expect(dead_code, reason = "the control of a deferral is its only caller")]
+mod boundaries;
 mod expired_ids;
 mod handovers;
 mod id_exhaustion;

@@ -231,10 +231,12 @@ impl Event {
 }
 
 impl Extent {
+    /// Returns the extent of a slice. One of a deferral names no slots, since it cannot say what they mean.
     pub(crate) fn of_split(scheme: SlotScheme, pieces: Pieces) -> Self {
         match scheme {
             SlotScheme::Rule(rule) => Self::Slots(rule, pieces),
             SlotScheme::Ordered(key) => Self::OrderedSlots(key, pieces),
+            SlotScheme::Deferred(deferral) => Self::of_split(deferral.ordinary().clone(), Pieces::new()),
         }
     }
 
@@ -258,7 +260,7 @@ impl Extent {
     fn get(d: &mut Decoder<'_>) -> Result<Self, CodecError> {
         let scheme = match d.u8()? {
             0 => return d.opt(Decoder::ivar).map(Self::Whole),
-            kind => SlotScheme::get(d, kind, "the byte before is no extent of a partition")?,
+            kind => SlotScheme::get_ordinary(d, kind, "the byte before is no extent of a partition")?,
         };
         Ok(Self::of_split(scheme, get_pieces(d)?))
     }

@@ -99,7 +99,7 @@ impl History {
     ) -> OwnerTrace {
         self.trace_by_scheme(tp, present, &|scheme| match scheme {
             SlotScheme::Rule(rule) => slot_of(*rule),
-            SlotScheme::Ordered(_) => None,
+            SlotScheme::Ordered(_) | SlotScheme::Deferred(_) => None,
         })
     }
 

@@ -255,7 +255,9 @@ impl<'s> GroupEdit<'_, 's> {
         let mut edit = cursor::Step::new(cursor, live, ids, world);
         edit.former = Some(&mut former);
         let result = operations(&mut edit);
+        let is_replaced = edit.is_replaced();
         let changes = edit.finish();
+        let replacement = is_replaced.then(|| cursor.clone());
         if ids.is_unused() {
             self.model.slice_ids.remove(&tp);
         }
@@ -267,7 +269,7 @@ impl<'s> GroupEdit<'_, 's> {
             self.void_pending(tp);
         }
         let effects = &mut self.step.effects;
-        if !changes.is_empty() {
+        if is_replaced || !changes.is_empty() {
             effects.moved.insert(tp);
         }
         let (topic, partition) = tp;
@@ -279,8 +281,13 @@ impl<'s> GroupEdit<'_, 's> {
                 changes: changes.ids,
             });
         }
-        let has_changed = !changes.cursor.is_empty();
-        if has_changed {
+        let has_changed = is_replaced || !changes.cursor.is_empty();
+        if let Some(cursor) = replacement {
+            effects.changes.push(GroupChange::Cursors {
+                group: self.id.to_owned(),
+                cursors: vec![(topic, partition, cursor)],
+            });
+        } else if has_changed {
             effects.changes.push(GroupChange::CursorEdits {
                 group: self.id.to_owned(),
                 topic,
