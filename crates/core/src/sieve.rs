@@ -96,6 +96,18 @@ impl Sieve {
         self.to
     }
 
+    /// Returns the offset from which the slice has no record: its end, or the boundary if it has only slots of a
+    /// backlog. Such a slice stays open-ended, and a search of it passes all later offsets without reading them.
+    #[doc(hidden)]
+    pub fn records_end(&self) -> Offset {
+        match self.scheme.deferral() {
+            Some(deferral) if deferral.freed().iter().all(|slot| self.from_of(slot) == NEVER) => {
+                self.to.min(deferral.boundary())
+            }
+            Some(_) | None => self.to,
+        }
+    }
+
     /// The same slice with an end that lies no later than `to`.
     #[must_use]
     pub fn until(mut self, to: Offset) -> Self {

@@ -5,6 +5,7 @@
 //! known to the last record.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::{SlotCounts, Snapshot};
@@ -12,7 +13,7 @@ use anabranch_core::group::{CountWanted, Counts, Order, Ordered, PlanningPass, T
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES, reached};
 use anabranch_core::log::AbortedRanges;
-use anabranch_core::ordering::{OrderingKey, PackedKey, SlotScheme};
+use anabranch_core::ordering::{Deferral, OrderingKey, PackedKey, SlotScheme};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
@@ -33,11 +34,41 @@ const FIRST_RECORDS: Offset = 4_096;
 pub struct CountTask {
     wanted: CountWanted,
     ordering_key: Option<PackedKey>,
+    boundary: Option<PackedBoundary>,
     log: LogId,
     log_start: Offset,
     high_watermark: Offset,
     /// Whether [`Counts::first_records`] is needed too.
     lists_records: bool,
+}
+
+/// What a [`Deferral`] adds to a scheme, for a type that must be `Copy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct PackedBoundary {
+    offset: Offset,
+    freed: [u64; SLOTS / 64],
+}
+
+impl PackedBoundary {
+    fn of(scheme: &SlotScheme) -> Option<Self> {
+        scheme.deferral().map(|deferral| Self {
+            offset: deferral.boundary(),
+            freed: *deferral.freed().words(),
+        })
+    }
+}
+
+/// Returns the scheme that counts are kept under. It has no keepers, since their number changes no slot.
+fn counted_scheme(ordinary: SlotScheme, boundary: Option<PackedBoundary>) -> SlotScheme {
+    let deferral = boundary.and_then(|boundary| {
+        Deferral::new(
+            ordinary.clone(),
+            boundary.offset,
+            &SlotSet::from_words(boundary.freed),
+            0,
+        )
+    });
+    deferral.map_or(ordinary, |deferral| SlotScheme::Deferred(Arc::new(deferral)))
 }
 
 impl CountTask {
@@ -53,10 +84,11 @@ impl CountTask {
     }
 
     fn scheme(&self) -> SlotScheme {
-        match &self.ordering_key {
+        let ordinary = match &self.ordering_key {
             Some(key) => SlotScheme::Ordered(key.unpack()),
             None => SlotScheme::Rule(self.wanted.rule),
-        }
+        };
+        counted_scheme(ordinary, self.boundary)
     }
 
     fn tally_key(&self) -> (LogId, SlotScheme) {
@@ -84,7 +116,8 @@ impl Counts for Counted {
     /// The count from that offset, or from one that lies before it by no more than a fiftieth of the records behind it: while
     /// records are counted, members go on.
     fn records_by_scheme(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
-        let of_partition = self.counts.get(&(tp, scheme.clone()))?;
+        let scheme = counted_scheme(scheme.ordinary().clone(), PackedBoundary::of(scheme));
+        let of_partition = self.counts.get(&(tp, scheme))?;
         let (counted, (end, counts)) = of_partition.range(..=from).next_back()?;
         let missed = from - counted;
         let behind = end.saturating_sub(from).max(0);
@@ -387,6 +420,7 @@ impl<J: Appender> Engine<J> {
             Some(CountTask {
                 wanted,
                 ordering_key: scheme.ordering_key().map(OrderingKey::pack),
+                boundary: PackedBoundary::of(&scheme),
                 log,
                 log_start: partitions.log_start(wanted.topic, wanted.partition),
                 high_watermark: partitions.log_end(wanted.topic, wanted.partition),

@@ -15,6 +15,7 @@ fn task(from: Offset) -> CountTask {
         },
         lists_records: false,
         ordering_key: None,
+        boundary: None,
         log: LogId::default(),
         log_start: 0,
         high_watermark: 100,

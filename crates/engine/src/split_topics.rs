@@ -1,7 +1,8 @@
 //! The topics of which each group has been delivered slices, and how many of those records lacked their ordering key.
 //!
 //! Such records have a slot to themselves, and a response lists the slots of its records anyway. So nothing is parsed
-//! again, and only the responses of the one slice with that slot are looked through. The counts are volatile.
+//! again, and only the responses of the one slice with that slot are looked through. The counts are volatile. Beside the
+//! boundary of a deferral the slot has other records too, and none are counted.
 //!
 //! A Protobuf field is found by its number, which another message may use otherwise. Only the server can judge that, so it
 //! takes the offsets that were delivered under such a key, and adds what it finds.
@@ -60,6 +61,7 @@ impl SplitTopics {
         let topic = topics.entry(key.0).or_default();
         let slot = slot_of(None);
         if let Some(ordering_key) = sieve.scheme().ordering_key()
+            && sieve.scheme().deferral().is_none()
             && records.last().is_some_and(|last| sieve.keeps(slot, last.offset))
         {
             let lacking = records.iter().filter(|record| record.slot == slot);

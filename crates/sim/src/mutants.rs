@@ -243,6 +243,7 @@ fn can_break(fault: GuaranteeFault, plan: &Plan) -> bool {
         }
         GuaranteeFault::SiblingsSplitInStream | GuaranteeFault::SiblingsMergeInStream => is_protected,
         GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => joins,
+        GuaranteeFault::UnequalPairsFreed | GuaranteeFault::DeferralEndsAtBoundary => false,
     }
 }
 

@@ -241,7 +241,7 @@ impl Coordinator {
                 let pieces = split.resume(&Live::default());
                 let each = pieces
                     .iter()
-                    .map(|(at, slots)| ahead(at).saturating_mul(slots.len() as u64));
+                    .map(|(at, slots)| split.slot_scheme().weigh(slots, offset..at, i64::abs_diff));
                 let records = each.fold(0, u64::saturating_add).div_ceil(SLOTS as u64);
                 (records, pieces.highest().unwrap_or(offset))
             }

@@ -85,18 +85,20 @@ impl Step<'_> {
         let Cursor::Plain(plain) = &*self.cursor else {
             return Err(Refusal::Divided);
         };
-        self.free_all_at(plain.clone(), &scheme)
+        self.free_all_at(plain.clone(), scheme)
     }
 
     /// Frees all slots at one offset. A boundary goes, since no side is ahead of the other any more.
-    pub(super) fn free_all_at(&mut self, kept: Plain, scheme: &SlotScheme) -> Result<(), Refusal> {
+    pub(super) fn free_all_at(&mut self, kept: Plain, scheme: SlotScheme) -> Result<(), Refusal> {
         SliceOffset::new(None, kept.offset).ok_or(Refusal::NoPosition)?;
+        let slots = match scheme {
+            SlotScheme::Ordered(key) => Edit::SlotsByOrderingKey(key),
+            SlotScheme::Rule(SlotRule::IgnoringKeys) => Edit::SlotsIgnoreKeys,
+            SlotScheme::Rule(SlotRule::ByBatch | SlotRule::ByOffset) => Edit::SlotsByOffset,
+            SlotScheme::Deferred(deferral) => return self.free_all_at(kept, deferral.ordinary().clone()),
+        };
         self.make(Edit::Divide { kept });
-        self.make(match (scheme.ordering_key(), scheme.rule()) {
-            (Some(key), _) => Edit::SlotsByOrderingKey(key.clone()),
-            (None, SlotRule::IgnoringKeys) => Edit::SlotsIgnoreKeys,
-            (None, SlotRule::ByBatch | SlotRule::ByOffset) => Edit::SlotsByOffset,
-        });
+        self.make(slots);
         Ok(())
     }
 

@@ -34,7 +34,7 @@ impl Step<'_> {
     /// # Errors
     /// [`Refusal::NotDivided`]; [`Refusal::NoPosition`] if the offset does not fit a slice offset.
     pub fn restart_at(&mut self, kept: Plain) -> Result<(), Refusal> {
-        self.free_all_at(kept, &self.divided()?.scheme.clone())
+        self.free_all_at(kept, self.divided()?.scheme.clone())
     }
 
     /// Moves the committed position of a chain back to an offset in its oldest open slice.

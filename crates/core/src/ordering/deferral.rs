@@ -164,19 +164,11 @@ impl SlotScheme {
         end: Offset,
         between: impl Fn(Offset, Offset) -> u64,
     ) -> RecordsLeft {
-        let weighted = |range: Range<Offset>, ordinary_slots: usize| {
-            if range.is_empty() || ordinary_slots == 0 {
-                return 0;
-            }
-            between(range.start, range.end).saturating_mul(ordinary_slots as u64)
-        };
-        let boundary = self.deferral().map_or(end, |deferral| deferral.boundary.min(end));
         let mut sum = RecordsLeft::default();
         for (from, slots) in resume.iter() {
-            let backlog = weighted(from..boundary, self.width_before(slots));
-            let new = weighted(from.max(boundary)..end, self.width_after(slots));
-            sum.backlog = sum.backlog.saturating_add(backlog);
-            sum.new = sum.new.saturating_add(new);
+            let sides = self.weigh_sides(slots, from..end, &between);
+            sum.backlog = sum.backlog.saturating_add(sides.backlog);
+            sum.new = sum.new.saturating_add(sides.new);
         }
         RecordsLeft {
             backlog: sum.backlog.div_ceil(SLOTS as u64),
@@ -194,6 +186,36 @@ impl SlotScheme {
             self.width_after(slots)
         } else {
             self.width_before(slots)
+        }
+    }
+
+    /// Estimates the records that `slots` have in a range, as [`Self::records_left`] does, in 4,096ths of a record.
+    #[doc(hidden)]
+    pub fn weigh(
+        &self,
+        slots: &SlotSet,
+        range: Range<Offset>,
+        between: impl Fn(Offset, Offset) -> u64,
+    ) -> u64 {
+        self.weigh_sides(slots, range, &between).total()
+    }
+
+    fn weigh_sides(
+        &self,
+        slots: &SlotSet,
+        range: Range<Offset>,
+        between: &dyn Fn(Offset, Offset) -> u64,
+    ) -> RecordsLeft {
+        let weighted = |from: Offset, to: Offset, width: usize| {
+            if from >= to || width == 0 {
+                return 0;
+            }
+            between(from, to).saturating_mul(width as u64)
+        };
+        let boundary = self.deferral().map_or(Offset::MAX, Deferral::boundary);
+        RecordsLeft {
+            backlog: weighted(range.start, range.end.min(boundary), self.width_before(slots)),
+            new: weighted(range.start.max(boundary), range.end, self.width_after(slots)),
         }
     }
 

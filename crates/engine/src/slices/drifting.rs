@@ -128,13 +128,17 @@ impl ScanCache {
         if kept.is_none() && chunk.is_none() {
             return Ok(None);
         }
-        let slots = reader.slots();
-        if let Some(kept) = kept.filter(|kept| slots.is_subset(&kept.slots)) {
+        let has_all = |kept: &Excerpt| {
+            let offsets = kept.stretch.first..kept.stretch.next_offset();
+            reader.ordinary_slots(offsets).is_subset(&kept.slots)
+        };
+        if let Some(kept) = kept.filter(has_all) {
             return Ok(Some(kept.stretch));
         }
         let Some(chunk) = chunk else {
             return Ok(None);
         };
+        let slots = reader.ordinary_slots(chunk.first..chunk.next);
         let Some(records) = spill.read(&chunk, &slots) else {
             return Ok(None);
         };

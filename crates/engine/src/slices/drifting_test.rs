@@ -423,3 +423,25 @@ fn groups_with_different_ordering_keys_share_one_cache_and_spill() {
     cache.forget(LOG);
     assert_eq!((cache.bytes(), cache.spill_usage().held), (0, 0));
 }
+
+#[test]
+fn both_sides_of_a_boundary_read_their_records_from_the_spill() {
+    let mut fake = backlog();
+    let cache = cache_on(&Arc::new(SimDisk::new(1)), PLENTY);
+    let scheme = super::super::deferral_test::deferred_at(fake.end() / 2);
+    let mut members = crew(3);
+    for member in &mut members {
+        member.sieve = member.sieve.clone().with_scheme(scheme.clone());
+        member.fetch(&mut fake, &cache);
+    }
+    let mut all = Vec::new();
+    for member in &mut members {
+        while member.fetch(&mut fake, &cache) {}
+        all.append(&mut member.got);
+    }
+    all.sort_unstable();
+    let mut whole = Member::new(9, &SlotSet::all(), 0);
+    while whole.fetch(&mut fake, &cache) {}
+    assert!(all == whole.got);
+    assert!(cache.spill_usage().read > 2 << 20);
+}

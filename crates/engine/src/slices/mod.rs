@@ -25,6 +25,9 @@
 //! the slots under both rules; a tally counts under one. Readers with an ordering key share stretches, chunks and tallies
 //! only with those of the same ordering key (`ordered_log.rs`).
 //!
+//! The cache and the spill know no boundary of a deferral, so one costs them no memory. They have ordinary slots, and a
+//! reader places each record by its offset. Only a tally and its samples are kept for each boundary.
+//!
 //! # Batches that have no slot
 //! Control batches belong to no slice, and neither do the batches that a [`CommittedOnly`] source knows to be aborted: no
 //! client's own filter works on a part of the log. A batch whose records cannot be
@@ -59,6 +62,9 @@ pub use spill::SpillUsage;
 pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
 
+#[cfg(test)]
+#[path = "tests/deferral.rs"]
+mod deferral_test;
 #[cfg(test)]
 #[path = "tests/fake.rs"]
 mod fake;

@@ -68,6 +68,7 @@ impl<'a> ShareReader<'a> {
             log: OrderedLog::new(self.view.log, self.view.ordering_key.as_ref()),
             from: offsets.start,
             end: offsets.end.min(upto),
+            records_end: Offset::MAX,
             upto,
             scan_bytes_max: SCAN_BYTES_MAX,
             reader: None,

@@ -97,6 +97,7 @@ pub fn read_slice(
         // What lies in front of the slice is not looked at.
         from: query.from.max(query.sieve.start()).min(end.max(query.from)),
         end,
+        records_end: query.sieve.records_end(),
         upto: query.upto,
         scan_bytes_max: limits.scan_bytes_max,
         reader: (query.id_bits != 0).then_some(Reader {
@@ -170,6 +171,7 @@ impl<'a> Answer<'a> {
             Content::Control => {}
             Content::Unreadable(error) => {
                 let (offset, slot) = unit(batch);
+                let slot = self.query.sieve.scheme().place(slot, offset);
                 if self.keeps(slot, offset) {
                     tracing::warn!(log = %self.query.log, base_offset = batch.header.base_offset, %error,
                         "a batch cannot be read and is passed on as it is");
@@ -197,7 +199,19 @@ impl<'a> Answer<'a> {
         };
         let (query, end) = (self.query, self.end);
         let keep = |slot, offset| (offset >= query.from) & (offset < end) & query.sieve.keeps(slot, offset);
-        let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
+        let rule = query.sieve.rule();
+        let selection = match query.sieve.scheme().deferral() {
+            None => index.select_by(rule, &room, keep, &mut self.records),
+            Some(deferral) => {
+                let earlier = self.records.len();
+                let keep_placed = |slot, offset| keep(deferral.place(slot, offset), offset);
+                let selection = index.select_by(rule, &room, keep_placed, &mut self.records);
+                for (offset, slot) in &mut self.records[earlier..] {
+                    *slot = deferral.place(*slot, *offset);
+                }
+                selection
+            }
+        };
         self.next = selection.next();
         if selection.records() > 0 {
             let is_as_stored =

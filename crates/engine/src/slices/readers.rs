@@ -33,6 +33,22 @@ impl Reader<'_> {
         all.filter(|slot| self.sieve.from_of(*slot) != Offset::MAX)
             .collect()
     }
+
+    /// Returns the ordinary slots that its records have in a stretch or chunk with these offsets.
+    pub(super) fn ordinary_slots(&self, offsets: std::ops::Range<Offset>) -> SlotSet {
+        let slots = self.slots();
+        let Some(deferral) = self.sieve.scheme().deferral() else {
+            return slots;
+        };
+        let mut ordinary = SlotSet::empty();
+        if offsets.start < deferral.boundary() {
+            ordinary.insert_all(&deferral.ordinary_before(&slots));
+        }
+        if offsets.end > deferral.boundary() {
+            ordinary.insert_all(&deferral.ordinary_after(&slots));
+        }
+        ordinary
+    }
 }
 
 /// What a reader has yet to read.
@@ -76,7 +92,7 @@ impl Readers {
     pub(super) fn note(&mut self, reader: Reader<'_>, at: Offset) {
         let key = (reader.log, reader.id_bits);
         let rest = Rest {
-            offsets: at..reader.sieve.to(),
+            offsets: at..reader.sieve.records_end(),
             rule: reader.sieve.rule(),
         };
         self.reads += 1;

@@ -6,10 +6,11 @@ use anabranch_core::ids::Offset;
 use anabranch_wire::slot::Slot;
 
 use super::ordered_log::OrderedLog;
-use super::read::{SliceQuery, Stop, unit};
+use super::read::{SliceQuery, Stop};
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
-use super::stretch::{Content, Opened};
+use super::stretch::Opened;
+use super::survey::records_of;
 use super::walk::{Halt, Way, walk};
 
 /// Records of a slice, without their bytes.
@@ -45,6 +46,7 @@ pub fn recall(
         log: OrderedLog::of_slice(query.log, query.sieve),
         from: query.from.max(query.sieve.start()).min(end.max(query.from)),
         end,
+        records_end: query.sieve.records_end(),
         upto: high_watermark,
         scan_bytes_max,
         reader: None,
@@ -53,19 +55,8 @@ pub fn recall(
     let mut records = Vec::new();
     let keeps = |slot, offset| offset >= query.from && offset < end && query.sieve.keeps(slot, offset);
     let list = |batch: &Opened| {
-        match &batch.content {
-            Content::Records(index) => {
-                let kept = index
-                    .slots(query.sieve.rule())
-                    .filter(|(offset, slot)| keeps(*slot, *offset));
-                records.extend(kept);
-            }
-            Content::Unreadable(_) => {
-                let (offset, slot) = unit(batch);
-                records.extend(keeps(slot, offset).then_some((offset, slot)));
-            }
-            Content::Control => {}
-        }
+        let all = records_of(batch, query.sieve.scheme());
+        records.extend(all.filter(|(offset, slot)| keeps(*slot, *offset)));
         ControlFlow::Continue(())
     };
     let (scanned_to, halt) = walk(source, cache, way, &mut cost, list)?;

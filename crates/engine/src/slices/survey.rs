@@ -13,11 +13,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anabranch_core::ids::{LogId, Offset};
-use anabranch_core::ordering::OrderingKey;
+use anabranch_core::ordering::{Deferral, OrderingKey, SlotScheme};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
+use anabranch_wire::slot::{SLOTS, Slot};
 use bytes::Bytes;
 
 use super::ordered_log::OrderedLog;
@@ -164,6 +164,21 @@ pub(super) fn survey_part(
     bytes_max: usize,
     known: &mut Samples,
 ) -> Result<SlotCounts, SourceError> {
+    let boundary = part.sieve.scheme().deferral().map(Deferral::boundary);
+    if let Some(boundary) = boundary.filter(|boundary| (part.from + 1..part.upto).contains(boundary)) {
+        // The two sides have different slots, so a sample of one says nothing about the other.
+        let before = Part {
+            upto: boundary,
+            ..*part
+        };
+        let after = Part {
+            from: boundary,
+            ..*part
+        };
+        let mut counts = survey_part(source, cache, &before, bytes_max / 2, known)?;
+        counts.merge(&survey_part(source, cache, &after, bytes_max / 2, known)?);
+        return Ok(counts);
+    }
     let mut counts = SlotCounts::default();
     let mut part = *part;
     if part.from < part.upto
@@ -187,13 +202,14 @@ pub(super) fn survey_part(
 }
 
 /// Offset and slot of each record of a batch.
-pub(super) fn records_of(batch: &Opened, rule: SlotRule) -> impl Iterator<Item = (Offset, Slot)> + '_ {
+pub(super) fn records_of(batch: &Opened, scheme: &SlotScheme) -> impl Iterator<Item = (Offset, Slot)> {
     let index = match &batch.content {
-        Content::Records(index) => Some(index.slots(rule)),
+        Content::Records(index) => Some(index.slots(scheme.rule())),
         Content::Control | Content::Unreadable(_) => None,
     };
     let alone = matches!(batch.content, Content::Unreadable(_)).then(|| unit(batch));
-    index.into_iter().flatten().chain(alone)
+    let all = index.into_iter().flatten().chain(alone);
+    all.map(|(offset, slot)| (offset, scheme.place(slot, offset)))
 }
 
 fn count(
@@ -207,13 +223,14 @@ fn count(
         log: OrderedLog::of_slice(part.log, part.sieve),
         from: part.from,
         end: part.upto,
+        records_end: part.sieve.records_end(),
         upto: part.high_watermark,
         scan_bytes_max: bytes_max,
         reader: None,
     };
     let mut cost = Cost::default();
     let walked = walk(source, cache, way, &mut cost, |batch| {
-        for (offset, slot) in records_of(batch, part.sieve.rule()) {
+        for (offset, slot) in records_of(batch, part.sieve.scheme()) {
             if offset >= part.from && offset < part.upto && part.sieve.keeps(slot, offset) {
                 counts.add(slot.index(), 1.0);
             }
@@ -308,7 +325,7 @@ impl Sample {
             let opened = open(source, &slices, part.sieve.scheme().ordering_key(), bytes_each);
             spent.opened += opened.iter().map(|batch| batch.body_bytes() as u64).sum::<u64>();
             fresh.extend(
-                chunk(&opened, part.sieve.rule())
+                chunk(&opened, part.sieve.scheme(), at)
                     .map(Arc::new)
                     .inspect(|chunk| chunks.push(Arc::clone(chunk))),
             );
@@ -406,11 +423,18 @@ fn open(source: &dyn Source, slices: &[Bytes], key: Option<&OrderingKey>, bytes_
     opened
 }
 
-fn chunk(opened: &[Opened], rule: SlotRule) -> Option<Chunk> {
-    let first = opened.first()?.header.base_offset;
-    let next = opened.last()?.header.next_offset();
+/// Counts the records of batches. If a boundary lies among them, only those on the side of `at` count.
+fn chunk(opened: &[Opened], scheme: &SlotScheme, at: Offset) -> Option<Chunk> {
+    let mut first = opened.first()?.header.base_offset;
+    let mut next = opened.last()?.header.next_offset();
+    match scheme.deferral().map(Deferral::boundary) {
+        Some(boundary) if at < boundary => next = next.min(boundary),
+        Some(boundary) => first = first.max(boundary),
+        None => {}
+    }
     let mut slots = std::collections::BTreeMap::new();
-    for (_, slot) in opened.iter().flat_map(|batch| records_of(batch, rule)) {
+    let records = opened.iter().flat_map(|batch| records_of(batch, scheme));
+    for (_, slot) in records.filter(|(offset, _)| (first..next).contains(offset)) {
         *slots.entry(slot.get()).or_default() += 1;
     }
     (first < next).then(|| Chunk {

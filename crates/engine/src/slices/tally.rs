@@ -184,7 +184,7 @@ impl Tally {
         let Some(block) = self.blocks.back_mut() else {
             return;
         };
-        for (_, slot) in records_of(batch, self.scheme.rule()).filter(|(offset, _)| *offset >= from) {
+        for (_, slot) in records_of(batch, &self.scheme).filter(|(offset, _)| *offset >= from) {
             block.counts[slot.index()] = block.counts[slot.index()].saturating_add(1);
             block.records += 1;
         }

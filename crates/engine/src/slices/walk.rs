@@ -18,6 +18,8 @@ pub(super) struct Way<'a> {
     pub(super) from: Offset,
     /// The offset behind the last one of interest.
     pub(super) end: Offset,
+    /// No record of interest lies at or after this offset, so the rest of the way is passed without reading.
+    pub(super) records_end: Offset,
     /// No batch that reaches up to here is looked at: the high watermark.
     pub(super) upto: Offset,
     /// Looking ends once so many bytes of records were looked at.
@@ -52,10 +54,14 @@ pub(super) fn walk(
 ) -> Result<(Offset, Halt), SourceError> {
     let mut spent = Cost::default();
     cache.note_reader(way.reader, way.from);
-    let walked = go(source, cache, way, &mut spent, visit);
+    let end = way.end.min(way.records_end);
+    let walked = go(source, cache, Way { end, ..way }, &mut spent, visit);
     cache.note(spent);
     *cost += spent;
-    walked
+    match walked? {
+        (at, Halt::End) if at >= end => Ok((at.max(way.end), Halt::End)),
+        halted => Ok(halted),
+    }
 }
 
 fn go(

@@ -127,7 +127,12 @@ async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step
             }
             sampled => {
                 step.is_estimate = true;
-                let evenly = (slots.len() as u64, SLOTS as u64);
+                let evenly = (
+                    scheme.weigh(slots, low..high, i64::abs_diff),
+                    high.abs_diff(low).max(1).saturating_mul(SLOTS as u64),
+                );
+                // A sample reaches to the end of the log, and a boundary may lie between.
+                let sampled = sampled.filter(|_| scheme.deferral().is_none());
                 let (part, whole) =
                     sampled.map_or(evenly, |(low, _)| (low.total_of(slots), low.total().max(1)));
                 (all as f64 * part as f64 / whole as f64).ceil() as u64

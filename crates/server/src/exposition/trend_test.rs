@@ -304,10 +304,12 @@ fn split(world: &mut World, others_lag: u64) -> SlotSet {
         SlotLag {
             slots: quarter.clone(),
             log_records: place.lag.unsigned_abs(),
+            fraction_each: None,
         },
         SlotLag {
             slots: SlotSet::all().difference(&quarter),
             log_records: others_lag,
+            fraction_each: None,
         },
     ];
     quarter

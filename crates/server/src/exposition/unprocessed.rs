@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use anabranch_core::cursor::Cursor;
 use anabranch_core::elastic::SlotCounts;
+use anabranch_core::ids::Offset;
 use anabranch_core::node::Node;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::SLOTS;
@@ -23,21 +24,44 @@ pub(super) struct SlotLag {
     pub(super) slots: SlotSet,
     /// The records of all slots from that offset on.
     pub(super) log_records: u64,
+    /// Beside a boundary: the fraction of those records that each of the slots has. Only their side is counted then.
+    pub(super) fraction_each: Option<f64>,
 }
 
 /// Returns the lag of a partition by slots; none if it is unsplit.
 pub(super) fn slot_lags(node: &Node, group: &str, progress: &Progress<'_>) -> Vec<SlotLag> {
-    if progress.split.is_none() {
+    let Some(split) = progress.split else {
         return Vec::new();
-    }
+    };
     let resume = node
         .groups()
         .resume_points(group, (progress.topic.id, progress.partition));
-    let lags = resume.iter().map(|(from, slots)| SlotLag {
-        slots: slots.clone(),
-        log_records: progress.records_from(from.max(progress.committed)),
-    });
-    lags.collect()
+    let mut lags = Vec::new();
+    for (from, slots) in resume.iter() {
+        let log_records = progress.records_from(from.max(progress.committed));
+        let Some(deferral) = split.deferral() else {
+            lags.push(SlotLag {
+                slots: slots.clone(),
+                log_records,
+                fraction_each: None,
+            });
+            continue;
+        };
+        let new = progress.records_from(deferral.boundary()).min(log_records);
+        let sides = [
+            (slots.difference(deferral.freed()), log_records - new, Offset::MIN),
+            (slots.intersection(deferral.freed()), new, Offset::MAX),
+        ];
+        for (slots, log_records, side) in sides.into_iter().filter(|(slots, ..)| !slots.is_empty()) {
+            let width = split.slot_scheme().width_at(&slots, side);
+            lags.push(SlotLag {
+                fraction_each: Some(width as f64 / (SLOTS * slots.len()) as f64),
+                slots,
+                log_records,
+            });
+        }
+    }
+    lags
 }
 
 /// Returns the fraction of a partition's records that some slots have. Without counts, all slots have equally many.
@@ -60,7 +84,9 @@ impl Place {
         }
         let each = self.slot_lags.iter().map(|lag| {
             let rest = except.map(|except| lag.slots.difference(except));
-            lag.log_records as f64 * fraction(rest.as_ref().unwrap_or(&lag.slots), counts)
+            let slots = rest.as_ref().unwrap_or(&lag.slots);
+            let of_side = lag.fraction_each.map(|each| each * slots.len() as f64);
+            lag.log_records as f64 * of_side.unwrap_or_else(|| fraction(slots, counts))
         });
         (each.sum::<f64>().ceil() as u64).min(self.lag.unsigned_abs())
     }

@@ -191,12 +191,14 @@ fn demand_of<'a>(
             split.outstanding(live, read.plan.chain)
         }
     });
-    let offsets = topics.log_end(tp.0, tp.1).saturating_sub(read.plan.scan_from);
-    let fraction = chain.tail().pieces.slots().len().max(1) as f64 / SLOTS as f64;
+    let unread = read.plan.scan_from..topics.log_end(tp.0, tp.1).max(read.plan.scan_from);
+    let of_one_slot = unread.end.abs_diff(unread.start);
+    let slots = chain.tail().pieces.slots();
+    let weight = split.slot_scheme().weigh(&slots, unread, i64::abs_diff);
     let demand = SliceDemand {
         tp,
         uncommitted,
-        undelivered: offsets.max(0) as f64 * fraction,
+        undelivered: weight.max(of_one_slot) as f64 / SLOTS as f64,
     };
     Some((group, state, demand))
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use anabranch_wire::slot::Slot;
+
 use crate::cursor::{Record, Sieve};
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
@@ -89,11 +91,19 @@ impl Span {
         if let Some(sieve) = sieve.filter(|sieve| !self.records.is_empty() && has_slots(sieve)) {
             let mut ahead = self.records[self.records.partition_point(|one| one.offset < from)..].iter();
             return ahead
-                .find(|one| sieve.keeps(one.slot, one.offset))
+                .find(|one| sieve.keeps(slot_in(sieve.scheme(), **one), one.offset))
                 .map(|one| one.offset);
         }
         let end = self.offsets.end.min(sieve.map_or(Offset::MAX, Sieve::to));
         Some(from.max(self.offsets.start)).filter(|next| *next < end)
+    }
+}
+
+/// Returns the present slot of a listed record. One of a backlog may have been listed before its boundary was set.
+fn slot_in(scheme: &SlotScheme, record: Record) -> Slot {
+    match scheme.deferral() {
+        Some(deferral) if record.offset < deferral.boundary() => deferral.place(record.slot, record.offset),
+        Some(_) | None => record.slot,
     }
 }
 

@@ -83,7 +83,7 @@ impl Ownership {
         tp: TopicPartition,
     ) -> bool {
         let split = self.splits.get(group.id, tp);
-        // Until a keeper has committed, one offset would describe the cursor, and the boundary would be lost with it.
+        // A deferral ends by its own step, so that all its partitions and its history agree.
         let deferral = group.split_cursor(tp).and_then(Divided::deferral);
         let defers = deferral.is_some_and(|deferral| deferral.keepers() > 0);
         (split.is_none_or(|split| split.floors.is_empty()) && !self.has_skip_ahead(group, tp) && !defers)

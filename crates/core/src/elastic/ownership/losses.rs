@@ -5,11 +5,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use anabranch_wire::slot::SLOTS;
-
 use super::Ownership;
 use crate::cursor::Pieces;
-use crate::group::Topics;
+use crate::elastic::slot_schemes::slot_scheme;
 use crate::group::history::EventKind;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
@@ -27,16 +25,16 @@ pub(super) struct Deletions {
 }
 
 /// Estimates the records in a range of the log that slots have yet to process.
-fn unprocessed(topics: &dyn Topics, tp: TopicPartition, resume: &Pieces, range: Range<Offset>) -> u64 {
-    let behind = resume.iter().filter(|(from, _)| *from < range.end);
-    let each = behind.map(|(from, slots)| {
-        let from = from.max(range.start);
+fn unprocessed(group: &GroupEdit<'_, '_>, tp: TopicPartition, resume: &Pieces, range: Range<Offset>) -> u64 {
+    let topics = group.topics();
+    let between = |from: Offset, to: Offset| {
         // Of a part that is deleted already only the offsets are known.
-        let kept = topics.log_start(tp.0, tp.1).max(from).min(range.end);
-        let records = kept.abs_diff(from) + topics.records_between(tp.0, tp.1, kept, range.end);
-        records.saturating_mul(slots.len() as u64)
-    });
-    each.fold(0, u64::saturating_add).div_ceil(SLOTS as u64)
+        let kept = topics.log_start(tp.0, tp.1).clamp(from, to);
+        kept.abs_diff(from) + topics.records_between(tp.0, tp.1, kept, to)
+    };
+    let scheme = slot_scheme(group.view(), topics, tp);
+    let left = scheme.records_left(&resume.raised(range.start), range.end, between);
+    left.total()
 }
 
 impl Ownership {
@@ -68,7 +66,7 @@ impl Ownership {
             counted: log_start,
             has_passed_all: is_known && resume.highest().max(fetched) < Some(log_start),
         };
-        let records = unprocessed(group.topics(), tp, &resume, deleted);
+        let records = unprocessed(group, tp, &resume, deleted);
         let why =
             format!("the log is deleted up to offset {log_start}, and the group had not committed them");
         self.add_loss(group, tp, records, &why);
@@ -128,7 +126,7 @@ impl Ownership {
         // A commit can be beyond the end of the log.
         let upto = to.min(group.topics().high_watermark(tp.0, tp.1));
         if from < upto {
-            let records = unprocessed(group.topics(), tp, resume, from..upto);
+            let records = unprocessed(group, tp, resume, from..upto);
             let why = format!("{why}; to process them, rewind the group to offset {from}");
             self.add_loss(group, tp, records, &why);
         }

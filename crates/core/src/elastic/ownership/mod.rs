@@ -236,6 +236,8 @@ impl Ownership {
             ids_up_to: largest_usable_id(group.view()),
         };
         let was_split = self.splits.get(group.id, tp).is_some();
+        let is_deferred = |group: GroupView<'_>| group.split_cursor(tp).and_then(Divided::deferral).is_some();
+        let was_deferred = is_deferred(group.view());
         let reuses_ids = world.ids_up_to != SliceId::LAST && self.reuses_ids(group.id, tp);
         if world.ids_up_to != SliceId::LAST {
             self.track_early_ids(group, tp);
@@ -259,6 +261,9 @@ impl Ownership {
                 self.last_records.remove(group.id, tp);
                 self.ended_splits.push((group.id.to_owned(), tp));
             }
+        } else if is_deferred(group.view()) != was_deferred {
+            // What others know of the split is in slots that mean other records now.
+            self.ended_splits.push((group.id.to_owned(), tp));
         }
         if has_changed {
             let view = group.view();

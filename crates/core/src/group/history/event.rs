@@ -180,6 +180,9 @@ impl Event {
         listed(&self.partitions, |(partition, extent)| match extent {
             Extent::Whole(None) => format!("{topic}-{partition}"),
             Extent::Whole(Some(offset)) => format!("{topic}-{partition} {preposition} offset {offset}"),
+            Extent::Slots(_, pieces) | Extent::OrderedSlots(_, pieces) if pieces.is_empty() => {
+                format!("a slice of {topic}-{partition} with a deferred backlog")
+            }
             Extent::Slots(_, pieces) | Extent::OrderedSlots(_, pieces) => {
                 let slots = match pieces.slots().len() {
                     1 => "1 slot".to_owned(),

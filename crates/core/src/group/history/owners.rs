@@ -83,6 +83,9 @@ pub struct OwnerTrace {
     pub terms: Vec<Term>,
     /// Whether terms are missing, because the slot was not known under the rule of a split.
     pub lacks_slot: bool,
+    /// Whether terms are missing, because the group has deferred its backlog: such events name no slots.
+    #[doc(hidden)]
+    pub has_deferral: bool,
     /// The records of the partition that were kept from the group.
     pub skipped: BTreeSet<Offset>,
     joined: BTreeSet<String>,
@@ -149,6 +152,10 @@ impl OwnerTrace {
             .find(|(partition, _)| (event.topic_id, *partition) == tp)?;
         let mut slot = None;
         let mut from_of = |scheme, pieces: &Pieces| {
+            if pieces.is_empty() {
+                self.has_deferral = true;
+                return None;
+            }
             slot = slot_of(&scheme);
             self.lacks_slot |= slot.is_none();
             pieces.from_of(slot?)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anabranch_core::elastic::Snapshot;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::ADMIN_VIEWS_MAX;
-use anabranch_core::ordering::{OrderingKey, slot_of};
+use anabranch_core::ordering::{OrderingKey, SlotScheme, slot_of};
 use anabranch_registry::Part;
 use anabranch_wire::slot::{Slot, slot_of_key};
 
@@ -39,7 +39,7 @@ struct Sample {
     fraction: f64,
 }
 
-type SampleKey = (String, LogId, Option<OrderingKey>, Slot);
+type SampleKey = (String, LogId, SlotScheme, Slot);
 
 /// Recent samples, by group.
 #[derive(Default)]
@@ -68,8 +68,13 @@ impl KeySamples {
                 .slot_scheme(&core.node().partitions(), group, key)
         });
         let order_by = scheme.ordering_key();
-        let is_missing = order_by.is_some() && slot == slot_of(None);
-        let id = (group.to_owned(), reader.log, order_by.cloned(), slot);
+        let has_missing = |side| order_by.is_some() && slot == scheme.place(slot_of(None), side);
+        let is_missing = has_missing(Offset::MIN) || has_missing(Offset::MAX);
+        if is_missing && scheme.deferral().is_some() {
+            // Beside a boundary the records without the ordering key share their slot with others.
+            return None;
+        }
+        let id = (group.to_owned(), reader.log, scheme.clone(), slot);
         samples().retain(|_, (at, _)| at.elapsed() < VALID_FOR);
         let kept = samples().get(&id).map(|(_, sample)| sample.clone());
         let sample = kept.unwrap_or_else(|| {
@@ -78,7 +83,7 @@ impl KeySamples {
                 decoder,
                 &reader,
                 committed.max(reader.start),
-                order_by,
+                &scheme,
                 slot,
             );
             if samples().len() < ADMIN_VIEWS_MAX {
@@ -107,9 +112,10 @@ fn sample(
     decoder: &Decoder,
     reader: &LogReader,
     from: Offset,
-    order_by: Option<&OrderingKey>,
+    scheme: &SlotScheme,
     slot: Slot,
 ) -> Option<Sample> {
+    let order_by = scheme.ordering_key();
     // By key: its records, and the offset of the last.
     let mut keys = BTreeMap::<Vec<u8>, (u64, Offset)>::new();
     let (mut next, mut total, mut key_bytes) = (from, 0_u64, 0);
@@ -119,15 +125,16 @@ fn sample(
             break;
         }
         let read = reader.visit(broker, next, READ_BYTES, |one| {
+            let is_in_slot = |ordinary| scheme.place(ordinary, one.offset) == slot;
             let key = match order_by {
                 Some(by) => {
                     let value = by.extract(&one.record);
-                    (slot_of(value.as_deref()) == slot).then(|| value.unwrap_or_default())
+                    is_in_slot(slot_of(value.as_deref())).then(|| value.unwrap_or_default())
                 }
                 None => one
                     .record
                     .key
-                    .filter(|key| slot_of_key(key) == slot)
+                    .filter(|key| is_in_slot(slot_of_key(key)))
                     .map(Cow::Borrowed),
             };
             if let Some(key) = key.as_deref().filter(|_| !one.is_aborted) {

@@ -131,7 +131,7 @@ impl Lookup {
         let is_between = matches!(former.end, TermEnd::At(end_ms) if end_ms <= at_ms)
             && next.from.is_some()
             && next.from == former.committed
-            && !self.trace.lacks_slot;
+            && !self.lacks_terms();
         let text = format!(
             "At that time {} was between owners. {} had it before. {} got it next.",
             self.subject,
@@ -186,7 +186,7 @@ impl Lookup {
             return Finding::found(matches, sentences.join(" "));
         }
         match (first_beyond, self.find(|term| term.end == TermEnd::Open)) {
-            (Some((0, _)), _) if !self.trace.lacks_slot => {
+            (Some((0, _)), _) if !self.lacks_terms() => {
                 self.before_history(&format!("the commit of {subject}"))
             }
             (None, Some((index, term))) => Finding::found(
@@ -195,6 +195,10 @@ impl Lookup {
             ),
             _ => self.no_owner(&format!("committed past {subject}")),
         }
+    }
+
+    fn lacks_terms(&self) -> bool {
+        self.trace.lacks_slot || self.trace.has_deferral
     }
 
     fn before_history(&self, what: &str) -> Finding {
@@ -211,6 +215,13 @@ impl Lookup {
 
     fn no_owner(&self, predicate: &str) -> Finding {
         let subject = &self.subject;
+        if self.trace.has_deferral && !self.trace.lacks_slot {
+            let text = format!(
+                "The history cannot name a member that {predicate}: it does not say which member had which key \
+                 while the group deferred the backlog of this partition."
+            );
+            return Finding::missing(OwnerResult::UnknownSlot, text);
+        }
         if !self.trace.lacks_slot {
             let text = format!("The history shows no member that {predicate}. {UNSEEN}");
             return Finding::missing(OwnerResult::NoOwner, text);

@@ -17,6 +17,16 @@ pub(super) fn add_lead(topic: &mut TopicLag, node: &Node, group: &str, progress:
     let points = node
         .groups()
         .resume_points(group, (progress.topic.id, progress.partition));
+    if split.deferral().is_some() {
+        let between = |from, to| {
+            progress
+                .records_from(from)
+                .saturating_sub(progress.records_from(to))
+        };
+        let left = split.slot_scheme().records_left(&points, i64::MAX, between);
+        topic.committed_ahead = topic.committed_ahead.saturating_add(lag - left.total().min(lag));
+        return;
+    }
     let leads = points.iter().map(|(offset, slots)| {
         let lead = lag - progress.records_from(offset).min(lag);
         lead.saturating_mul(slots.len() as u64)
