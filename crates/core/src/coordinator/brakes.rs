@@ -117,8 +117,9 @@ impl Coordinator {
             if is_assigned_here {
                 self.assign_again(step, group);
             }
-            self.inner
-                .with_hooks(step, group, |_, group| release_starts(group));
+            self.inner.with_hooks(step, group, |elastic, group| {
+                release_starts(group, &mut elastic.starts)
+            });
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use crate::cursor::Cursor;
-use crate::elastic::starts::{keep_starts, store_start};
+use crate::elastic::starts::store_start;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -22,7 +22,8 @@ impl Coordinator {
 
     /// Notes that the node may make a group rebalance, which must not skip records of partitions without a commit.
     pub fn keep_starts(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
-        self.edit(now, topics, group, |_, group| keep_starts(group)).1
+        self.edit(now, topics, group, |elastic, group| elastic.starts.keep(group))
+            .1
     }
 
     /// Notes that the leader of a partition has reported its bounds for the first time.
@@ -63,12 +64,19 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         if self.has_members(group) {
             self.inner
-                .with_hooks(&mut step, group, |_, group| keep_starts(group));
+                .with_hooks(&mut step, group, |elastic, group| elastic.starts.keep(group));
             self.inner.parts_mut().1.starts.is_evicting = true;
             self.inner.remove_members_of(&mut step, group);
             self.inner.parts_mut().1.starts.is_evicting = false;
+            self.inner.evictions.evicted(group, now.mono_ms);
         }
         step.effects
+    }
+
+    /// Returns whether [`Self::remove_members`] has just emptied a group, and none of them has joined again.
+    #[doc(hidden)]
+    pub fn awaits_removed_members(&self, now: Now, group: &str) -> bool {
+        self.inner.evictions.awaits_members(group, now.mono_ms)
     }
 
     /// Ends the split of a partition, if any, and sets its committed offset. Does nothing while the group has members.

@@ -4,7 +4,7 @@
 //! [starts](super::starts) are kept without a deadline, which also shows after a crash that it has yet to continue.
 
 use super::Elastic;
-use super::starts::{KEEP_MARGIN_MS, StartLookups, record};
+use super::starts::{StartLookups, record};
 use crate::group::assign::Topic;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
@@ -13,9 +13,6 @@ use crate::group::{Caller, RateLimit, Topics};
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 
 const NO_DEADLINE: Option<i64> = Some(i64::MAX);
-
-/// Kafka's default `max.poll.interval.ms`, for a group that continues without members.
-const REBALANCE_TIMEOUT_ASSUMED_MS: i32 = 300_000;
 
 impl GroupView<'_> {
     /// Returns whether the group was assigned as a suspended one, and has not continued since.
@@ -40,14 +37,10 @@ pub(super) fn hold_starts(group: &mut GroupEdit<'_, '_>, lookups: &mut StartLook
 }
 
 /// Gives the starts of a group that has continued the deadline of any rebalance that the broker causes.
-pub(crate) fn release_starts(group: &mut GroupEdit<'_, '_>) {
-    let timeouts = group
-        .view()
-        .members()
-        .map(|state| state.member.rebalance_timeout_ms);
-    let kept_ms = 2 * i64::from(timeouts.max().unwrap_or(REBALANCE_TIMEOUT_ASSUMED_MS)) + KEEP_MARGIN_MS;
+pub(crate) fn release_starts(group: &mut GroupEdit<'_, '_>, lookups: &mut StartLookups) {
+    let until_ms = lookups.deadlines.extend(group.view(), group.now());
     let change = StartsChange {
-        kept_until_ms: Some(group.now().wall_ms.saturating_add(kept_ms)),
+        kept_until_ms: Some(until_ms),
         ..StartsChange::default()
     };
     record(group, change);

@@ -117,7 +117,7 @@ impl Hooks for Elastic {
         if view.brakes().is_suspended {
             super::brakes::hold_starts(group, &mut self.starts, &problem.topics);
         } else if differs_from_kafka {
-            starts::keep_starts(group);
+            self.starts.keep(group);
         }
         self.postponed.assigned(group.id);
         self.control.plan_soon(group);

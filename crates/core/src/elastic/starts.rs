@@ -14,9 +14,10 @@
 //!
 //! A committed offset below the log start counts as none. ListOffsets names no member, so another client with the owner's
 //! client id and address may get the earlier end meanwhile. It then reads more records, never fewer.
-//! `ageing` moves the start of a partition that is read and never committed.
+//! `ageing` moves the start of a partition that is read and never committed. `deadlines` says how long starts are kept.
 
 mod ageing;
+mod deadlines;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,13 +30,14 @@ use crate::ids::{Now, Offset};
 use crate::limits::{CONNECTION_MEMBERS_MAX, START_LOOKUP_MS};
 
 /// Starts are kept for two rebalance timeouts, one to revoke and one to begin again, and one to two times this long.
-pub(super) const KEEP_MARGIN_MS: i64 = 60_000;
+const KEEP_MARGIN_MS: i64 = 60_000;
 
 /// The owners that are about to look up where to begin. Volatile, with at most one entry for a group and partition.
 #[derive(Debug, Default)]
 pub(crate) struct StartLookups {
     expected: BTreeMap<TopicPartition, Vec<Lookup>>,
     ageing: ageing::Ageing,
+    pub(super) deadlines: deadlines::Deadlines,
     /// The groups whose start in a partition is the first end that its leader reports.
     awaiting_end: BTreeMap<TopicPartition, BTreeSet<String>>,
     /// Set while the broker removes members that will join again.
@@ -76,13 +78,6 @@ impl<'a> GroupView<'a> {
                 Some(Cursor::Divided(_)) => false,
                 None => topics.by_id(tp.0).is_some(),
             })
-    }
-
-    fn keeps_starts(self, now: Now) -> bool {
-        self.state.is_some_and(|state| state.starts.are_kept(now.wall_ms))
-            || self
-                .consumer()
-                .is_some_and(|consumer| !consumer.shared.is_empty())
     }
 }
 
@@ -140,45 +135,37 @@ fn store_overtaken_slices(group: &mut GroupEdit<'_, '_>) {
     record(group, change);
 }
 
-/// Keeps the starts of a group through a rebalance that Kafka would not have had.
-///
-/// A group without any commit is left alone: one that never commits would read everything since its start again.
-pub(crate) fn keep_starts(group: &mut GroupEdit<'_, '_>) {
-    store_overtaken_slices(group);
-    let view = group.view();
-    let timeout_ms = view
-        .members()
-        .map(|state| state.member.rebalance_timeout_ms)
-        .max();
-    let Some((state, timeout_ms)) = view
-        .state
-        .filter(|state| !state.cursors.is_empty())
-        .zip(timeout_ms)
-    else {
-        return;
-    };
-    let needed_ms = group
-        .now()
-        .wall_ms
-        .saturating_add(2 * i64::from(timeout_ms) + KEEP_MARGIN_MS);
-    if state.starts.are_kept(needed_ms) {
-        return;
-    }
-    // An older version has stored no starts. The present end at least covers the rebalance itself.
-    let owned = view
-        .consumer()
-        .into_iter()
-        .flat_map(|consumer| consumer.owners.keys());
-    let unknown =
-        owned.filter(|tp| !state.cursors.contains_key(tp) && !state.starts.offsets.contains_key(tp));
-    let change = StartsChange {
-        offsets: unknown.map(|tp| (*tp, known_end(group, *tp))).collect(),
-        kept_until_ms: Some(needed_ms.saturating_add(KEEP_MARGIN_MS)),
-    };
-    record(group, change);
-}
-
 impl StartLookups {
+    /// Keeps the starts of a group through a rebalance that Kafka would not have had.
+    ///
+    /// A group without any commit is left alone: one that never commits would read everything since its start again.
+    pub(crate) fn keep(&mut self, group: &mut GroupEdit<'_, '_>) {
+        store_overtaken_slices(group);
+        let view = group.view();
+        let Some(state) = view
+            .state
+            .filter(|state| !state.cursors.is_empty() && view.members().next().is_some())
+        else {
+            return;
+        };
+        let needed_ms = self.deadlines.extend(view, group.now());
+        if state.starts.are_kept(needed_ms) {
+            return;
+        }
+        // An older version has stored no starts. The present end at least covers the rebalance itself.
+        let owned = view
+            .consumer()
+            .into_iter()
+            .flat_map(|consumer| consumer.owners.keys());
+        let unknown =
+            owned.filter(|tp| !state.cursors.contains_key(tp) && !state.starts.offsets.contains_key(tp));
+        let change = StartsChange {
+            offsets: unknown.map(|tp| (*tp, known_end(group, *tp))).collect(),
+            kept_until_ms: Some(needed_ms.saturating_add(KEEP_MARGIN_MS)),
+        };
+        record(group, change);
+    }
+
     /// Notes the committed offsets that the new owners of unsplit partitions are told; a negative one is none.
     pub(super) fn told(&mut self, group: &mut GroupEdit<'_, '_>, told: &[(TopicPartition, Offset)]) {
         let view = group.view();
@@ -195,7 +182,7 @@ impl StartLookups {
             }
             self.ageing.forget_partition(view.id, tp);
             let known = state.starts.offsets.get(&tp).copied();
-            match known.filter(|_| view.keeps_starts(group.now())) {
+            match known.filter(|_| self.deadlines.are_kept(view, group.now())) {
                 Some(start) => self.expect(view, tp, start, group.now(), false),
                 None => {
                     change.offsets.insert(tp, self.end_or_await(group, tp));
@@ -224,8 +211,11 @@ impl StartLookups {
 
     /// Expects the lookups that a restart of the broker may have interrupted.
     pub(crate) fn recover(&mut self, group: GroupView<'_>, topics: &dyn Topics, now: Now) {
-        for (tp, start) in group.needed_starts(topics).filter(|_| group.keeps_starts(now)) {
-            self.expect(group, tp, start, now, true);
+        self.deadlines.recover(group, topics, now);
+        if self.deadlines.are_kept(group, now) {
+            for (tp, start) in group.needed_starts(topics) {
+                self.expect(group, tp, start, now, true);
+            }
         }
     }
 
@@ -318,13 +308,14 @@ impl StartLookups {
 
     /// Forgets the starts of evicted members that have not come back in time, before another one joins.
     pub(super) fn member_joining(&mut self, group: &mut GroupEdit<'_, '_>) {
-        if !group.view().keeps_starts(group.now()) {
+        if !self.deadlines.are_kept(group.view(), group.now()) {
             self.forget_if_empty(group);
         }
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.ageing.forget_group(group);
+        self.deadlines.forget_group(group);
         self.awaiting_end.retain(|_, groups| {
             groups.remove(group);
             !groups.is_empty()

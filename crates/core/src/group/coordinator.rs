@@ -7,6 +7,7 @@ use anabranch_wire::ErrorCode;
 use super::api::Caller;
 use super::broker_assigned::{Holds, Parked, PendingIds, Regexes};
 use super::client_assigned::{Barrier, Phase};
+use super::evictions::Evictions;
 use super::history;
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
@@ -42,6 +43,7 @@ pub(crate) struct GroupCoordinator<H> {
     pub(crate) new_readers: NewReaders,
     pub(super) reset_fences: ResetFences,
     pub(crate) kept_offsets: KeptOffsets,
+    pub(crate) evictions: Evictions,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     given: BTreeSet<(String, String)>,
     /// The fault that a simulator has injected.

@@ -36,6 +36,7 @@ mod broker_assigned;
 mod client_assigned;
 mod coordinator;
 mod describe;
+mod evictions;
 pub mod history;
 pub(crate) mod hooks;
 mod ids;

@@ -94,6 +94,23 @@ async fn check_held_nowhere(shard: &Shard<impl Host>, group: &str) -> Result<(),
     }
 }
 
+/// Checks that a tool may change the offsets of a group that looks empty in Kafka. While the members that the node has
+/// removed are about to join again, the tool is told to retry, and then gets Kafka's own response.
+#[doc(hidden)]
+pub fn check_not_rejoining(shard: &Shard<impl Host>, group: &str) -> Result<(), Failure> {
+    let mut is_rejoining = false;
+    shard.host.with(|core| {
+        core.group(|groups, _, now| {
+            is_rejoining = groups.awaits_removed_members(now, group);
+            Effects::default()
+        })
+    });
+    if is_rejoining {
+        return Err(Failure::Rejected(ErrorCode::CoordinatorLoadInProgress));
+    }
+    Ok(())
+}
+
 /// Handles a commit without an epoch, for a group that is [entered](group_lock::enter) and not held. As in the coordinator,
 /// the slice offsets of a tool are translated, and those of a removed member are rejected. The rest is [`commit_in_kafka`].
 pub async fn commit_without_epoch(
@@ -106,6 +123,9 @@ pub async fn commit_without_epoch(
         node.groups()
             .is_from_member(caller, &request.group_id, &request.member_id)
     });
+    if !is_member {
+        check_not_rejoining(shard, &request.group_id)?;
+    }
     let rejected = if is_member && !shard.runtime.breaks(Mutant::MemberTakenForTool) {
         let leftovers = Leftovers::of(shard, [&request]);
         reject_leftovers(&mut request, &leftovers)

@@ -104,9 +104,11 @@ impl Elastic {
                 .retain(|tp, _| stored.starts.offsets.contains_key(tp) && view.is_owner(*tp, member_id));
             !checkpoint.fetched.is_empty()
         });
+        // A recovery takes a stored deadline for one that had not passed.
+        let are_kept = self.starts.deadlines.are_kept(view, group.now());
         let mut change = StartsChange {
             offsets: BTreeMap::new(),
-            kept_until_ms: stored.starts.kept_until_ms,
+            kept_until_ms: stored.starts.kept_until_ms.filter(|_| are_kept),
         };
         for (member_id, fetched) in fetching {
             let Some(checkpoint) = state.by_member.get(&member_id) else {

@@ -93,3 +93,26 @@ fn a_calm_declared_group_keeps_its_slice_offsets_and_stays_at_the_node() {
     assert!(world.position(&owner).slice().is_some());
     assert!(!world.bench.coordinator.is_released(&world.bench.topics, "g"));
 }
+
+#[test]
+fn removed_members_are_expected_back_until_one_has_joined_or_their_time_is_over() {
+    let awaits = |world: &World| {
+        let bench = &world.bench;
+        bench.coordinator.awaits_removed_members(bench.now, "g")
+    };
+    for rejoins in [false, true] {
+        let mut world = World::new(&["a"]);
+        assert!(!awaits(&world));
+        let bench = &mut world.bench;
+        let effects = bench.coordinator.remove_members(bench.now, &bench.topics, "g");
+        bench.take(effects);
+        world.bench.now.mono_ms += crate::limits::EVICTED_REJOIN_MS - 1;
+        assert!(awaits(&world));
+        if rejoins {
+            world.join("b");
+        } else {
+            world.bench.now.mono_ms += 1;
+        }
+        assert!(!awaits(&world), "{rejoins}");
+    }
+}

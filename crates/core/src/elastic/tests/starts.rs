@@ -35,6 +35,11 @@ impl World {
 
     /// Has the broker revoke all partitions of "a", and assign them again.
     fn revoke_all(&mut self) {
+        self.revoke_all_without_lookup();
+        self.ask_offset("a");
+    }
+
+    fn revoke_all_without_lookup(&mut self) {
         for is_returning in [true, false] {
             let bench = &mut self.bench;
             let effects = bench
@@ -43,7 +48,6 @@ impl World {
             bench.take(effects);
             self.calm();
         }
-        self.ask_offset("a");
     }
 }
 
@@ -103,6 +107,33 @@ fn the_start_outlasts_a_restart_before_and_during_the_rebalance() {
     world.revoke_all();
     world.restart();
     assert_eq!(world.list_end(&fetcher("a")), 1_000);
+}
+
+#[test]
+fn the_start_outlasts_a_step_of_the_clock_and_a_long_outage_during_the_rebalance() {
+    const DAY_MS: i64 = 86_400_000;
+    for restarts in [false, true] {
+        let mut world = quiet();
+        world.revoke_all_without_lookup();
+        world.bench.now.wall_ms += DAY_MS;
+        if restarts {
+            world.restart();
+        }
+        world.ask_offset("a");
+        assert_eq!(world.list_end(&fetcher("a")), 1_000, "{restarts}");
+    }
+}
+
+#[test]
+fn a_restart_does_not_keep_starts_whose_time_had_passed() {
+    let mut world = quiet();
+    // The planner does not watch a lone member.
+    let joined = world.bench.consumer(&modern("b", &["other"])).unwrap();
+    world.members.insert("b", joined);
+    world.revoke_all();
+    world.live(800);
+    world.restart();
+    assert_eq!(world.list_end(&fetcher("a")), 1_005);
 }
 
 #[test]

@@ -64,6 +64,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return false;
         }
         let wants_other = old.is_none_or(|old| old.topics != member.topics || old.regex != member.regex);
+        self.evictions.joined(group);
         self.emit(step, group, Event::MemberUpdating(&member));
         self.record(
             step,

@@ -209,6 +209,18 @@ impl KeptOffsets {
         repeated
     }
 
+    /// Returns where a replay stands that a member's commit would end, if only its silence shows that it has done it.
+    pub(super) fn unproven_from(
+        &self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> Option<Offset> {
+        let is_kept = self.groups.get(group.id)?.is_kept(group, member_id, tp, offset);
+        unsplit_offset(group, tp).filter(|from| is_kept && *from < offset)
+    }
+
     /// Returns whether a group had committed an offset before the partition's reset.
     pub(super) fn was_committed(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
         self.partition(group, tp)

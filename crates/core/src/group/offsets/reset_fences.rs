@@ -226,6 +226,15 @@ impl<H: Hooks> GroupCoordinator<H> {
         } else if repeats.contains(&(tp, offset)) {
             StaleOffset::Repeated
         } else {
+            if let Some(from) = self.kept_offsets.unproven_from(group, member_id, tp, offset) {
+                let topic = step.topics.by_id(tp.0).map_or("", |topic| topic.name);
+                let text = format!(
+                    "offset {offset} of {topic}-{} is stored as the end of the replay, although it is the offset from before the reset and \
+                     member {member_id} has committed nothing in between; if the application has not processed those records again, rewind to offset {from}",
+                    tp.1
+                );
+                step.warn(group.id, text);
+            }
             self.kept_offsets.committed(group, member_id, tp, offset);
             return None;
         };

@@ -225,9 +225,17 @@ async fn a_released_group_is_given_back_with_the_commit_of_its_revocation() {
     );
     member.commit(70).await;
     let rejoin = join("g", &member.joined.member_id, "range", subscription("t"));
+    let before_removal = std::time::Instant::now();
     member.client.call(5, &rejoin).await;
     until_group_is_empty(&link.kafka).await;
     assert_eq!(committed(&link.kafka).await.0, 70);
+    // The member is about to join again, so the group only looks empty.
+    let reset = client(&node).await.call(7, &request::commit("g", 0, 20)).await;
+    assert!(
+        reset.topics[0].partitions[0].error_code == ErrorCode::CoordinatorLoadInProgress.code()
+            || before_removal.elapsed() >= Duration::from_secs(10),
+        "{reset:?}"
+    );
     assert_eq!(heartbeat(&mut member).await, ErrorCode::UnknownMemberId);
     Member::enter(&node, LIBRDKAFKA).await;
     until(async || custody(&node).await.state == "passed").await;

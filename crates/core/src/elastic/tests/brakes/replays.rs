@@ -123,6 +123,9 @@ fn a_replay_without_a_commit_in_between_is_stored() {
     world.pass_ms(1);
     assert_eq!(world.prefetch_both(fetched), [END, END]);
     assert_eq!(world.commit_map([END, END]), [END, END]);
+    let notices = world.bench.notices.iter();
+    let rewinds = notices.filter_map(|notice| Some(notice.text.split_once("rewind to offset ")?.1));
+    assert_eq!(Vec::from_iter(rewinds), ["0", "299"]);
 }
 
 #[test]

@@ -205,6 +205,13 @@ fn of_kafka(asked: &OffsetFetch, offsets: &InheritedOffsets) -> FetchAnswer {
     topics.iter().map(of_topic).collect()
 }
 
+/// Enters a group whose offsets a tool is about to delete.
+async fn enter_as_tool(shard: &Shard, group: &str) -> Result<group_lock::Entered, Failure> {
+    let entered = group_lock::enter(shard, group).await.map_err(Failure::Rejected)?;
+    offsets::check_not_rejoining(shard, group)?;
+    Ok(entered)
+}
+
 pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: OffsetDeleteRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     call.prepare(|mut call| async move {
@@ -213,7 +220,7 @@ pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: OffsetDeleteReq
             sender(&shard, &call)?,
             request.group_id.as_str(),
         );
-        let entered = group_lock::enter(&shard, id).await.map_err(Failure::Rejected);
+        let entered = enter_as_tool(&shard, id).await;
         let response = match &entered {
             Ok(entered) => {
                 entered.await_mirror(&shard).await;
@@ -263,7 +270,7 @@ pub(super) fn delete_groups(shard: Arc<Shard>, call: Call<'_>, request: DeleteGr
             }
             let deleted = async {
                 // While the group is held, its placeholder makes Kafka reject this.
-                let entered = group_lock::enter(&shard, &id).await.map_err(Failure::Rejected)?;
+                let entered = enter_as_tool(&shard, &id).await?;
                 let one = DeleteGroupsRequest {
                     groups_names: vec![id.clone()],
                 };
