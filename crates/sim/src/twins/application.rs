@@ -102,6 +102,8 @@ pub(super) struct Cost {
     pub(super) first_record: Option<f64>,
     /// All records are processed in a database that takes so many calls at a time.
     pub(super) connections: Option<usize>,
+    /// The database takes further calls too, and then slows down: with twice as many, each takes 2 to this power times as long.
+    pub(super) contention: Option<f64>,
 }
 
 /// The costs of a cache with an entry for each key, which a revocation empties.
@@ -398,6 +400,9 @@ impl fmt::Display for Cost {
         }
         if let Some(connections) = self.connections {
             write!(out, ", a database with {connections} connections")?;
+        }
+        if let Some(power) = self.contention {
+            write!(out, " that slows down by the power of {power:.1} beyond them")?;
         }
         Ok(())
     }

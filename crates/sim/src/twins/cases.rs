@@ -1,5 +1,6 @@
 //! Named applications that were also run with real clients. `TWINS.md` has their figures.
 
+mod contention;
 pub(super) mod keepers;
 mod list;
 mod quiet;

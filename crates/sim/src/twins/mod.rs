@@ -13,6 +13,7 @@ pub mod advice;
 mod application;
 mod broker;
 mod cases;
+mod database;
 mod draw;
 mod history;
 mod ideal;

@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 
 use super::application::{Application, Retention, Scaling};
 use super::broker::{Broker, clocks_at};
+use super::database::Database;
 use super::history::History;
 use super::input::{Record, arrived_by, fraction};
 use super::member::{Event, Member, commit_request};
@@ -63,8 +64,7 @@ pub(super) struct World<'a> {
     pub(super) broker: Broker,
     pub(super) history: History,
     queue: EventQueue<Action>,
-    /// When each connection of the shared database is free.
-    database: Vec<Micros>,
+    database: Database,
     /// By partition.
     written: Vec<Written>,
 }
@@ -115,14 +115,7 @@ impl World<'_> {
 
     /// Returns when a call of this duration ends that a member makes now, after it has waited for the database.
     pub(super) fn call_database(&mut self, duration: Micros) -> Micros {
-        let now = self.now();
-        match self.database.iter_mut().min() {
-            Some(free) => {
-                *free = now.max(*free) + duration;
-                *free
-            }
-            None => now + duration,
-        }
+        self.database.call(self.broker.now, duration)
     }
 }
 
@@ -162,7 +155,7 @@ pub(super) fn run_longer(
             broker,
             history: History::new(records.len(), application.partitions),
             queue: EventQueue::new(),
-            database: vec![ORIGIN; application.cost.connections.unwrap_or(0)],
+            database: Database::of(&application.cost),
             written: vec![Written::default(); application.partitions as usize],
         },
         members: Vec::new(),

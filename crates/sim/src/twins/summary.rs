@@ -12,6 +12,9 @@ const MEDIAN_EFFICIENCY_MIN: f64 = 0.9;
 /// How many of the worst seeds, and of each oracle's failing seeds, are listed.
 const LISTED: usize = 5;
 
+/// A p99 wait that differs by more than so many seconds between the twins counts as a change.
+const WAIT_CHANGE_S: f64 = 60.0;
+
 const WITH_BUFFERS: &str = "retention, counting the clients' buffers";
 
 #[derive(Clone, Default)]
@@ -66,6 +69,9 @@ pub(super) struct Summary {
     /// By how many seconds each elastic twin has delayed a healthy partition, ascending.
     delays_s: Vec<f64>,
     with_keepers: usize,
+    /// The runs whose p99 wait falls by more than [`WAIT_CHANGE_S`], and those where it rises by more, with both waits.
+    shorter_waits: usize,
+    longer_waits: Vec<String>,
     exemptions: Exemptions,
     /// By [`Comparison::keeps_buffered_records`].
     with_buffers: Tally,
@@ -93,6 +99,13 @@ impl Summary {
         self.with_keepers += usize::from(comparison.elastic.most_keepers > 0);
         if let Some(wait) = comparison.most_delayed {
             insert_sorted(&mut self.delays_s, wait.elastic_s - wait.off_s);
+        }
+        let off_s = comparison.off.p99_wait_s;
+        let elastic_s = comparison.elastic.p99_wait_s;
+        self.shorter_waits += usize::from(off_s - elastic_s > WAIT_CHANGE_S);
+        if elastic_s - off_s > WAIT_CHANGE_S {
+            self.longer_waits
+                .push(format!("{name} ({elastic_s:.0} s against {off_s:.0} s)"));
         }
         self.off_losses.add(comparison.off.expired);
         self.elastic_losses.add(comparison.elastic.expired);
@@ -285,6 +298,15 @@ impl fmt::Display for Summary {
                     values.len()
                 )?;
             }
+        }
+        writeln!(
+            out,
+            "the p99 wait falls by over {WAIT_CHANGE_S} s in {} seeds, and rises by over {WAIT_CHANGE_S} s in {}",
+            self.shorter_waits,
+            self.longer_waits.len()
+        )?;
+        for run in &self.longer_waits {
+            writeln!(out, "  rises: {run}")?;
         }
         if let Some(longest_s) = self.delays_s.last() {
             writeln!(

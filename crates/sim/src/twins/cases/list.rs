@@ -14,7 +14,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(in crate::twins) const ALL: [Case; 29] = [
+pub(in crate::twins) const ALL: [Case; 30] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -33,6 +33,10 @@ pub(in crate::twins) const ALL: [Case; 29] = [
     Case {
         measure: Some(desired_members),
         ..case("shared_database", shared_database)
+    },
+    Case {
+        seeds: 2,
+        ..case("contended_database", super::contention::application)
     },
     case("trickle_after_burst", trickle_after_burst),
     case("join_lone", join_lone),

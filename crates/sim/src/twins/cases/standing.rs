@@ -13,7 +13,7 @@ const STREAM_S: f64 = 120.0;
 /// The end of the stream, which shows whether the group has recovered.
 const LAST_S: f64 = 30.0;
 
-fn standing(application: Application) -> Application {
+pub(super) fn standing(application: Application) -> Application {
     Application {
         is_declared: true,
         settings: vec![Setting::new(STANDING, "true")],

@@ -87,11 +87,20 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
         draw.standing(&mut application);
     }
     hang(&mut application, &mut Rng::new(seed.rotate_left(24)));
+    contend(&mut application, &mut Rng::new(seed.rotate_left(44)));
     // A join or leave causes revocations, so the merge deadline counts from the last one.
     let lifetimes = (0..application.members).flat_map(|member| application.lifetimes(member));
     let changes_s = lifetimes.filter_map(|lifetime| lifetime.to_s.or(lifetime.from_s));
     application.calm_from_s = changes_s.fold(application.calm_from_s, f64::max);
     application
+}
+
+/// Lets half of the shared databases slow down under contention. Polls and waits would outgrow their bounds with a
+/// high power or a large group.
+fn contend(application: &mut Application, rng: &mut Rng) {
+    if application.cost.connections.is_some() && application.members <= 8 && rng.percent(50) {
+        application.cost.contention = Some(rng.between(11, 15) as f64 / 10.0);
+    }
 }
 
 /// Lets a member of some groups hang, within two minutes of the start of the first incident.

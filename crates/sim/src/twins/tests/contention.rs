@@ -33,6 +33,26 @@ fn slower_members_that_hold_the_only_connection_lose_their_slices() {
 }
 
 #[test]
+fn a_standing_split_and_a_split_of_two_backlogs_merge_if_their_database_slows_down_under_contention() {
+    for (backlogs, is_standing) in [(1, true), (2, false)] {
+        let backlog = Stream {
+            partitions: backlogs,
+            ..cases::burst(0.0, 4_000 * backlogs as usize, 0.3)
+        };
+        let mut application = cases::group(1, 4 * backlogs as usize, backlogs, vec![backlog]);
+        application.is_declared = true;
+        application.cost.connections = Some(backlogs as usize);
+        application.cost.contention = Some(1.7);
+        if is_standing {
+            application.settings = vec![Setting::new(settings::STANDING, "true")];
+        }
+        // The splits take 3,170 s, and whole partitions 1,200 s.
+        let drain_s = drain_s(&application);
+        assert!(drain_s < 1_500.0, "{backlogs}: {drain_s}");
+    }
+}
+
+#[test]
 fn a_backlog_that_grows_long_after_its_split_gets_a_trial() {
     let stream = Stream {
         arrivals: Arrivals::Flow {
