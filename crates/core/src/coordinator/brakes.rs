@@ -118,7 +118,7 @@ impl Coordinator {
                 self.assign_again(step, group);
             }
             self.inner.with_hooks(step, group, |elastic, group| {
-                release_starts(group, &mut elastic.starts)
+                release_starts(group, &mut elastic.starts);
             });
         }
     }

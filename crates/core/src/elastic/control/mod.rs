@@ -8,7 +8,7 @@
 //! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
-//! - `split_check`: whether a split is faster than its former owner alone.
+//! - `split_check`: whether a group is faster with its splits than with whole partitions, and where slices merge.
 //! - `standing`: when a standing split is evened out.
 //! - `throughput`: whether more members made a group faster.
 //! - `traffic`: when and how fast records arrive in each partition, and how they spread over its slots.
@@ -101,7 +101,7 @@ struct GroupPlanning {
     keepers: keepers::Keepers,
     prices: price::Prices,
     revocations: Revocations,
-    split_check: Option<SplitCheck>,
+    split_check: SplitCheck,
     throughput: throughput::Throughput,
 }
 
@@ -218,11 +218,9 @@ impl Control {
             state.throughput = throughput::Throughput::default();
         }
         // A merge in a stream could separate the records of co-partitioned topics.
-        let check = state
-            .split_check
-            .take()
-            .filter(|check| ownership.siblings().of(group.id, check.partition()).len() == 1);
-        state.split_check = check.and_then(|check| check.observe(snapshot));
+        let has_siblings = ownership.siblings().of_splits(group).next().is_some();
+        let may_merge = !has_siblings && group.brakes().rate.is_none();
+        state.split_check.observe(snapshot, may_merge);
         state
             .split_ms
             .retain(|topic, _| snapshot.topics.contains_key(topic));
@@ -245,10 +243,7 @@ impl Control {
     /// Returns the number of members beyond which a group has not become faster, while that holds.
     pub(crate) fn downstream_limit(&self, group: &str) -> Option<u64> {
         let state = self.groups.get(group)?;
-        if state.split_check.as_ref().is_some_and(SplitCheck::is_merged) {
-            return Some(1);
-        }
-        state.throughput.limit()
+        state.split_check.limit().or(state.throughput.limit())
     }
 
     /// Returns a number of members that are no faster than the owners were before the split.
@@ -273,11 +268,7 @@ impl Control {
             state.keepers.moved();
             state.standing.moved_for_keepers();
         }
-        if state.split_check.is_none() {
-            state.split_check = admitted
-                .iter()
-                .find_map(|decision| SplitCheck::start(snapshot, decision));
-        }
+        state.split_check.decided(snapshot, &admitted);
         permitted
     }
 
@@ -298,7 +289,7 @@ impl Control {
         if matches!(decision.change.kind, Kind::Split | Kind::Steal) {
             state.keepers.overridden();
         }
-        state.split_check = None;
+        state.split_check.overridden();
         Permitted::for_operator(decision)
     }
 

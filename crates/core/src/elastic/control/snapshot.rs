@@ -149,12 +149,13 @@ impl Control {
             state.moved_keys.describe(&mut snapshot);
             state.standing.describe(&mut snapshot);
             state.keepers.describe(&mut snapshot);
-            if let Some(check) = &state.split_check {
-                check.describe(&mut snapshot);
-            }
         }
         snapshot.downstream_limit = self.downstream_limit(view.id);
         slot_schemes::describe(view, group.topics(), ownership, &mut snapshot);
+        if let Some(state) = self.groups.get(view.id) {
+            let log = view.model.decisions().get(view.id);
+            state.split_check.describe(&mut snapshot, log);
+        }
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }

@@ -298,7 +298,7 @@ impl Lag {
     fn is_lag(&self, age_ms: u64, between_ms: u64) -> bool {
         let level_ms = between_ms.min(self.measured_lag_ms).saturating_add(LAG_MIN_MS);
         age_ms >= level_ms.min(SPLIT_FIRST_WORK_MS)
-            && age_ms >= LAG_MIN_MS.saturating_add(SHORT_POLLS.saturating_mul(self.poll_cost_ms))
+            && age_ms >= LAG_MIN_MS + SHORT_POLLS * self.poll_cost_ms.min(SPLIT_FIRST_WORK_MS)
     }
 
     fn measure_fetches(&mut self, work: Work, speed: &mut SpeedMeter) {

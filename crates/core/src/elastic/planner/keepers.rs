@@ -43,7 +43,7 @@ pub(in crate::elastic) struct Transfer {
 
 impl Roles {
     /// Returns whether a member's role lets it read a partition. In a group that mixes, it may read all.
-    pub(super) fn allows(&self, member_id: &str, tp: TopicPartition) -> bool {
+    pub(in crate::elastic) fn allows(&self, member_id: &str, tp: TopicPartition) -> bool {
         self.keepers.is_empty() || self.keepers.contains(member_id) != self.backlogs.contains(&tp)
     }
 }
@@ -68,10 +68,10 @@ impl BalanceInputs {
 }
 
 impl FoldInputs {
-    /// Returns whether the slices leave members whose role is another. After a delay all members take, and a merge
-    /// that cannot wait has the mode off.
+    /// Returns whether the slices leave members whose role is another. A merge at home has a delay, and a merge that
+    /// cannot wait has the mode off.
     pub(super) fn is_for_keepers(&self) -> bool {
-        self.mode == Mode::Slices && self.shares.iter().any(|slice| !slice.takes)
+        self.mode == Mode::Slices && self.merge_delay_ms == 0 && self.shares.iter().any(|slice| !slice.takes)
     }
 }
 

@@ -300,7 +300,41 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether the holder that a split partition would be merged at is known to have time for all its records.
+    /// Returns whether a member would have time for all records of a split partition; `None` if no speed is known.
+    pub(in crate::elastic) fn has_time_for(
+        &self,
+        id: &str,
+        tp: TopicPartition,
+        log: Option<&DecisionLog>,
+    ) -> Option<bool> {
+        let usual_s = self.known_record_s(tp, log)?;
+        let member = self.members.get(id)?;
+        let Reading::Divided(split) = &self.partition(tp)?.reading else {
+            return None;
+        };
+        let slice = split.shares.get(id);
+        let steady_per_s = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min) as f64 / 60.0;
+        // Few records come unevenly, and the delay of a merge must not begin anew each time.
+        let least_per_s = (steady_per_s - (steady_per_s / 6.0).sqrt()).max(steady_per_s / 2.0);
+        // Only a measurement counts here, not what is assumed of a member that keeps up.
+        let known_s = if member.progress.measured_records > 0 {
+            member
+                .capacity(usual_s, slice.map_or(0, |it| it.remaining))
+                .record_s
+        } else {
+            usual_s
+        };
+        let all_per_s = member.progress.steady_per_min as f64 / 60.0;
+        let own_per_s = steady_per_s * slice.map_or(0.0, ShareView::share_of_arrivals);
+        Some(((all_per_s - own_per_s).max(0.0) + least_per_s) * known_s <= SPARE_UP_TO)
+    }
+
+    /// Speeds are lost when the broker or the members restart, and only a backlog would show them again.
+    fn known_record_s(&self, tp: TopicPartition, log: Option<&DecisionLog>) -> Option<f64> {
+        self.usual_record_s().or_else(|| log?.record_s(tp))
+    }
+
+    /// Returns whether the member that a split partition would be merged at is known to have time for all its records.
     pub(in crate::elastic) fn one_member_suffices(
         &self,
         tp: TopicPartition,
@@ -308,33 +342,22 @@ impl Snapshot {
         split: &DividedView,
         log: Option<&DecisionLog>,
     ) -> bool {
-        // Speeds are lost when the broker or the members restart, and only a backlog would show them again.
-        let Some(usual_s) = self.usual_record_s().or_else(|| log?.record_s(tp)) else {
+        let Some(usual_s) = self.known_record_s(tp, log) else {
             return false;
         };
-        let steady_per_s = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min) as f64 / 60.0;
-        // Few records come unevenly, and the delay of a merge must not begin anew each time.
-        let least_per_s = (steady_per_s - (steady_per_s / 6.0).sqrt()).max(steady_per_s / 2.0);
+        // A home is listed only if it has the time.
+        let has_home = self.memory.homes.contains_key(&tp) && settings.merge_delay_ms > 0;
         let (mut backlog_s, mut remaining) = (0.0, 0_u64);
         let most_slots = split.shares.values().map(|slice| slice.slots.len()).max();
         for (id, slice) in &split.shares {
             let Some(member) = self.members.get(id) else {
                 return false;
             };
-            let capacity = member.capacity(usual_s, slice.remaining);
-            // Only a measurement counts here, not what is assumed of a member that keeps up.
-            let known_s = if member.progress.measured_records > 0 {
-                capacity.record_s
-            } else {
-                usual_s
-            };
-            let all_per_s = member.progress.steady_per_min as f64 / 60.0;
-            let other_per_s = (all_per_s - steady_per_s * slice.share_of_arrivals()).max(0.0);
-            let busy = (other_per_s + least_per_s) * known_s;
-            if member.progress.is_overdue || (busy > SPARE_UP_TO && Some(slice.slots.len()) == most_slots) {
+            let is_target = !has_home && Some(slice.slots.len()) == most_slots;
+            if member.progress.is_overdue || (is_target && self.has_time_for(id, tp, log) == Some(false)) {
                 return false;
             }
-            backlog_s += capacity.backlog_s();
+            backlog_s += member.capacity(usual_s, slice.remaining).backlog_s();
             remaining = remaining.saturating_add(slice.remaining);
         }
         let would_split = !settings.adaptive.split_records && remaining >= settings.split_min_remaining;

@@ -42,7 +42,7 @@ pub struct Snapshot {
     pub downstream_limit: Option<u64>,
     /// Partitions whose split has to end because `elastic.order` or `elastic.order.by` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
-    /// Partitions whose split is no faster than one member, each with the member at which its slices are to merge.
+    /// The partitions of a group that was no faster with its splits, each with the member that is to have it whole.
     pub merge_at: BTreeMap<(TopicId, i32), MemberId>,
     /// Since when the receivers of each partition's slots without an owner have been able to take them.
     pub granted_ms: BTreeMap<(TopicId, i32), u64>,
@@ -78,6 +78,8 @@ pub struct Memory {
     /// The partitions of co-partitioned topics that members may join, each with the milliseconds for which at most one
     /// of those topics has had records.
     pub(in crate::elastic) joined_silence_ms: BTreeMap<(TopicId, i32), u64>,
+    /// The members at which quiet partitions are to merge, if not at their widest slice.
+    pub(in crate::elastic) homes: BTreeMap<(TopicId, i32), MemberId>,
     pub(in crate::elastic) roles: Roles,
 }
 

@@ -285,7 +285,9 @@ fn means(change: &Change, owner: &str) -> String {
 /// A decision stores the mode off for every merge that cannot wait, so its reason names each possible cause.
 fn calm(decision: &Decision) -> String {
     let (mode, delay_ms) = match &decision.inputs {
-        Inputs::Fold(inputs) if inputs.shares.iter().any(|slice| !slice.takes) => {
+        Inputs::Fold(inputs)
+            if inputs.merge_delay_ms == 0 && inputs.shares.iter().any(|slice| !slice.takes) =>
+        {
             return " because the split exceeded elastic.slices.max, did not seem to help, or had to end, as with \
                     elastic.mode=off"
                 .to_owned();

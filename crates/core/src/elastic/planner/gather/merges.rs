@@ -7,6 +7,7 @@ use crate::elastic::planner::inputs::{FoldInputs, FoldShare, Inputs, PartitionRe
 use crate::elastic::planner::settings::{Handover, Mode};
 use crate::elastic::planner::snapshot::{DividedView, MemberId, MemberView, Reading, ShareView, TopicView};
 use crate::ids::TopicId;
+use crate::slots::SlotSet;
 
 /// Returns the question that merges slices at the one that takes, without a delay; `None` for a single slice.
 fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
@@ -19,6 +20,22 @@ fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
             mode: Mode::Off,
         }))
     })
+}
+
+/// Makes `target` the only member that takes. It need not hold a slice.
+fn only_to(target: &MemberId, mut shares: Vec<FoldShare>) -> Vec<FoldShare> {
+    if shares.iter().all(|slice| slice.member != *target) {
+        shares.push(FoldShare {
+            member: target.clone(),
+            slots: SlotSet::default(),
+            remaining: 0,
+            takes: true,
+        });
+    }
+    for slice in &mut shares {
+        slice.takes = slice.member == *target;
+    }
+    shares
 }
 
 impl Gather<'_> {
@@ -50,14 +67,17 @@ impl Gather<'_> {
                     .contains_key(&(id.clone(), of.topic, of.partition));
             is_revocable && snapshot.members.get(id).is_some_and(MemberView::takes)
         };
+        if !is_ready(target) {
+            return None;
+        }
         let ready = split.shares.iter().filter(|(id, _)| is_ready(id));
         let shares = Vec::from_iter(ready.map(|(id, slice)| FoldShare {
             member: id.clone(),
             slots: slice.slots.clone(),
             remaining: slice.remaining,
-            takes: id == target,
+            takes: true,
         }));
-        merge_now(of, shares)
+        merge_now(of, only_to(target, shares))
     }
 
     /// Returns the questions that merge the slices beyond `elastic.slices.max` into the others. `off` allows one.
@@ -156,14 +176,17 @@ impl Gather<'_> {
             let is_revoked = view.settings.handover == Handover::Revoke;
             is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
         };
-        let stands = self.snapshot.settings.is_standing && mode == Mode::Slices;
-        if stands || !settled || !divided.shares.values().all(steady) {
+        if !settled || !divided.shares.values().all(steady) {
             return None;
         }
         if mode == Mode::Slices
+            && divided.shares.len() > 1
             && let Some(target) = self.snapshot.merge_at.get(&(topic, partition))
         {
             return self.merge_at(of(topic, view, partition), divided, target);
+        }
+        if self.snapshot.settings.is_standing && mode == Mode::Slices {
+            return None;
         }
         let quiet_since = view.partitions.get(&partition)?.quiet_since_ms;
         let quiet_for_ms = quiet_since.map(|since| self.age(since));
@@ -197,6 +220,13 @@ impl Gather<'_> {
             let shares: Vec<FoldShare> = shares.collect();
             // A member that is away keeps what it has.
             let away = shares.iter().any(|share| !share.takes);
+            // Without a delay, a merge at one member of several is that of keepers.
+            let home = self.snapshot.memory.homes.get(&(topic, partition));
+            let home = home.filter(|_| mode == Mode::Slices && merge_delay_ms > 0);
+            let shares = match home {
+                Some(home) if takes(home) => only_to(home, shares),
+                _ => shares,
+            };
             return (!away).then(|| {
                 Inputs::Fold(Box::new(FoldInputs {
                     of,

@@ -53,6 +53,36 @@ fn shares_of_live_members_flow_together_only_after_a_long_quiet() {
 }
 
 #[test]
+fn a_quiet_partition_merges_at_its_home_even_if_that_holds_no_slice() {
+    for home in ["m2", "former"] {
+        let mut world = shared_by(4, 0);
+        world.join("former");
+        world.snapshot.memory.homes.insert((TOPIC, 0), home.to_owned());
+        world.parts.get_mut(&(TOPIC, 0)).unwrap().quiet_since_ms = Some(0);
+        let plan = world.step();
+        assert_eq!(kinds(&plan), [Kind::Fold]);
+        let decision = &plan.decisions[0];
+        assert!(decision.change.moves.iter().all(|moved| moved.to == home));
+        assert!(!decision.is_for_keepers() && decision.sentence().contains("had no backlog"));
+        assert_eq!(world.shares(0), 1);
+    }
+}
+
+#[test]
+fn a_trial_merges_a_standing_split_at_once() {
+    let mut world = shared_by(4, 90_000);
+    world.snapshot.settings.is_standing = true;
+    world.snapshot.merge_at.insert((TOPIC, 0), "m2".to_owned());
+    let mut snapshot = world.look();
+    let topic = snapshot.topics.get_mut(&TOPIC).unwrap();
+    topic.partitions.get_mut(&0).unwrap().excluded = Some("a trial".to_owned());
+    let plan = crate::elastic::planner::plan(&snapshot);
+    assert_eq!(kinds(&plan), [Kind::Fold]);
+    let targets = Vec::from_iter(plan.decisions[0].change.moves.iter().map(|moved| &moved.to));
+    assert_eq!(targets, ["m2"; 3]);
+}
+
+#[test]
 fn a_merge_waits_for_a_member_that_has_paused_the_partition_unless_the_split_has_to_end() {
     for (mode, expected) in [
         (Mode::Slices, vec![]),
