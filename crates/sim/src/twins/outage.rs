@@ -1,11 +1,11 @@
-//! Batch listeners whose store is down for a while.
-//!
-//! As in Spring Kafka, a member keeps its failed batch, pauses all partitions, and polls between its retries. It writes
-//! the batch when the store is back, even if a rebalance has taken the partition.
+//! Applications whose store is down for a while.
+
+use std::collections::BTreeSet;
 
 use super::application::{Application, Commit, Library, Protocol};
-use super::cases::{burst, group, steady};
+use super::cases::{burst, group, keepers, steady};
 use super::history::History;
+use super::oracles::handover_s;
 use super::settings::{STANDING, Setting};
 use super::time::{Micros, seconds};
 
@@ -17,8 +17,25 @@ pub(super) const VARIANTS: u64 = 12;
 pub(super) struct Outage {
     pub(super) from_s: f64,
     pub(super) to_s: f64,
-    /// The time between two retries.
-    pub(super) backoff_s: f64,
+    pub(super) reaction: Reaction,
+}
+
+/// What a member does when a record fails.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Reaction {
+    /// As in Spring Kafka, it keeps its failed batch, pauses all partitions, and polls between its retries. It writes
+    /// the batch when the store is back, even if a rebalance has taken the partition.
+    Pause { backoff_s: f64 },
+    /// It retries without a poll. librdkafka goes on fetching, so to the broker that looks like a long call.
+    Block,
+}
+
+/// The revocations that are due to an outage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Revocations {
+    pub(super) counted: usize,
+    /// The first of each member that blocks.
+    pub(super) exempt: usize,
 }
 
 impl Outage {
@@ -26,13 +43,29 @@ impl Outage {
         (self.from_s..self.to_s).contains(&seconds(at))
     }
 
-    /// Counts the revocations during the outage.
-    pub(super) fn revocations(self, history: &History) -> usize {
-        history
-            .revocations
-            .iter()
-            .filter(|it| self.includes(it.at))
-            .count()
+    /// Counts the revocations during the outage. A member that blocks revokes only when it has finished its call.
+    pub(super) fn revocations(self, application: &Application, history: &History) -> Revocations {
+        let blocks = self.reaction == Reaction::Block;
+        let mut watched = self;
+        if blocks {
+            let record_s = application.streams[0].record_s;
+            watched.to_s += application.step_s(record_s) + handover_s(application, history);
+        }
+        let within = history.revocations.iter().filter(|it| watched.includes(it.at));
+        let members = BTreeSet::from_iter(within.clone().map(|it| it.member));
+        let exempt = if blocks { members.len() } else { 0 };
+        Revocations {
+            counted: within.count() - exempt,
+            exempt,
+        }
+    }
+}
+
+fn protocol(number: u64) -> Protocol {
+    match number % 3 {
+        0 => Protocol::Eager("range"),
+        1 => Protocol::Cooperative,
+        _ => Protocol::Consumer("uniform"),
     }
 }
 
@@ -58,21 +91,38 @@ pub(super) fn application(seed: u64) -> Application {
     Application {
         is_declared: true,
         library: Library::Java4,
-        protocol: match seed % 3 {
-            0 => Protocol::Eager("range"),
-            1 => Protocol::Cooperative,
-            _ => Protocol::Consumer("uniform"),
-        },
+        protocol: protocol(seed),
         commit: Commit::EachPoll,
         poll_records_max: 500,
         merge_delay_s: Some(60.0),
         outage: Some(Outage {
             from_s: 40.0,
             to_s: 130.0,
-            backoff_s: 3.0,
+            reaction: Reaction::Pause { backoff_s: 3.0 },
         }),
         // Only the oracles that forbid harm concern it.
         incidents: Vec::new(),
         ..application
+    }
+}
+
+/// Returns librdkafka members with automatic commits, whose store is down for a minute while they read slices beside
+/// quiet partitions. The seed picks the protocol, whether they pause or block, and calls of 1 or 20 records.
+pub(super) fn with_automatic_commits(seed: u64) -> Application {
+    let reaction = if seed.is_multiple_of(2) {
+        Reaction::Pause { backoff_s: 3.0 }
+    } else {
+        Reaction::Block
+    };
+    Application {
+        protocol: protocol(seed),
+        poll_records_max: if seed % 4 < 2 { 1 } else { 20 },
+        outage: Some(Outage {
+            from_s: 90.0,
+            to_s: 150.0,
+            reaction,
+        }),
+        incidents: Vec::new(),
+        ..keepers::one_backlog(seed, 12_000, 0.04)
     }
 }

@@ -36,6 +36,7 @@ struct Exemptions {
     joins_and_leaves: usize,
     merges: usize,
     hot_keys: usize,
+    blocked_members: usize,
 }
 
 /// What one twin has lost to retention.
@@ -95,6 +96,7 @@ impl Summary {
         self.runs += 1;
         self.exemptions.joins_and_leaves += comparison.elastic.moves.exempt;
         self.exemptions.merges += comparison.settling.map_or(0, |settling| settling.exempt);
+        self.exemptions.blocked_members += comparison.elastic.revocations_in_outage.map_or(0, |it| it.exempt);
         self.exemptions.hot_keys += usize::from(comparison.drift == Drift::HotKey);
         self.with_keepers += usize::from(comparison.elastic.most_keepers > 0);
         if let Some(wait) = comparison.most_delayed {
@@ -319,11 +321,12 @@ impl fmt::Display for Summary {
             joins_and_leaves,
             merges,
             hot_keys,
+            blocked_members,
         } = self.exemptions;
         writeln!(
             out,
             "exempt: {joins_and_leaves} revocations for joins and leaves, {merges} for merges, \
-             {hot_keys} seeds for a hot key"
+             {blocked_members} of members that block in an outage, {hot_keys} seeds for a hot key"
         )?;
         for (twin, Losses { records, seeds }) in
             [("off", &self.off_losses), ("elastic", &self.elastic_losses)]

@@ -1,10 +1,11 @@
 //! Applications for which no estimate of a member's speed lasts.
 
 use super::{burst, database_recovers, group, steady};
-use crate::twins::application::{Application, Commit, Protocol, Scaling, Slowdown};
+use crate::twins::application::{Application, Commit, Protocol, Scaling, Slowdown, Stream};
+use crate::twins::settings::{STANDING, Setting};
 
 /// Three members have a partition with two records a second each, and one gets a backlog.
-fn one_backlog(seed: u64, records: usize, record_s: f64) -> Application {
+pub(in crate::twins) fn one_backlog(seed: u64, records: usize, record_s: f64) -> Application {
     let streams = vec![steady(3, 300.0, 6.0, record_s), burst(30.0, records, record_s)];
     Application {
         is_declared: true,
@@ -21,6 +22,32 @@ pub(in crate::twins) fn many_records_a_call(seed: u64) -> Application {
         application.commit = Commit::EachPoll;
     }
     application
+}
+
+/// The same with automatic commits in a standing split. Those cover each call as soon as it has begun. Their timer
+/// has 1 s in every third seed.
+pub(super) fn long_calls_standing(seed: u64) -> Application {
+    Application {
+        poll_records_max: 500,
+        commit: Commit::Timer(if seed.is_multiple_of(3) { 1.0 } else { 5.0 }),
+        settings: vec![Setting::new(STANDING, "true")],
+        ..one_backlog(seed, 12_000, 0.04)
+    }
+}
+
+/// `consume(300)` with automatic commits and KIP-848. Two of five partitions get a backlog.
+pub(super) fn long_calls_848(seed: u64) -> Application {
+    let backlogs = Stream {
+        partitions: 2,
+        ..burst(30.0, 20_000, 0.04)
+    };
+    Application {
+        is_declared: true,
+        merge_delay_s: Some(60.0),
+        protocol: Protocol::Consumer("uniform"),
+        poll_records_max: 300,
+        ..group(seed, 5, 5, vec![steady(5, 300.0, 5.0, 0.04), backlogs])
+    }
 }
 
 /// One record at a time. During the split, records become ten times as costly.

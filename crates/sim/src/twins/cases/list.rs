@@ -14,7 +14,7 @@ const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
     }
 }
 
-pub(in crate::twins) const ALL: [Case; 30] = [
+pub(in crate::twins) const ALL: [Case; 33] = [
     case("database_recovers", database_recovers),
     Case {
         measure: Some(three_quarters_written),
@@ -100,6 +100,18 @@ pub(in crate::twins) const ALL: [Case; 30] = [
         ..case("many_records_a_call", keepers::many_records_a_call)
     },
     Case {
+        help_rule: HelpRule::Usual,
+        seeds: 3,
+        known_failures: &[Oracle::OthersFlow, Oracle::NoLongWait],
+        ..case("long_calls_standing", keepers::long_calls_standing)
+    },
+    Case {
+        help_rule: HelpRule::Usual,
+        seeds: 2,
+        known_failures: &[Oracle::OthersFlow],
+        ..case("long_calls_848", keepers::long_calls_848)
+    },
+    Case {
         known_failures: &[Oracle::OthersFlow, Oracle::Help],
         ..case("records_get_costlier", keepers::records_get_costlier)
     },
@@ -114,5 +126,9 @@ pub(in crate::twins) const ALL: [Case; 30] = [
     Case {
         seeds: outage::VARIANTS,
         ..case("store_outage", outage::application)
+    },
+    Case {
+        seeds: outage::VARIANTS,
+        ..case("outage_with_automatic_commits", outage::with_automatic_commits)
     },
 ];

@@ -2,7 +2,7 @@
 
 use super::Draw;
 use crate::twins::application::{Application, Commit, Incident, Library, Scaling, Slowdown};
-use crate::twins::outage::Outage;
+use crate::twins::outage::{Outage, Reaction};
 
 impl Draw {
     /// Returns when the first load begins, and the seconds that all members together need for it.
@@ -57,16 +57,45 @@ impl Draw {
 
     /// Makes the members batch listeners, whose store is down for a time in the middle of their backlog.
     pub(super) fn outage(&mut self, application: &mut Application) {
-        let (starts_s, length_s) = self.first_load();
-        let from_s = (starts_s + self.between(0.4, 0.7) * length_s).round();
         application.library = Library::Java4;
         application.commit = Commit::EachPoll;
         application.cost.poll_s = 0.0;
         application.poll_records_max = application.poll_records_max.max(10);
-        application.outage = Some(Outage {
+        application.outage = Some(self.downtime(Reaction::Pause { backoff_s: 3.0 }));
+    }
+
+    /// Lets librdkafka members take 5 to 40 s of work in a call, which their automatic commits cover in advance.
+    pub(super) fn long_calls(&mut self, application: &mut Application) {
+        let call_s = self.magnitude(5.0, 40.0);
+        self.automatic_commits(application, call_s);
+    }
+
+    /// Gives librdkafka members with automatic commits and short calls an outage, in which they pause or block.
+    pub(super) fn outage_with_automatic_commits(&mut self, application: &mut Application) {
+        let call_s = self.pick(&[0.0, 1.0]);
+        self.automatic_commits(application, call_s);
+        let reaction = self.pick(&[Reaction::Pause { backoff_s: 3.0 }, Reaction::Block]);
+        application.outage = Some(self.downtime(reaction));
+    }
+
+    /// Makes the group a declared one of librdkafka members, whose full calls take so many seconds or have one record.
+    fn automatic_commits(&mut self, application: &mut Application, call_s: f64) {
+        application.is_declared = true;
+        application.library = Library::Librdkafka;
+        application.protocol = self.protocol(Library::Librdkafka);
+        application.commit = Commit::Timer(self.pick(&[5.0, 5.0, 5.0, 1.0]));
+        application.cost.poll_s = 0.0;
+        application.poll_records_max = ((call_s / application.streams[0].record_s) as usize).max(1);
+    }
+
+    /// Draws an outage in the middle of the first load.
+    fn downtime(&mut self, reaction: Reaction) -> Outage {
+        let (starts_s, length_s) = self.first_load();
+        let from_s = (starts_s + self.between(0.4, 0.7) * length_s).round();
+        Outage {
             from_s,
             to_s: from_s + self.between(20.0, 120.0).round(),
-            backoff_s: 3.0,
-        });
+            reaction,
+        }
     }
 }

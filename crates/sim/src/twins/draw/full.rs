@@ -48,11 +48,10 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut kind = Rng::new(seed.rotate_left(16));
     let has_one_backlog = kind.percent(ONE_BACKLOG_PERCENT);
     let change = Rng::new(seed.rotate_left(8)).below(100) / CHANGE_PERCENT;
-    let has_outage = change == 2;
     match draw.rng.below(100) {
         _ if change == 0 => draw.swinging_costs(),
         _ if change == 1 => draw.recovery(),
-        _ if has_one_backlog || has_outage => draw.one_backlog(),
+        _ if has_one_backlog || (2..=4).contains(&change) => draw.one_backlog(),
         0..60 => {
             draw.short_incident();
             draw.late_start();
@@ -71,8 +70,11 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     let mut application = draw.finish(seed);
     application.is_busy = is_busy;
     application.has_second_topic = has_one_backlog && kind.percent(40);
-    if has_outage {
-        draw.outage(&mut application);
+    match change {
+        2 => draw.outage(&mut application),
+        3 => draw.long_calls(&mut application),
+        4 => draw.outage_with_automatic_commits(&mut application),
+        _ => {}
     }
     if has_retention {
         draw.retention(&mut application);

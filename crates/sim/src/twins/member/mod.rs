@@ -19,6 +19,7 @@ use anyhow::{Result, ensure};
 use super::application::{Application, Commit, Library, POLL_INTERVAL_S, Protocol};
 use super::broker::Response;
 use super::history::{Processing, Revocation};
+use super::outage::Reaction;
 use super::run::World;
 use super::time::{Micros, ORIGIN, micros, seconds};
 use fetcher::{Buffered, Fetcher};
@@ -264,8 +265,10 @@ impl Member {
                 return Ok(());
             }
         }
-        if let Some(outage) = application.outage.filter(|_| !self.failed.is_empty()) {
-            self.tasks.push_back(Task::Work(outage.backoff_s));
+        if let Some(Reaction::Pause { backoff_s }) = application.outage.map(|outage| outage.reaction)
+            && !self.failed.is_empty()
+        {
+            self.tasks.push_back(Task::Work(backoff_s));
             self.tasks.append(&mut self.failed);
             return Ok(());
         }
@@ -386,11 +389,17 @@ impl Member {
                 self.membership.leave(world);
                 self.stop(world);
             }
-            Task::Process(buffered) if application.outage.is_some_and(|outage| outage.includes(now)) => {
-                self.failed.push_back(Task::Process(buffered));
-                self.failed.append(&mut self.tasks);
-            }
-            Task::Process(buffered) => ends = self.process(world, buffered, slowness),
+            Task::Process(buffered) => match application.outage.filter(|outage| outage.includes(now)) {
+                None => ends = self.process(world, buffered, slowness),
+                Some(outage) if outage.reaction == Reaction::Block => {
+                    self.tasks.push_front(Task::Process(buffered));
+                    ends = micros(outage.to_s);
+                }
+                Some(_) => {
+                    self.failed.push_back(Task::Process(buffered));
+                    self.failed.append(&mut self.tasks);
+                }
+            },
             Task::Commit => {
                 if self.commit(world) {
                     ends += micros(application.commit_s());

@@ -13,6 +13,7 @@ use super::application::{Application, Commit, Scaling};
 use super::history::{History, percentile};
 use super::ideal::{ideal_s, ideal_without_keepers_s};
 use super::input::{Record, arrived_by};
+use super::outage::Revocations;
 use super::time::seconds;
 pub(super) use apart::kinds_apart;
 pub(super) use drift::Drift;
@@ -95,7 +96,7 @@ pub(super) struct Figures {
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
     /// `None` without an outage.
-    pub(super) revocations_in_outage: Option<usize>,
+    pub(super) revocations_in_outage: Option<Revocations>,
     pub(super) last_revocation_s: Option<f64>,
     pub(super) repeats: u64,
     pub(super) moves: Moves,
@@ -241,7 +242,9 @@ impl Figures {
             p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
             longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
             revocations: history.revocations.len(),
-            revocations_in_outage: application.outage.map(|outage| outage.revocations(history)),
+            revocations_in_outage: application
+                .outage
+                .map(|outage| outage.revocations(application, history)),
             last_revocation_s: history.revocations.last().map(|it| seconds(it.at)),
             repeats: history.repeats,
             moves: Moves::of(history),
@@ -356,7 +359,7 @@ impl Comparison {
             Oracle::Ends => self.elastic.shared_until_s.is_some(),
             Oracle::Settles => self.settling.is_some(),
             Oracle::Together => matches!(self.drift, Drift::Repeats(_)),
-            Oracle::Outage => self.off.revocations_in_outage == Some(0),
+            Oracle::Outage => self.off.revocations_in_outage == Some(Revocations::default()),
             Oracle::Retention => self.races_retention && !self.off.has_deleted_commit,
             Oracle::NeverSlower | Oracle::FewMoves | Oracle::NoLoss | Oracle::KeyOrder => true,
         }
@@ -390,7 +393,7 @@ impl Comparison {
             Oracle::Retention => (elastic.expired > 0)
                 .then(|| format!("{} records are lost, and none with the mode off", elastic.expired)),
             Oracle::Outage => {
-                let revocations = elastic.revocations_in_outage.filter(|count| *count > 0)?;
+                let revocations = elastic.revocations_in_outage.filter(|it| it.counted > 0)?.counted;
                 Some(format!(
                     "the broker causes {revocations} revocations while the store is down"
                 ))
