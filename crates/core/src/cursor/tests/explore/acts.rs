@@ -1,7 +1,7 @@
 //! What can happen next.
 
 use super::client::{Client, Role};
-use super::model::{NAMES, Scene, Setting, slot};
+use super::model::{NAMES, Scene, Setting, bits_of};
 use crate::cursor::*;
 use crate::ids::Offset;
 use crate::slots::SlotSet;
@@ -56,6 +56,11 @@ pub(super) enum Act {
     Grant(usize, u16),
     /// Back to plain, and divided again.
     Replain,
+    /// An operator sets a boundary at the end of the log.
+    Defer,
+    /// A member revokes the partition, because the backlog has reached the boundary.
+    Pause(usize),
+    EndDeferral,
     /// Another node claims the journal.
     Claim,
     LeaseEnds,
@@ -79,6 +84,7 @@ pub(super) fn possible(scene: &Scene, setting: &Setting) -> Vec<Act> {
         of_planner(scene, setting, at, client, &mut acts);
     }
     of_broker(scene, setting, &mut acts);
+    super::deferral::possible(scene, &mut acts);
     super::takeover::possible(scene, setting, &mut acts);
     acts
 }
@@ -191,11 +197,10 @@ fn of_membership(scene: &Scene, setting: &Setting, at: usize, client: &Client, a
     }
 }
 
-/// Any subset of the slots that have records and are in `slots`.
-fn subsets(setting: &Setting, slots: &SlotSet) -> impl Iterator<Item = u16> + use<> {
-    let mine = (0..setting.slots).filter(|number| slots.contains(slot(*number)));
-    let bits: u16 = mine.map(|number| 1 << number).sum();
-    (1..1 << setting.slots).filter(move |set| set & !bits == 0)
+/// Any subset of the slots that are in the bits of `with_records` and in `slots`.
+fn subsets(with_records: u16, slots: &SlotSet) -> impl Iterator<Item = u16> + use<> {
+    let bits = bits_of(slots) & with_records;
+    (1..=bits).filter(move |set| set & !bits == 0)
 }
 
 /// Whatever a planner could decide: any move at any moment.
@@ -203,14 +208,15 @@ fn of_planner(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts
     if client.role == Role::Silent && scene.divided().chain_of(NAMES[at]).is_some() {
         acts.push(Act::Notice(at));
     }
+    let with_records = scene.slots_with_records(setting);
     let grantable = scene.divided().grantable(&scene.live).slots();
     let Some((name, chain)) = scene.held(at) else {
         if client.role == Role::Member {
-            acts.extend(subsets(setting, &grantable).map(|set| Act::Grant(at, set)));
+            acts.extend(subsets(with_records, &grantable).map(|set| Act::Grant(at, set)));
         }
         return;
     };
-    let gains = || subsets(setting, &grantable);
+    let gains = || subsets(with_records, &grantable);
     let may_revoke = client.role == Role::Member && client.work.is_empty();
     if !setting.jump_grants && may_revoke && gains().next().is_some() {
         acts.push(Act::Yield(at));
@@ -219,8 +225,8 @@ fn of_planner(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts
         return;
     }
     let tail = chain.tail().pieces.slots();
-    let all = subsets(setting, &tail).max().unwrap_or(0);
-    let releases = subsets(setting, &tail).filter(|set| setting.empties || *set != all);
+    let all = subsets(with_records, &tail).max().unwrap_or(0);
+    let releases = subsets(with_records, &tail).filter(|set| setting.empties || *set != all);
     if setting.releases {
         acts.extend(releases.map(|set| Act::Release(at, set)));
     }
@@ -228,7 +234,7 @@ fn of_planner(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts
         acts.extend(gains().map(|set| Act::JumpGrant(at, set)));
     }
     if setting.returns {
-        acts.extend(subsets(setting, &chain.transit_slots()).map(|set| Act::Return(at, set)));
+        acts.extend(subsets(with_records, &chain.transit_slots()).map(|set| Act::Return(at, set)));
     }
     let views = scene.divided().view(&scene.live);
     let needs_refresh = |view: &ChainView| view.chain == name && view.rewound == Rewound::NeedsRefresh;

@@ -7,60 +7,66 @@ use crate::cursor::{ChainState, Fault, Record};
 use crate::ids::Offset;
 
 impl Scene {
-    /// For each slot the first record that somebody will still be handed, or the end of the log.
-    pub(super) fn next_records(&self, setting: &Setting) -> Vec<Offset> {
+    /// Returns the records that somebody will still be handed, a bit each.
+    pub(super) fn undone(&self, setting: &Setting) -> u16 {
         let resume = self.divided().resume(&self.live);
+        let all = setting.records_in(self.divided(), 0, setting.end());
+        let undone = all.filter(|record| resume.from_of(record.slot).unwrap_or(0) <= record.offset);
+        undone.map(|record| 1 << record.offset).sum()
+    }
+
+    /// For each ordinary slot the first record that somebody will still be handed, or the end of the log.
+    pub(super) fn next_records(&self, setting: &Setting) -> Vec<Offset> {
+        let undone = self.undone(setting);
         let next = |number: u16| {
-            let slot = slot(number);
-            let from = resume.from_of(slot).unwrap_or(0);
-            let mut later = setting.records(from, setting.end());
-            let found = later.find(|record| record.slot == slot);
+            let mut all = setting.records(0, setting.end());
+            let found = all.find(|record| record.slot == slot(number) && undone & (1 << record.offset) != 0);
             found.map_or(setting.end(), |record| record.offset)
         };
         (0..setting.slots).map(next).collect()
     }
 
-    /// Whether everything is processed and committed.
+    /// Whether everything is processed and committed, and no boundary is left.
     pub(super) fn is_at_goal(&self, setting: &Setting, next: &[Offset]) -> bool {
         let all = (1 << setting.log.len()) - 1;
-        (self.processed | self.excused) == all && next.iter().all(|next| *next == setting.end())
+        (self.processed | self.excused) == all
+            && self.divided().deferral().is_none()
+            && next.iter().all(|next| *next == setting.end())
     }
 
     /// Invariants 1 to 5, and that chains do not grow without need.
     pub(super) fn check(&self, setting: &Setting, next: &[Offset]) -> Result<(), String> {
         self.divided().check()?;
-        self.nothing_is_lost(setting, next)?;
+        self.nothing_is_lost(setting)?;
         self.nobody_works_beside_another(setting)?;
         self.outsiders_see_the_lowest(next)?;
         self.no_slice_is_empty(setting)
     }
 
     /// Invariant 2: what counts as done was processed, or is in work.
-    fn nothing_is_lost(&self, setting: &Setting, next: &[Offset]) -> Result<(), String> {
+    fn nothing_is_lost(&self, setting: &Setting) -> Result<(), String> {
         let mut known = self.processed | self.excused;
         for client in self.clients.iter().filter(|client| client.role == Role::Member) {
             for place in &client.work {
                 known |= 1 << place.offset;
             }
         }
-        let is_lost = |(offset, slot): &(Offset, &u16)| {
-            *offset < next[usize::from(**slot)] && known & (1 << offset) == 0
-        };
-        match (0..).zip(setting.log).find(is_lost) {
-            Some((offset, _)) => Err(format!("I2: {offset} counts as done and nobody processed it")),
+        let safe = known | self.undone(setting);
+        match (0..setting.end()).find(|offset| safe & (1 << offset) == 0) {
+            Some(offset) => Err(format!("I2: {offset} counts as done and nobody processed it")),
             None => Ok(()),
         }
     }
 
     /// Invariant 3: no two members have records of one slot.
     fn nobody_works_beside_another(&self, setting: &Setting) -> Result<(), String> {
-        let mut owner = [None; 3];
+        let mut owner = [None; 4];
         for (at, client) in self.clients.iter().enumerate() {
             if client.role != Role::Member {
                 continue;
             }
             for place in client.buffer.iter().chain(&client.work) {
-                let slot = usize::from(setting.log[place.offset as usize]);
+                let slot = self.slot_at(setting, place.offset).index();
                 let other = *owner[slot].get_or_insert(at);
                 if other != at {
                     let (one, two) = (NAMES[other], NAMES[at]);
@@ -108,7 +114,7 @@ impl Scene {
                 };
                 let block = self.live.slice(name, slice.id).and_then(|found| found.block);
                 let went_back = setting.rewinds && block.is_some_and(|block| block.until > from);
-                if !went_back && !setting.records(from, to).any(is_its) {
+                if !went_back && !setting.records_in(self.divided(), from, to).any(is_its) {
                     let (id, member) = (slice.id.get(), chain.member());
                     return Err(format!("F4: slice {id} of {member} has no record left and stays"));
                 }
@@ -138,10 +144,10 @@ impl Scene {
     }
 
     pub(super) fn process(&mut self, setting: &Setting, at: usize, offset: Offset) -> Result<(), String> {
-        let (slot, name) = (setting.log[offset as usize], NAMES[at]);
+        let (slot, name) = (self.slot_at(setting, offset), NAMES[at]);
         let known = self.processed | self.excused;
-        let mut before = (0..offset).zip(setting.log).filter(|(_, of)| **of == slot);
-        if let Some((before, _)) = before.find(|(before, _)| known & (1 << before) == 0) {
+        let mut before = (0..offset).filter(|before| self.slot_at(setting, *before) == slot);
+        if let Some(before) = before.find(|before| known & (1 << before) == 0) {
             return Err(format!("I3: {name} processes {offset} before {before}"));
         }
         if setting.is_quiet() && self.processed & (1 << offset) != 0 {
@@ -149,7 +155,7 @@ impl Scene {
         }
         self.processed |= 1 << offset;
         match setting.needs_callbacks {
-            true => self.moves_with_callbacks(at, slot),
+            true => self.moves_with_callbacks(at, slot.get()),
             false => Ok(()),
         }
     }

@@ -3,7 +3,7 @@
 use super::acts::Act;
 use super::client::{Answer, Role};
 use super::frozen::EarlyReturn;
-use super::model::{NAMES, Scene, Setting, slot};
+use super::model::{NAMES, Scene, Setting, bits_of};
 use crate::cursor::*;
 use crate::ids::Offset;
 
@@ -32,6 +32,7 @@ impl Scene {
             Act::Grant(at, set) => return Ok(self.grant(setting, at, set)),
             Act::Yield(at) => self.regrant(setting, at),
             Act::Replain => return Ok(self.replain(setting)),
+            Act::Defer | Act::Pause(_) | Act::EndDeferral => return self.act_of_deferral(setting, act),
             Act::Append => self.end += 1,
             Act::Crash => {
                 self.budget.crashes -= 1;
@@ -210,8 +211,7 @@ impl Scene {
         slots.insert_all(&self.held(at).map(|(_, chain)| chain.slots()).unwrap_or_default());
         self.clients[at].forget(setting);
         self.step(setting, |step| step.give_up(NAMES[at]));
-        let numbers = (0..setting.slots).filter(|number| slots.contains(slot(*number)));
-        self.grant(setting, at, numbers.map(|number| 1 << number).sum());
+        self.grant(setting, at, bits_of(&slots) & self.slots_with_records(setting));
     }
 
     /// The broker sees the seek in the member's first Fetch or commit, before it carries that out.
@@ -241,7 +241,7 @@ impl Scene {
                 },
             };
             let end = self.end.min(plan.sieve.to()).max(plan.from);
-            let all = setting.records(plan.scan_from, end);
+            let all = setting.records_in(self.divided(), plan.scan_from, end);
             let found: Vec<Record> = all.filter(|r| plan.sieve.keeps(r.slot, r.offset)).collect();
             if !found.is_empty() {
                 return self.answer(setting, to, &plan, found, end).map(Some);
@@ -332,7 +332,7 @@ impl Scene {
 
     fn recall(&mut self, setting: &Setting) {
         for wanted in self.divided().recall_wanted(&self.live) {
-            let all = setting.records(wanted.from, wanted.to);
+            let all = setting.records_in(self.divided(), wanted.from, wanted.to);
             let found: Vec<Record> = all.filter(|r| wanted.sieve.keeps(r.slot, r.offset)).collect();
             let _ = self.step(setting, |step| step.recall(&wanted, &found));
         }
@@ -342,7 +342,9 @@ impl Scene {
     fn replain(&mut self, setting: &Setting) -> bool {
         let mut probe = self.divided().plain_probe(&self.live);
         let (from, to) = probe.range();
-        setting.records(from, to).for_each(|record| probe.feed(record));
+        setting
+            .records_in(self.divided(), from, to)
+            .for_each(|record| probe.feed(record));
         let is_exact = self.step(setting, |step| step.back_to_plain(&probe)).is_ok();
         if is_exact {
             self.divide(setting);

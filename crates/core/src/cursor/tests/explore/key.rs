@@ -9,6 +9,7 @@ use super::super::super::live::Mark;
 use super::frozen::EarlyReturn;
 use super::model::{Scene, Setting, slot};
 use crate::cursor::*;
+use crate::ordering::Deferral;
 
 impl Scene {
     /// 128 bits of everything that matters.
@@ -51,8 +52,10 @@ impl Scene {
 
     fn put_cursor(&self, setting: &Setting, bytes: &mut Bytes) {
         let divided = self.divided();
+        let with_records = self.slots_with_records(setting);
+        bytes.number(divided.deferral().map_or(-1, Deferral::boundary));
         let pieces = |bytes: &mut Bytes, pieces: &Pieces| {
-            for number in 0..setting.slots {
+            for number in (0..16).filter(|number| with_records & (1 << number) != 0) {
                 bytes.number(pieces.from_of(slot(number)).unwrap_or(-1));
             }
         };

@@ -46,11 +46,13 @@
 //! `model` settings and the world · `client` a client · `acts` what can happen · `happen` what it does · `check` what must
 //! hold · `key` when worlds are the same · `search` through all of them · `walk` at random · `settings`, `runs` what is run ·
 //! `transactions` clients whose output is committed with their position, and I9: once · `takeover` a former owner in
-//! upstream mode that still answers · `frozen` a member that wakes up after its slice id has returned.
+//! upstream mode that still answers · `frozen` a member that wakes up after its slice id has returned ·
+//! `deferral` the two changes of the slot scheme, which must leave the same records undone.
 
 mod acts;
 mod check;
 mod client;
+mod deferral;
 mod frozen;
 mod happen;
 mod key;

@@ -6,11 +6,13 @@ use anabranch_wire::slot::Slot;
 
 use super::super::super::live::HandedOut;
 use super::client::Client;
+use super::deferral::DEFERRED_SLOTS;
 use super::frozen::EarlyReturn;
 use super::takeover::Successor;
 use super::transactions::TxnFault;
 use crate::cursor::*;
 use crate::ids::{Now, Offset};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// What is explored.
@@ -71,6 +73,8 @@ pub(super) struct Setting {
     pub(super) early_return: EarlyReturn,
     /// Whether a commit that arrives after its member has left moves the dead chain.
     pub(super) leavers_commit: bool,
+    /// The rule of a deferral that is broken.
+    pub(super) deferral_fault: Option<GuaranteeFault>,
 }
 
 /// How often what may go wrong does.
@@ -102,6 +106,8 @@ pub(super) struct Budget {
     pub(super) aborts: u8,
     /// By another node, while the owner still runs.
     pub(super) takeovers: u8,
+    /// Boundaries that an operator sets; at most one, in a setting with two slots.
+    pub(super) deferrals: u8,
 }
 
 /// Sets of the slots that have records, by their bits.
@@ -111,10 +117,16 @@ static SETS: LazyLock<Vec<SlotSet>> = LazyLock::new(|| {
 });
 
 /// Most slots that have records.
-const SLOTS_MAX: u16 = 3;
+const SLOTS_MAX: u16 = 4;
 
 pub(super) fn slot(number: u16) -> Slot {
     Slot::new(number).unwrap()
+}
+
+/// Returns the bits of those slots of a set that can have records.
+pub(super) fn bits_of(slots: &SlotSet) -> u16 {
+    let numbers = (0..SLOTS_MAX).filter(|number| slots.contains(slot(*number)));
+    numbers.map(|number| 1 << number).sum()
 }
 
 impl Setting {
@@ -150,6 +162,7 @@ impl Setting {
             reuses_ids: false,
             early_return: EarlyReturn::Never,
             leavers_commit: false,
+            deferral_fault: None,
         }
     }
 
@@ -184,6 +197,19 @@ impl Setting {
             slot: slot(*of),
         });
         all.filter(move |record| (from..to).contains(&record.offset))
+    }
+
+    /// Returns [`Self::records`] with the slots that they have in a cursor.
+    pub(super) fn records_in(
+        &self,
+        split: &Divided,
+        from: Offset,
+        to: Offset,
+    ) -> impl Iterator<Item = Record> {
+        self.records(from, to).map(|record| Record {
+            slot: split.slot_scheme().place(record.slot, record.offset),
+            ..record
+        })
     }
 
     /// Whether nothing goes wrong that would be a reason to process a record twice.
@@ -247,11 +273,18 @@ impl Scene {
     /// Divides the plain cursor. The slots without records go to somebody who has read all of them and is gone: so
     /// they are in nobody's way, and hold nobody up.
     pub(super) fn divide(&mut self, setting: &Setting) {
+        self.live.planted = Planted::default();
+        self.step(setting, |step| step.divide_by(SlotScheme::BY_KEY))
+            .unwrap();
+        self.pass_empty_slots(setting);
+    }
+
+    /// Moves the slots without records to the end of the log.
+    pub(super) fn pass_empty_slots(&mut self, setting: &Setting) {
         let others = SlotSet::all().difference(setting.all());
         let end = self.end;
         self.live.planted = Planted::default();
         self.step(setting, |step| {
-            step.divide().unwrap();
             let id = step.grant("z", 0, &others).unwrap();
             let Found::Read(plan) = step.cursor.locate(step.live, id, 0) else {
                 panic!("z was just granted this")
@@ -314,6 +347,20 @@ impl Scene {
         }
     }
 
+    /// Returns the slots that have records under the cursor's present scheme, as bits.
+    pub(super) fn slots_with_records(&self, setting: &Setting) -> u16 {
+        match self.divided().deferral() {
+            Some(_) => DEFERRED_SLOTS,
+            None => (1 << setting.slots) - 1,
+        }
+    }
+
+    /// Returns the slot that the record at an offset has now.
+    pub(super) fn slot_at(&self, setting: &Setting, offset: Offset) -> Slot {
+        let ordinary = slot(setting.log[offset as usize]);
+        self.divided().slot_scheme().place(ordinary, offset)
+    }
+
     /// The chain that the client holds.
     pub(super) fn held(&self, client: usize) -> Option<(SliceId, &Chain)> {
         let found = self.divided().chain_of(NAMES[client])?;
@@ -340,7 +387,7 @@ impl Scene {
                     let from = slice.pieces.from_of(record.slot);
                     from.is_some_and(|from| from <= record.offset)
                 };
-                let next = setting.records(found.known, end).find(is_mine);
+                let next = setting.records_in(divided, found.known, end).find(is_mine);
                 found.known = found.known.max(next.map_or(end, |record| record.offset));
             }
         }

@@ -40,6 +40,7 @@ fn setting(evidence: Evidence, ahead: usize, last_plus_one: bool) -> Setting {
             lost: 6,
             aborts: 0,
             takeovers: 0,
+            deferrals: 0,
         },
         ..Setting::base()
     }
