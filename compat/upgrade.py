@@ -34,9 +34,9 @@ MEMBERS = ("first", "second", "third")
 BACKLOG = 90_000
 # The number of nodes in front of Kafka.
 LAYOUTS = {"nodes": 3, "node": 1, "standalone": 0}
-OLD_FORMAT = 7
-NEW_FORMAT = 8
-# Group settings that need the new format.
+NEW_FORMAT = 9
+# The format that brought `cluster finalize`, and the group settings that need it.
+GATED_FORMAT = 8
 GATED = ("elastic.order.by=header:account", "elastic.suspended=true", "elastic.rate.records.per.second=100")
 
 
@@ -159,7 +159,7 @@ class Deployment:
 
     def check_format(self, expected: int) -> None:
         """Checks at every broker the format that it shows, and the settings that it accepts."""
-        remedy = "anabranch cluster finalize" if expected < NEW_FORMAT else ""
+        remedy = "anabranch cluster finalize" if expected < GATED_FORMAT else ""
         for broker in self.brokers:
             for setting in GATED:
                 self.run(broker, "group", "config", "gated", setting, rejected_with=remedy)
@@ -178,21 +178,22 @@ def check_locked_out(broker: Anabranch, binary: str) -> None:
     check(any(reason in last_words for reason in reasons), f"the old release ended with {last_words[-300:]}")
 
 
-def upgrade(deployment: Deployment, old: str, new: str) -> None:
+def upgrade(deployment: Deployment, old: str, new: str, old_format: int) -> None:
     """Takes a deployment through all steps."""
     brokers = deployment.brokers
     first, *others = brokers
     deployment.replace("upgraded", brokers, new)
-    deployment.check_format(OLD_FORMAT)
-    # The old release does not know this setting, which does nothing by itself.
+    deployment.check_format(old_format)
+    # Release 0.5.0 does not know this setting, which does nothing by itself.
     deployment.run(first, "group", "config", "gated", "elastic.rate.ahead.ms=60000")
     deployment.replace("rolled back", brokers, old)
-    deployment.run(first, "cluster", "finalize", rejected_with="upgrade it first")
+    if old_format < GATED_FORMAT:
+        deployment.run(first, "cluster", "finalize", rejected_with="upgrade it first")
     deployment.replace("upgraded again", [first], new)
     if others:
         deployment.run(first, "cluster", "finalize", rejected_with=others[0].bootstrap)
     deployment.replace("upgraded again", others, new)
-    deployment.check_format(OLD_FORMAT)
+    deployment.check_format(old_format)
     print(deployment.run(first, "cluster", "finalize"), end="", flush=True)
     deployment.check_format(NEW_FORMAT)
     deployment.replace("restarted", brokers, new)
@@ -207,7 +208,8 @@ def upgrade(deployment: Deployment, old: str, new: str) -> None:
 def main() -> int:
     """Runs the upgrade, and prints the verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--old", required=True, help="the binary of release 0.5.0")
+    parser.add_argument("--old", required=True, help="the binary of release 0.5.0 or a later one")
+    parser.add_argument("--old-format", type=int, choices=(7, 8), default=7, help="its data format; 8 from 0.5.1 on")
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")
@@ -224,7 +226,7 @@ def main() -> int:
         for layout in dict.fromkeys(options.layout or LAYOUTS):
             print(f"{layout}:", flush=True)
             with contextlib.ExitStack() as stack:
-                upgrade(Deployment(layout, old, new, stack), old.binary, new)
+                upgrade(Deployment(layout, old, new, stack), old.binary, new, options.old_format)
     except (Failure, setup.SetupError) as error:
         print(f"FAILED: {error}; logs in {old.logs}")
         return 1

@@ -1,4 +1,4 @@
-//! What a release has stored stays at format 7 until `cluster finalize`.
+//! What a release has stored stays at its format until `cluster finalize`.
 
 use serde_json::json;
 
@@ -8,31 +8,33 @@ fn assert_format(server: &Server, current: u32) {
     let described = server.run("cluster --format json").expect(0).json();
     assert_eq!(
         described["data_format"],
-        json!({ "current": current, "supported": 8 })
+        json!({ "current": current, "supported": 9 })
     );
 }
 
-fn assert_only_finalize_raises(start: impl Fn() -> Server) {
+fn assert_only_finalize_raises(stored: u32, start: impl Fn() -> Server) {
     start().stop();
     let server = start();
-    assert_format(&server, 7);
-    for words in ["from 7 to 8", "already 8"] {
+    assert_format(&server, stored);
+    for words in [&format!("from {stored} to 9"), "already 9"] {
         assert!(server.run("cluster finalize").expect(0).text().contains(words));
-        assert_format(&server, 8);
+        assert_format(&server, 9);
     }
     server.stop();
-    assert_format(&start(), 8);
+    assert_format(&start(), 9);
 }
 
 #[test]
 fn a_data_directory_keeps_its_format_until_it_is_finalized() {
     let fixture = Fixture::of(include_bytes!("../../released/format-7.tar.gz"));
-    assert_only_finalize_raises(|| fixture.serve());
+    assert_only_finalize_raises(7, || fixture.serve());
+    let fixture = Fixture::of(include_bytes!("../../released/format-8.tar.gz"));
+    assert_only_finalize_raises(8, || fixture.serve());
 }
 
 #[test]
 fn a_shards_topic_keeps_its_format_until_it_is_finalized() {
     let fixture = Fixture::of(include_bytes!("../../released/shards-topic-1.tar.gz"));
     let kafka = fixture.serve_with(&["elastic.mode=off"]);
-    assert_only_finalize_raises(|| fixture.serve_in_front_of(&kafka));
+    assert_only_finalize_raises(7, || fixture.serve_in_front_of(&kafka));
 }

@@ -36,10 +36,10 @@ async fn finalize(node: &Node) {
 async fn a_new_deployment_starts_at_the_newest_format_and_keeps_it_when_it_grows() {
     let kafka = kafka().await;
     let first = spreading(&kafka).await;
-    assert_eq!(format(&first).await, 8);
+    assert_eq!(format(&first).await, 9);
     let second = spreading(&kafka).await;
     until_both_serve([&first, &second]).await;
-    assert_eq!(format(&second).await, 8);
+    assert_eq!(format(&second).await, 9);
 }
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn finalizing_at_one_node_reaches_those_that_share_the_work() {
     until_both_serve(nodes.each_ref()).await;
     assert_eq!(format(&nodes[1]).await, 7);
     finalize(&nodes[0]).await;
-    until(async || format(&nodes[1]).await == 8).await;
+    until(async || format(&nodes[1]).await == 9).await;
 }
 
 #[tokio::test]
@@ -61,12 +61,12 @@ async fn finalizing_reaches_standbys_and_other_fixed_shards_and_outlasts_a_trim(
     let standby = node(&kafka).await;
     assert_eq!(format(&owner).await, 7);
     finalize(&owner).await;
-    until(async || format(&standby).await == 8).await;
+    until(async || format(&standby).await == 9).await;
     for _ in 0..2 {
         other.append(Kind::Snapshot, Bytes::new()).await.unwrap();
     }
     until(async || kafka.client().await.fetch(STATE, 1, 1, 0).await.error_code != 0).await;
-    assert_eq!(journal(&kafka, 1).await.contents().data_format(), 8);
+    assert_eq!(journal(&kafka, 1).await.contents().data_format(), 9);
 }
 
 #[tokio::test]

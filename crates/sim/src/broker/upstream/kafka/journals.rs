@@ -64,7 +64,7 @@ impl Journals {
             return None;
         }
         let mut value = record.strip_prefix(b"anbr")?;
-        assert!(matches!(value.get_u8(), 1 | 8), "a node writes format 1 or 8");
+        assert!(matches!(value.get_u8(), 1 | 9), "a node writes format 1 or 9");
         let kind = value.get_u8();
         if kind == CLAIM {
             *position = (offset, 0).max(*position);
