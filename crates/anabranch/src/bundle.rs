@@ -34,7 +34,7 @@ What this archive has, to find out what is wrong with a broker.
   doctor.json      what `anabranch doctor` found
   cluster.json     the cluster as a client sees it
   topics.json      topics, their partitions, and settings of their own
-  groups/*.json    groups with members, offsets and slices
+  groups/*.json    groups with members, offsets and slices; their deferrals
   decisions.json   the latest decisions of the broker about groups
   metrics.txt      its metrics
   missing.txt      what could not be collected, and why
@@ -232,6 +232,13 @@ fn ask(bundle: &mut Bundle, api: &AdminApi) {
     for (number, group) in groups.iter().take(GROUPS_MAX).enumerate() {
         // A name may have letters that no file name may have.
         bundle.take(&format!("groups/{number:03}.json"), api.group(group));
+    }
+    let deferring = samples(&metrics).filter(|sample| sample.name == "anabranch_group_deferral_keepers");
+    for sample in deferring {
+        let group = sample.label("consumergroup");
+        if let Some(number) = groups.iter().take(GROUPS_MAX).position(|other| other == group) {
+            bundle.take(&format!("groups/{number:03}-deferral.json"), api.deferral(group));
+        }
     }
     if groups.len() > GROUPS_MAX {
         bundle.missing.push(format!(

@@ -7,6 +7,7 @@
 
 mod brakes;
 mod connector;
+mod defer;
 mod describe;
 mod drill;
 mod elastic;
@@ -47,6 +48,7 @@ Examples:
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
+  anabranch group defer billing --keepers 1                        the plan to read new records first
   anabranch group explain billing                                  why it is split as it is, or not at all
   anabranch group history billing --key k7 --at 03:00              which member had this key then
   anabranch group split billing orders --dry-run
@@ -105,6 +107,8 @@ enum GroupCommand {
     Suspend(brakes::SuspendArgs),
     /// Let a suspended group work again.
     Continue(elastic::GroupArgs),
+    /// Read new records first: some members become keepers and read from the end of the log, while the others read the backlog. A key's new records overtake its old ones.
+    Defer(defer::Args),
     /// Stop automatic splits and merges of a group until it is resumed. Members keep consuming; `group suspend` stops them. A split that has to end still ends.
     Pause(elastic::GroupArgs),
     /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split. `group continue` ends a suspension.
@@ -144,6 +148,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Limit(what) => brakes::limit(&args.admin, what, format),
         GroupCommand::Suspend(what) => brakes::suspend(&args.admin, what, format),
         GroupCommand::Continue(what) => brakes::end_suspension(&args.admin, what.name(), format),
+        GroupCommand::Defer(what) => defer::run(&args.admin, what, format),
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
         GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),

@@ -4,6 +4,7 @@
 //! every failure here names the address, what is wrong with it, and the flag or setting that helps.
 
 mod brakes;
+mod deferral;
 mod takeover;
 #[cfg(test)]
 mod tests;

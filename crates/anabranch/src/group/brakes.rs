@@ -50,7 +50,7 @@ fn new_limit(text: &str, most: u64) -> Result<NewLimit, String> {
 }
 
 /// Returns whether a request has reached a broker that lacks its route.
-fn is_older_release(failure: &Failure) -> bool {
+pub(super) fn is_older_release(failure: &Failure) -> bool {
     failure.exit == Exit::NotFound && failure.message == "not found"
 }
 

@@ -60,6 +60,9 @@ struct Group {
     /// Whether its partitions may be divided, if the broker can tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     elastic: Option<model::Elastic>,
+    /// Its two lags and its keepers, while it defers its backlog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deferral: Option<model::Deferral>,
     /// What the administration API says about the group.
     #[serde(skip)]
     sliced: Option<model::Group>,
@@ -201,6 +204,7 @@ fn complete(admin: &Admin, slices: &Slices, found: GroupDescription) -> Outcome<
         members: found.members.into_iter().map(member).collect(),
         partitions: rows.into_values().collect(),
         elastic: sliced.as_ref().map(|group| group.elastic.clone()),
+        deferral: sliced.as_ref().and_then(|group| slices.deferral_of(group)),
         sliced,
     })
 }
@@ -252,6 +256,15 @@ fn print_text(groups: &[Group], args: &Args) -> Outcome {
                 plural(group.members.len() as u64, "member"),
                 group.lag
             ));
+        }
+        if let Some(deferral) = &group.deferral {
+            output::say(&deferral.summary);
+            super::status::deferral_lines(deferral).for_each(|line| output::say(&line));
+            if !args.state && !args.members {
+                output::say(
+                    "LAG counts from the oldest record of the backlog, so it includes new records that are done.",
+                );
+            }
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::model::{Decisions, Form, Group, Order, Ordering, Partition, Skip};
+use anabranch_server::admin::model::{Decisions, Deferral, Form, Group, Order, Ordering, Partition, Skip};
 
 use super::{reset, status};
 use crate::ambiguous::{partition_note, printed_partition};
@@ -178,7 +178,14 @@ fn ordering_line(api: &AdminApi, group: &str, skipped: &Skip) -> Option<String> 
 
 pub(super) fn plan(api: &AdminApi, args: &GroupArgs, format: Format) -> Outcome {
     let plan = api.plan(&args.group)?;
-    print(&plan, format, "nothing to do")
+    let is_deferring =
+        plan.decisions.is_empty() && format == Format::Text && api.active_deferral(&args.group).is_some();
+    let nothing = if is_deferring {
+        "nothing to do: the group defers its backlog, and the planner makes no splits until that has ended"
+    } else {
+        "nothing to do"
+    };
+    print(&plan, format, nothing)
 }
 
 /// What to say if an order leads to no decision, and to no refusal either.
@@ -286,7 +293,8 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
                 let lines = status::diagnosis(health, url);
                 output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
             }
-            let mut lines = describe(&group);
+            let deferral = health.as_ref().and_then(|health| health.deferral.as_ref());
+            let mut lines = describe(&group, deferral);
             let held_back = health.iter().flat_map(|health| &health.held_back);
             lines.extend(
                 held_back
@@ -305,7 +313,7 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
 }
 
 /// Describes a group, one sentence a line.
-fn describe(group: &Group) -> Vec<String> {
+fn describe(group: &Group, deferral: Option<&Deferral>) -> Vec<String> {
     let members = plural(group.members.len() as u64, "member");
     let elastic = &group.elastic;
     let mut lines = vec![format!(
@@ -319,6 +327,9 @@ fn describe(group: &Group) -> Vec<String> {
         "It stays unsplit"
     };
     match (&elastic.reason, elastic.eligible) {
+        (_, true) if deferral.is_some() => {
+            lines.push("The planner makes no splits until the deferral has ended.".to_owned());
+        }
         (_, true) if group.members.is_empty() => lines.push(format!("{verdict}: the group has no members.")),
         (_, true) => lines.push("Its partitions may be split.".to_owned()),
         (Some(reason), false) if status::repeats_mark(group, reason) => {}
@@ -343,8 +354,22 @@ fn describe(group: &Group) -> Vec<String> {
             ));
         }
     }
-    lines.extend(group.partitions.iter().map(partition));
+    lines.extend(group.partitions.iter().map(|shown| {
+        let line = partition(shown);
+        match deferral.and_then(|deferral| boundary(deferral, shown)) {
+            Some(sentence) => format!("{line} {sentence}"),
+            None => line,
+        }
+    }));
     lines
+}
+
+/// Returns a sentence on the boundary of a partition; `None` if it has none.
+fn boundary(deferral: &Deferral, shown: &Partition) -> Option<String> {
+    let mut partitions = deferral.partitions.iter();
+    let deferred =
+        partitions.find(|other| other.topic == shown.topic && other.partition == shown.partition)?;
+    Some(format!("New records begin at offset {}.", deferred.boundary?))
 }
 
 /// Returns a count and its noun, with commas as in the broker's sentences beside it: "10,860 records".

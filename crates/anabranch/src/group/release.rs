@@ -22,6 +22,8 @@ const STALL_INTERVAL: Duration = Duration::from_secs(3);
 
 const FALL_WARNING: &str = "offsets will fall from slice offsets to log offsets: restart members that compare offsets, and check stores that use them as versions";
 
+const DEFERRAL_WARNING: &str = "this ends the group's deferral: new records wait behind the backlog again, and Kafka would repeat those that are done if it got the group before the backlog is read";
+
 const SWITCH_WARNING: &str = "Stop its consumers before their address leads to Kafka. One that keeps running can store a slice offset there, and the group then skips its backlog: those records are lost.";
 
 #[derive(Debug, clap::Args)]
@@ -87,6 +89,9 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     };
     if has_readers {
         output::note(FALL_WARNING, format);
+    }
+    if before.split_partitions > 0 && api.active_deferral(group).is_some() {
+        output::note(DEFERRAL_WARNING, format);
     }
     let deadline = Instant::now().checked_add(Duration::from_millis(args.wait));
     let uncommitted = || {

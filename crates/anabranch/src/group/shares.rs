@@ -45,6 +45,18 @@ impl Slices {
         let same = |one: &model::Member| members.iter().any(|other| other.consumer_id == one.member);
         (self.given || found.members.iter().any(same)).then_some(found)
     }
+
+    /// Returns the deferral of a group that [`Self::of_group`] has found, if it has one.
+    pub(super) fn deferral_of(&self, group: &model::Group) -> Option<model::Deferral> {
+        let is_split = group
+            .partitions
+            .iter()
+            .any(|partition| partition.form == Form::Divided);
+        self.api
+            .as_ref()
+            .filter(|_| is_split)?
+            .active_deferral(&group.group)
+    }
 }
 
 /// A part of a partition in the table: who has it, and the last four cells.

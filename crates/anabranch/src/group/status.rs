@@ -1,6 +1,6 @@
 //! Sentences about the state of a group, for `group describe` and `group explain`.
 
-use anabranch_server::admin::model::{Group, Health};
+use anabranch_server::admin::model::{Deferral, Group, Health};
 
 use crate::client::AdminUrl;
 
@@ -23,6 +23,12 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
         format!("What splitting would gain now: {}.{how}", gain.text)
     });
     mark.into_iter().chain(gain).collect()
+}
+
+/// Returns a line for the roles in a deferral and one for its advice, as far as it has them.
+pub(super) fn deferral_lines(deferral: &Deferral) -> impl Iterator<Item = String> {
+    let roles = Some(deferral.roles.clone()).filter(|roles| !roles.is_empty());
+    roles.into_iter().chain(deferral.advice.clone())
 }
 
 /// Returns whether a reason only repeats the group's mark.
@@ -50,6 +56,7 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
             .map(|held| held.text.clone()),
     );
     lines.extend(health.action.clone());
+    lines.extend(health.deferral.iter().flat_map(deferral_lines));
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
     for stall in health.stalls.iter().filter(|stall| !stall.at_gap) {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);

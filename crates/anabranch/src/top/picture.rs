@@ -87,6 +87,8 @@ pub(crate) struct GroupLine {
     pub(super) drain: Option<Drain>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) suspended: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) deferring: bool,
     /// Slots on their way from one member to another.
     pub(super) moving_slots: u64,
     /// Sum of its committed offsets.
@@ -185,6 +187,7 @@ impl Sampler {
             let outlook = all.group_outlooks.get(&line.group).copied().unwrap_or_default();
             line.drain = outlook.drain;
             line.suspended = outlook.suspended;
+            line.deferring = outlook.deferring;
         }
         let shown = self
             .group

@@ -5,7 +5,7 @@
 //! needs, within its share of the height; what no other part needs goes to members and groups. What does not fit is counted in
 //! the headings.
 
-use anabranch_server::admin::model::{Decision, Form, Group, Member, Share, Verdict};
+use anabranch_server::admin::model::{Decision, Deferral, Form, Group, Member, Share, Verdict};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
@@ -208,6 +208,9 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
                 .iter()
                 .map(|line| Line::styled(cut(line, width), style)),
         );
+        let advice = health.deferral.iter().flat_map(|deferral| &deferral.advice);
+        let advice = advice.flat_map(|advice| wrap(advice, width));
+        lines.extend(advice.map(|line| Line::styled(cut(&line, width), bold)));
     }
     lines
 }
@@ -223,7 +226,11 @@ fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Lin
         lines.extend(bands(group, room.bands, width));
         let notes = notes(picture, group).take(room.notes);
         lines.extend(notes.map(|note| Line::raw(cut(&note, width))));
-        lines.extend(members(group, room.members, width));
+        let deferral = picture
+            .health
+            .as_ref()
+            .and_then(|health| health.deferral.as_ref());
+        lines.extend(members(group, deferral, room.members, width));
     } else if let Some(group) = &picture.shown {
         let line = picture.groups.iter().find(|line| line.group == *group);
         let why = match line.map(|line| line.members) {
@@ -314,6 +321,8 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         text.push_str(" suspended");
     } else if is_stuck {
         text.push_str(&format!(" stuck {}", seconds(group.stuck_seconds)));
+    } else if group.deferring {
+        text.push_str(" defers");
     }
     let style = match is_shown {
         true => Style::new().add_modifier(Modifier::REVERSED),
@@ -380,7 +389,7 @@ fn notes<'a>(picture: &'a Picture, group: &'a Group) -> impl Iterator<Item = Str
     queued.chain(moving)
 }
 
-fn members(group: &Group, room: usize, width: usize) -> Vec<Line<'static>> {
+fn members(group: &Group, deferral: Option<&Deferral>, room: usize, width: usize) -> Vec<Line<'static>> {
     let columns = format!(
         "  {:<20} {:<8} {:>5} {:>6} {:>10} {:>7} {:>7}",
         titled("MEMBER", group.members.len().saturating_sub(room)),
@@ -394,12 +403,13 @@ fn members(group: &Group, room: usize, width: usize) -> Vec<Line<'static>> {
     let columns = format!("{columns} {:>5}", "WORK");
     let mut lines = vec![heading(&columns, width)];
     for (at, member) in group.members.iter().enumerate().take(room) {
-        lines.push(member_line(group, at, member, width));
+        let is_keeper = deferral.is_some_and(|deferral| deferral.role_of(&member.member) == Some("keeper"));
+        lines.push(member_line(group, at, member, is_keeper, width));
     }
     lines
 }
 
-fn member_line(group: &Group, at: usize, member: &Member, width: usize) -> Line<'static> {
+fn member_line(group: &Group, at: usize, member: &Member, is_keeper: bool, width: usize) -> Line<'static> {
     let partitions = group.partitions.iter();
     let held = partitions.flat_map(|one| one.shares.iter().filter(|share| share.member == member.member));
     let held: Vec<&Share> = held.collect();
@@ -422,6 +432,9 @@ fn member_line(group: &Group, at: usize, member: &Member, width: usize) -> Line<
         speed(member.rate),
         drain.unwrap_or_else(|| "-".to_owned()),
     );
+    if is_keeper {
+        text.push_str(" keeper");
+    }
     if let Some(why) = &member.ineligible {
         text.push_str(&format!(" {why}"));
     }

@@ -11,6 +11,7 @@ use anabranch_core::meta::Resource;
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use axum::response::Response;
 use tokio::time::{Instant, sleep};
 
 use super::custody::{changes_of, store};
@@ -105,7 +106,7 @@ fn direct_members(broker: &Broker, group: &str) -> Option<String> {
 }
 
 /// Fails unless a group exists here or has a brake: the HTTP port must not open Kafka's other groups.
-fn require_known(broker: &Broker, group: &str) -> Result<(), Rejection> {
+pub(super) fn require_known(broker: &Broker, group: &str) -> Result<(), Rejection> {
     let is_known = broker.with(|core| {
         let groups = core.node().groups();
         groups.groups().contains_key(group)
@@ -162,7 +163,7 @@ fn is_in_state(broker: &Broker, group: &str, state: &str) -> bool {
 }
 
 /// Returns a topic of a group without members at a node, one that the node serves if possible.
-async fn topic_if_empty(broker: &Broker, group: &str) -> Result<Option<String>, Rejection> {
+pub(super) async fn topic_if_empty(broker: &Broker, group: &str) -> Result<Option<String>, Rejection> {
     if !is_in_state(broker, group, "free") {
         return Ok(None);
     }
@@ -177,6 +178,14 @@ async fn topic_if_empty(broker: &Broker, group: &str) -> Result<Option<String>, 
     Ok(topics
         .into_iter()
         .min_by_key(|topic| broker.backend.is_elsewhere(topic)))
+}
+
+/// Returns the rejection of a request that would move slots of a suspended group; `None` if it is not suspended.
+pub(super) fn reject_move(broker: &Broker, group: &str) -> Option<Response> {
+    let text = "the group is suspended; run `anabranch group continue` first";
+    broker
+        .with(|core| core.node().groups().brakes(group).is_suspended)
+        .then(|| refused(StatusCode::CONFLICT, "suspended", text))
 }
 
 fn not_possible(group: &str, what: &str, why: &str) -> Rejection {

@@ -28,6 +28,7 @@
 //! | `signs`, `order_watch` | what a group's records show against a split: on request, and of new and newly split topics |
 //! | `history` | what has happened to a group, and which member had a record |
 //! | `brakes` | suspending, continuing and limiting a group |
+//! | `deferral` | letting a group read new records first |
 //! | `drill` | the actions of `group drill` |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
@@ -46,6 +47,7 @@ pub mod checklist;
 mod custody;
 mod decisions;
 mod decoder;
+mod deferral;
 mod drill;
 mod durably;
 mod events;

@@ -126,6 +126,12 @@ fn operations() -> Vec<Operation> {
         post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group"),
         post::<model::GroupBrakes>("/api/v1/groups/{group}/limit", "Limit the records a second of a group, or the members of a partition")
             .body::<model::GroupLimits>(),
+        get::<model::Deferral>("/api/v1/groups/{group}/deferral", "Show whether a group reads new records first, with both lags"),
+        post::<model::Deferral>(
+            "/api/v1/groups/{group}/defer",
+            "Start letting a group read new records first, change its keepers or cancel that, or show the plan",
+        )
+        .body::<model::DeferRequest>(),
         post::<model::Enable>("/api/v1/groups/{group}/enable", "Turn splitting on for a group, and declare its order")
             .body::<model::Enable>(),
         post::<model::Custody>(

@@ -60,6 +60,9 @@ pub struct CheckedItem {
 pub struct GroupOutlook {
     /// Whether an operator has suspended the group. Its `state` remains Kafka's.
     pub suspended: bool,
+    /// Whether it defers its backlog; absent if it does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deferring: bool,
     /// When its lag will be gone; absent without a backlog, and until that is measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
@@ -72,7 +75,7 @@ pub struct OverviewWithOutlooks {
     /// All but the outlooks.
     #[serde(flatten)]
     pub overview: Overview,
-    /// By group id: the groups that are suspended, or whose drain time is known.
+    /// By group id: the groups that are suspended or defer, or whose drain time is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_outlooks: BTreeMap<String, GroupOutlook>,
 }

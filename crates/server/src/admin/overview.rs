@@ -145,26 +145,30 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
     }
 }
 
-/// Returns the outlooks of those groups that are suspended, or whose drain time is known.
+/// Returns the outlooks of those groups that are suspended or defer, or whose drain time is known.
 pub(super) fn outlooks(
     admin: &Admin,
     broker: &Broker,
     visible: &Visibility,
     rows: &[GroupRow],
 ) -> BTreeMap<String, GroupOutlook> {
-    let suspensions = rows.chunks(GROUPS_PORTION * 4).flat_map(|portion| {
+    let states = rows.chunks(GROUPS_PORTION * 4).flat_map(|portion| {
         broker.with(|core| {
             let groups = core.node().groups();
-            Vec::from_iter(portion.iter().map(|row| groups.brakes(&row.group).is_suspended))
+            Vec::from_iter(portion.iter().map(|row| GroupOutlook {
+                suspended: groups.brakes(&row.group).is_suspended,
+                deferring: groups.is_deferring(&row.group),
+                drain: None,
+            }))
         })
     });
-    let outlooks = rows.iter().zip(suspensions).map(|(row, suspended)| {
-        let is_stopped = suspended || row.members == 0 || row.stalled_ms.is_some();
+    let outlooks = rows.iter().zip(states).map(|(row, state)| {
+        let is_stopped = state.suspended || row.members == 0 || row.stalled_ms.is_some();
         let samples = || admin.monitor().recent_lag(&row.group, visible);
         let drain = (row.unread > 0).then(|| drain::forecast(&samples(), is_stopped));
         let outlook = GroupOutlook {
-            suspended,
             drain: drain.flatten(),
+            ..state
         };
         (row.group.clone(), outlook)
     });

@@ -32,8 +32,8 @@ use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
 use super::visibility::Visibility;
 use super::{
-    brakes, broker_info, decisions, events, groups, guard, health, history, messages, offsets, records,
-    search, skip, topic_changes, topics, unread,
+    brakes, broker_info, decisions, deferral, events, groups, guard, health, history, messages, offsets,
+    records, search, skip, topic_changes, topics, unread,
 };
 use crate::broker::Broker;
 
@@ -64,6 +64,7 @@ pub(super) fn reads() -> Vec<Route> {
         ),
         ("/api/v1/groups/{group}/custody", get(super::custody::custody)),
         ("/api/v1/groups/{group}/brakes", get(brakes::brakes)),
+        ("/api/v1/groups/{group}/deferral", get(deferral::deferral)),
         ("/api/v1/groups/{group}/health", get(health::health)),
         ("/api/v1/groups/{group}/lag", get(health::lag)),
         ("/api/v1/groups/{group}/history", get(history::history)),
@@ -107,6 +108,7 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/suspend", post(brakes::suspend)),
         ("/api/v1/groups/{group}/continue", post(brakes::end_suspension)),
         ("/api/v1/groups/{group}/limit", post(brakes::limit)),
+        ("/api/v1/groups/{group}/defer", post(deferral::defer)),
         ("/api/v1/groups/{group}/enable", post(super::custody::enable)),
         ("/api/v1/groups/{group}/release", post(super::custody::release)),
         ("/api/v1/groups/{group}/drill", post(super::drill::drill)),
@@ -391,9 +393,11 @@ async fn order(
     order: Order,
     dry_run: bool,
 ) -> Response {
-    if order != Order::Plan && broker.with(|core| core.node().groups().brakes(group).is_suspended) {
-        let text = "the group is suspended; run `anabranch group continue` first";
-        return refused(StatusCode::CONFLICT, "suspended", text);
+    if order != Order::Plan
+        && let Some(rejection) =
+            brakes::reject_move(broker, group).or_else(|| deferral::reject_move(broker, group))
+    {
+        return rejection;
     }
     let mut thought = Thought::default();
     loop {

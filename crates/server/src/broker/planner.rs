@@ -4,8 +4,9 @@ use std::sync::PoisonError;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::Snapshot;
+use anabranch_core::group::deferral::{DeferralReport, DeferralRequest, NotDeferred};
 use anabranch_core::group::elastic::{DrillAction, DrillReport};
-use anabranch_core::group::{CountWanted, Order, Ordered, PlanningPass};
+use anabranch_core::group::{Coordinator, CountWanted, Effects, Order, Ordered, PlanningPass, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_engine::recalling::RecallTask;
@@ -103,6 +104,39 @@ impl EngineHost {
         let (exists, outcome) = core.engine.set_paused(now, group, paused);
         let after = self.pass_on(&mut core, outcome);
         exists.then_some(after)
+    }
+
+    /// Returns what a request to defer would do.
+    pub(crate) fn plan_deferral(
+        &self,
+        group: &str,
+        request: DeferralRequest,
+    ) -> Result<DeferralReport, NotDeferred> {
+        let (plan, _) = self.group(|groups, topics, now| {
+            (
+                groups.plan_deferral(now, topics, group, request),
+                Effects::default(),
+            )
+        });
+        plan
+    }
+
+    /// Starts a deferral, or changes its keepers. Also returns the entry to wait for.
+    pub(crate) fn defer(&self, group: &str, request: DeferralRequest) -> (Result<(), NotDeferred>, Lsn) {
+        self.decide(|groups, topics, now| groups.defer(now, topics, group, request))
+    }
+
+    /// Cancels a deferral. Also returns the entry to wait for.
+    pub(crate) fn cancel_deferral(&self, group: &str) -> (Result<(), NotDeferred>, Lsn) {
+        self.decide(|groups, topics, now| groups.cancel_deferral(now, topics, group))
+    }
+
+    /// Changes a group, and wakes those who wait for decisions.
+    fn decide<T>(&self, work: impl FnOnce(&mut Coordinator, &dyn Topics, Now) -> (T, Effects)) -> (T, Lsn) {
+        let (mut core, now) = self.lock_for_groups();
+        let before = core.node().state_lsn();
+        let (result, outcome) = core.engine.group(now, work);
+        (result, self.pass_on_decisions(&mut core, before, outcome))
     }
 
     /// Carries out an action of a drill. Fails with a sentence.

@@ -16,6 +16,7 @@ use anabranch_core::limits::METRIC_SERIES_MAX;
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_wire::slot::{SLOTS, Slot};
 
+use super::deferral;
 use super::scrape::{Place, Scrape};
 use super::trend::{Outlook, Trends, Wanted};
 use crate::broker::Broker;
@@ -38,6 +39,8 @@ const RECORDS_MIN: u64 = 100;
 #[derive(Debug, Default)]
 pub(crate) struct Insight {
     trends: Mutex<Trends>,
+    /// Those of the new records of groups that defer.
+    new_trends: Mutex<Trends>,
     is_looking: AtomicBool,
     /// Whether the last scrape has left every group out.
     excludes_all: AtomicBool,
@@ -47,7 +50,7 @@ pub(crate) struct Insight {
 
 impl Insight {
     fn trends(&self) -> MutexGuard<'_, Trends> {
-        self.trends.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.trends)
     }
 
     fn counted(&self) -> MutexGuard<'_, BTreeMap<String, Vec<CountTask>>> {
@@ -73,14 +76,19 @@ impl Insight {
         let mut outlook = self.trends().look(now, scrape, timestamp);
         let mut wanted = std::mem::take(&mut outlook.wanted);
         wanted.truncate(READS_MAX);
+        let mut of_new = lock(&self.new_trends).look(now, &deferral::new_records(scrape), timestamp);
+        let mut wanted_new = std::mem::take(&mut of_new.wanted);
+        wanted_new.truncate(READS_MAX);
+        outlook.add_new_records(of_new);
         let divided = divided(scrape);
         self.counted().retain(|group, _| divided.contains(group));
-        let has_work = !wanted.is_empty() || !divided.is_empty();
+        let has_work = !wanted.is_empty() || !wanted_new.is_empty() || !divided.is_empty();
         if has_work && !self.is_looking.swap(true, Ordering::AcqRel) {
             let broker = Arc::clone(broker);
             tokio::task::spawn_blocking(move || {
                 let done = Done(&self.is_looking);
-                look_up(&self, &broker, &wanted);
+                look_up(&self.new_trends, &broker, &wanted_new);
+                look_up(&self.trends, &broker, &wanted);
                 divided.iter().for_each(|group| count(&self, &broker, group));
                 drop(done);
             });
@@ -121,7 +129,11 @@ fn newest(broker: &Broker, found: OldestUnread) -> Option<i64> {
     }
 }
 
-fn look_up(insight: &Insight, broker: &Broker, wanted: &[Wanted]) {
+fn lock(trends: &Mutex<Trends>) -> MutexGuard<'_, Trends> {
+    trends.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn look_up(trends: &Mutex<Trends>, broker: &Broker, wanted: &[Wanted]) {
     // Several groups may stand at one place.
     let mut found = BTreeMap::<(LogId, Offset), Option<i64>>::new();
     let is_running = |_: &&Wanted| broker.shared.shutdown.phase() == Phase::Running;
@@ -129,7 +141,7 @@ fn look_up(insight: &Insight, broker: &Broker, wanted: &[Wanted]) {
         let read = || newest(broker, unread::oldest(broker, one.log, one.from, one.end, true));
         let at = found.entry((one.log, one.from)).or_insert_with(read);
         if let Some(at) = *at {
-            insight.trends().learn(one, at);
+            lock(trends).learn(one, at);
         }
     }
 }

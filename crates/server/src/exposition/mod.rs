@@ -22,6 +22,7 @@
 mod clients;
 mod compaction;
 mod dead_letters;
+mod deferral;
 mod elastic;
 mod groups;
 mod insight;
@@ -71,7 +72,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 19] = [
+const ROWS: [&[Row]; 20] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -80,6 +81,7 @@ const ROWS: [&[Row]; 19] = [
     compaction::ROWS,
     topics::ROWS,
     groups::ROWS,
+    deferral::ROWS,
     own_names::ROWS,
     limits::ROWS,
     elastic::ROWS,
@@ -177,6 +179,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(compaction::families(broker, &statistics));
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
+    families.extend(deferral::families(scrape, outlook));
     families.extend(elastic::families(scrape));
     families.extend(limits::families(scrape));
     families.extend(ordering::families(broker));

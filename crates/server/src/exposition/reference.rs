@@ -25,6 +25,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Compaction",
     "Topics",
     "Groups",
+    "Groups that defer",
     "Topics and groups under names of our own",
     "Limits of groups",
     "Elastic groups",

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use anabranch_core::config::GroupPattern;
 use anabranch_core::cursor::{ChainState, Divided};
 use anabranch_core::elastic::{Gain, Totals};
+use anabranch_core::group::deferral::DeferralReport;
 use anabranch_core::group::elastic::Limiter;
 use anabranch_core::group::{Brakes, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
@@ -15,6 +16,7 @@ use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::slots::SlotSet;
 
+use super::deferral::{self, Lags};
 use super::unprocessed::{SlotLag, slot_lags};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
@@ -73,8 +75,10 @@ pub(super) struct Group {
     pub(super) room: u64,
     /// Records that a member processes in a second, as the planner has measured it.
     pub(super) member_per_s: Option<f64>,
-    /// The members that read only quiet partitions, and so do not help with a backlog.
+    /// The members that read only quiet partitions or new records, and so do not help with a backlog.
     pub(super) keepers: u64,
+    /// Its deferral, once the boundaries are stored.
+    pub(super) deferral: Option<Box<DeferralReport>>,
     /// The partitions in which it has a committed offset, or records that wait for the first one.
     pub(super) places: Vec<Place>,
 }
@@ -104,6 +108,8 @@ pub(super) struct Place {
     pub(super) stalled: Option<Box<SlotSet>>,
     /// Whether all its readers only wait for the rate limit.
     pub(super) awaits_turn: bool,
+    /// Its two lags, if the group defers.
+    pub(super) deferred: Option<Lags>,
 }
 
 /// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
@@ -216,7 +222,15 @@ impl Scrape {
             let idle = members
                 .iter()
                 .map(|member| member.partitions.map(|held| usize::from(held == 0)));
-            done += members.len();
+            let deferral = deferral::stored(node, now, id).map(Box::new);
+            let keepers = match &deferral {
+                Some(deferral) => deferral.keepers.into(),
+                None => node
+                    .groups()
+                    .separation(id)
+                    .map_or(0, |separation| separation.keepers.len() as u64),
+            };
+            done += members.len() + deferral.as_ref().map_or(0, |deferral| deferral.partitions.len());
             self.groups.push(Group {
                 id: id.clone(),
                 members: members.len(),
@@ -224,10 +238,8 @@ impl Scrape {
                 empty_since_ms: state.empty_since_ms,
                 longest_stay_ms: longest_stay_ms(node, id),
                 member_per_s: node.groups().member_rate(id),
-                keepers: node
-                    .groups()
-                    .separation(id)
-                    .map_or(0, |separation| separation.keepers.len() as u64),
+                keepers,
+                deferral,
                 brakes: node.groups().brakes(id),
                 limiter: node.groups().group_limiter(now, id),
                 ..Group::default()
@@ -258,6 +270,10 @@ impl Scrape {
             }
             let waiting = node.groups().awaiting_turn(now, id, progress.key());
             let mut place = place(node, &group.id, progress);
+            place.deferred = group
+                .deferral
+                .as_ref()
+                .and_then(|deferral| deferral::lags(node, id, deferral, &progress));
             place.awaits_turn = waiting.len() >= place.division.map_or(1, |(holders, _)| holders.max(1));
             done += place.slot_lags.len() * GROUP_UNITS;
             group.places.push(place);
@@ -324,6 +340,14 @@ impl Group {
         self.places.iter().filter(|place| place.basis.is_read())
     }
 
+    /// Returns how many members its rate limit keeps busy, and one more, since keys do not spread evenly.
+    pub(super) fn members_for_limit(&self, member_per_s: f64) -> u64 {
+        let limit = self.brakes.records_per_second();
+        limit.map_or(u64::MAX, |rate| {
+            ((rate as f64 / member_per_s).ceil() + 1.0) as u64
+        })
+    }
+
     fn add_room(&mut self, node: &Node, topic: TopicId) {
         let more = room(node, &node.partitions(), &self.id, topic, self.members == 0);
         let limit = node.groups().downstream_limit(&self.id);
@@ -376,13 +400,21 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         slot_lags: slot_lags(node, group, &progress),
         stalled: None,
         awaits_turn: false,
+        deferred: None,
     }
 }
 
 impl Place {
     /// The oldest offset that is unread.
     pub(super) fn from(&self) -> i64 {
-        self.committed.max(self.start).max(self.first_unread)
+        let lowest = self.committed.max(self.start).max(self.first_unread);
+        self.after_backlog()
+            .map_or(lowest, |lags| lowest.max(lags.new_from))
+    }
+
+    /// Returns its lags if the group defers and only new records are left here. The committed offset may then stay behind them.
+    pub(super) fn after_backlog(&self) -> Option<Lags> {
+        self.deferred.filter(|lags| lags.backlog == 0)
     }
 }
 

@@ -111,6 +111,8 @@ pub(super) struct Outlook {
     pub(super) desired: BTreeMap<String, u64>,
     /// The groups that the broker itself holds up.
     pub(super) bottlenecks: Vec<(String, Bottleneck)>,
+    /// By group and topic: the age of the oldest new record of a group that defers, if that is known.
+    pub(super) new_lag_s: BTreeMap<(String, String), f64>,
     /// What was not in memory.
     pub(super) wanted: Vec<Wanted>,
 }
@@ -175,7 +177,7 @@ impl Trends {
                 let counts = split_log.and_then(|log| before.counts.remove(&log));
                 let before = before.places.get(&key).copied();
                 let mut one = OfPlace::after(before, sampled_ms, place, &timestamp);
-                if group.brakes.is_suspended || place.awaits_turn {
+                if group.brakes.is_suspended || place.awaits_turn || place.after_backlog().is_some() {
                     one.stall = None;
                 } else if place.lag > 0 {
                     one.stall = StallClock::after(one.stall, now.mono_ms, group, has_emptied);
@@ -189,7 +191,7 @@ impl Trends {
                 let unprocessed = demand.add(place, &one, counts.as_ref());
                 topic.unprocessed = topic.unprocessed.saturating_add(unprocessed);
                 trend.counts.extend(split_log.zip(counts));
-                if place.lag > 0 {
+                if place.lag > 0 && place.after_backlog().is_none_or(|lags| lags.new_records > 0) {
                     topic.add(&one, now);
                     let offset = one.known.map(|(offset, _)| offset);
                     if offset < Some(dated_offset(place)) {
@@ -359,7 +361,13 @@ impl Speed {
     }
 
     fn after(mut self, now_ms: u64, group: &Group) -> Self {
-        let places = || group.places.iter().filter(|place| place.basis == Basis::Commit);
+        // The committed offsets of a group that defers leave out the keepers' work, and jump at the end.
+        let places = || {
+            group
+                .places
+                .iter()
+                .filter(|place| place.basis == Basis::Commit && place.deferred.is_none())
+        };
         let sum = |value: fn(&Place) -> i64| places().map(value).fold(0, i64::saturating_add);
         let now = Sample {
             at_ms: now_ms,
@@ -414,6 +422,10 @@ impl Speed {
         if group.brakes.is_suspended {
             return Some(group.members as u64);
         }
+        if group.deferral.is_some() && group.keepers > 0 {
+            let member_per_s = group.member_per_s.or(self.member_per_s);
+            return Some(super::deferral::desired_members(group, member_per_s, room));
+        }
         let lag = group
             .read_places()
             .map(|place| place.lag)
@@ -436,15 +448,14 @@ impl Speed {
                 let useful = movable
                     .members_needed()
                     .saturating_add(group.stalled_members as u64 + group.keepers);
-                // One more than the limit keeps busy, since keys do not spread evenly.
-                let for_limit = group
-                    .brakes
-                    .records_per_second()
-                    .map_or(f64::MAX, |rate| (rate as f64 / member_per_s).ceil() + 1.0);
                 all.members_needed()
                     .saturating_add(group.keepers)
                     .min(useful.max(group.members as u64))
-                    .min((for_limit as u64).saturating_add(group.keepers))
+                    .min(
+                        group
+                            .members_for_limit(member_per_s)
+                            .saturating_add(group.keepers),
+                    )
             }
             None => group.members as u64,
         };

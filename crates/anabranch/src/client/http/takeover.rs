@@ -1,4 +1,4 @@
-//! The requests for which a node first takes the group from Kafka: a skip, and a split.
+//! The requests for which a node first takes the group from Kafka: a skip, a split, and a deferral.
 
 use std::time::{Duration, Instant};
 
@@ -32,19 +32,31 @@ impl AdminApi {
         format: Format,
     ) -> Outcome<T> {
         let path = format!("groups/{}/{verb}", escape(group));
+        self.post_when_taken(&path, body, wait, format, &format!("the {verb} was not made"))
+    }
+
+    /// Repeats a request while the node is taking its group. After the time `wait` it fails, with `undone` in its hint.
+    pub(super) fn post_when_taken<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        wait: Duration,
+        format: Format,
+        undone: &str,
+    ) -> Outcome<T> {
         let api = self.clone().with_patience(self.patience.max(TAKEOVER_TIME));
         let began = Instant::now();
         let mut noted = String::new();
         loop {
-            let response = api.send(&path, body)?;
+            let response = api.send(path, body)?;
             let is_pending = response.headers().contains_key(RETRY_AFTER);
-            let pending: Failure = match api.answer(&path, Ok(response)) {
+            let pending: Failure = match api.answer(path, Ok(response)) {
                 Err(failure) if is_pending => failure,
                 result => return result,
             };
             if began.elapsed() >= wait {
                 return Err(pending.hint(format!(
-                    "the {verb} was not made; restart members that no longer poll, and run this again"
+                    "{undone}; restart members that no longer poll, and run this again"
                 )));
             }
             if noted != pending.message {

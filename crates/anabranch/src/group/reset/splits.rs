@@ -1,5 +1,7 @@
 //! What a reset asks the broker about split partitions and suspended groups.
 
+use anabranch_server::admin::model::Deferral;
+
 use super::{Step, Target};
 use crate::client::{Admin, AdminUrl, TopicPartition};
 use crate::failure::{Failure, Outcome};
@@ -35,7 +37,13 @@ pub(super) fn plan_splits(
     let api = url.open_if_found()?;
     let api = api
         .ok_or_else(|| Failure::failed("the broker's HTTP listener is out of reach; name it with --admin"))?;
-    for at in api.split_partitions(group)? {
+    let split = api.split_partitions(group)?;
+    if !split.is_empty()
+        && let Some(deferral) = api.active_deferral(group)
+    {
+        note_boundaries(&deferral, steps, format);
+    }
+    for at in split {
         let Some(step) = steps
             .iter_mut()
             .find(|step| step.topic == at.topic && step.partition == at.partition)
@@ -57,6 +65,22 @@ pub(super) fn plan_splits(
         step.is_estimate = planned.is_estimate;
     }
     Ok(())
+}
+
+/// Says so if a reset drops boundaries of a deferral.
+fn note_boundaries(deferral: &Deferral, steps: &[Step], format: Format) {
+    let is_reset = |topic: &str, partition| {
+        steps
+            .iter()
+            .any(|step| step.topic == topic && step.partition == partition)
+    };
+    let mut partitions = deferral.partitions.iter();
+    if partitions.any(|deferred| deferred.boundary.is_some() && is_reset(&deferred.topic, deferred.partition))
+    {
+        let note = "the group defers its backlog, and a reset drops the boundary: the partition is read in log order \
+                    again, and new records after the new offset are repeated";
+        output::note(note, format);
+    }
 }
 
 /// Fails unless a group is known to be suspended, with no member at work. The broker checks that again at the commit.

@@ -82,6 +82,14 @@ impl Facts {
         !self.is_behind && self.unread < FEW_RECORDS && age_ms < Some(YOUNG_MS)
     }
 
+    /// Returns what helps a group with a deferred backlog, whose keepers are meant to have time to spare.
+    pub(super) fn speed_up_deferred(&self) -> &'static str {
+        if self.has_lost_members() || self.downstream_limit.is_some() {
+            return self.speed_up();
+        }
+        "To finish the backlog sooner, add members if what they share has room: those that join read the backlog."
+    }
+
     /// Returns what helps a group with a backlog.
     pub(super) fn speed_up(&self) -> &'static str {
         match (self.splitting, self.idle) {

@@ -10,7 +10,15 @@ use crate::broker::progress::GroupProgress;
 
 pub(super) fn describe(health: &mut Health, broker: &Broker, visible: &Visibility, limiter: Option<Limiter>) {
     // Members that get no records look stalled.
-    if !["backlog", "falling-behind", "partition-waiting", "stalled"].contains(&health.condition.as_str()) {
+    if ![
+        "backlog",
+        "falling-behind",
+        "partition-waiting",
+        "stalled",
+        "deferring",
+    ]
+    .contains(&health.condition.as_str())
+    {
         return;
     }
     let lags = broker.with(|core| {

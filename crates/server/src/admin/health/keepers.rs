@@ -7,20 +7,25 @@ use anabranch_core::group::elastic::Separation;
 use super::plural;
 use crate::admin::outlook::Keepers;
 
-/// The sentence names so many keepers.
+/// A sentence names so many members.
 const NAMES_MAX: usize = 4;
 
-/// `client_ids` has the client id of each member. A keeper is named by that, unless another member has the same.
-pub(super) fn describe(separation: &Separation, client_ids: &BTreeMap<String, String>) -> Keepers {
-    let names = separation.keepers.iter().take(NAMES_MAX).map(|id| {
+/// Lists members for a sentence. `client_ids` has the client id of each. A member is named by that, unless another has the same.
+pub(in crate::admin) fn member_names(members: &[String], client_ids: &BTreeMap<String, String>) -> String {
+    let names = members.iter().take(NAMES_MAX).map(|id| {
         let is_unique = |name: &&String| client_ids.values().filter(|other| other == name).count() == 1;
         client_ids.get(id).filter(is_unique).unwrap_or(id).as_str()
     });
-    let mut names = Vec::from_iter(names).join(", ");
-    let count = separation.keepers.len();
-    if count > NAMES_MAX {
-        names = format!("{names} and {} more", count - NAMES_MAX);
+    let names = Vec::from_iter(names).join(", ");
+    match members.len() {
+        ..=NAMES_MAX => names,
+        count => format!("{names} and {} more", count - NAMES_MAX),
     }
+}
+
+pub(super) fn describe(separation: &Separation, client_ids: &BTreeMap<String, String>) -> Keepers {
+    let names = member_names(&separation.keepers, client_ids);
+    let count = separation.keepers.len();
     let mut text = format!(
         "The partitions without a backlog have {} of their own ({names}), because {}.",
         plural(count as u64, "keeper"),

@@ -6,6 +6,7 @@ mod advice;
 mod bottleneck;
 mod brakes;
 mod checked_items;
+mod deferral;
 mod diagnosis;
 mod failing_records;
 mod fetch_limits;
@@ -29,9 +30,10 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 
+use super::deferral::report;
 use super::durably::unavailable;
 use super::messages::read_off_worker;
-use super::model::{Health, LagHistory, Stall};
+use super::model::{Deferral, Health, LagHistory, Stall};
 use super::monitor::{STALL_MS_MIN, drain};
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
@@ -45,6 +47,7 @@ use diagnosis::{Facts, Pace, Splitting};
 pub(super) use diagnosis::{key_words, plural};
 use fetch_limits::TopicLimit;
 pub(super) use hot_keys::KeySamples;
+pub(super) use keepers::member_names;
 
 /// Partitions that are searched for a hot key.
 const HOT_PARTITIONS_MAX: usize = 3;
@@ -172,7 +175,12 @@ pub(super) async fn take(
         let separation = core.node().groups().separation(&facts.group)?;
         Some(keepers::describe(separation, &facts.client_ids))
     });
+    let deferring = Some(report::current(&broker, &visible, &facts.group)).filter(Deferral::is_active);
+    let speed_up = facts.speed_up_deferred();
     let mut health = facts.into_health();
+    if let Some(deferring) = &deferring {
+        deferral::diagnose(&mut health, deferring, speed_up);
+    }
     health.keepers = keepers;
     health.custody_text = custody.as_ref().map(custody::sentence);
     health.custody = custody;
@@ -190,6 +198,9 @@ pub(super) async fn take(
     }
     let set = super::brakes::status(&broker, &health.group);
     brakes::describe(&mut health, set, limiter);
+    if let Some(deferring) = deferring {
+        deferral::describe(&mut health, deferring);
+    }
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         timeouts::describe(&mut health, core.node());

@@ -11,8 +11,8 @@ use super::{Custody, ShareGroup, Text};
 pub struct Health {
     /// Id of the group.
     pub group: String,
-    /// `suspending`, `suspended`, `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `open-transaction`, `caught-up`,
-    /// `hot-key`, `falling-behind` or `backlog`.
+    /// `suspending`, `suspended`, `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `deferring`,
+    /// `open-transaction`, `caught-up`, `hot-key`, `falling-behind` or `backlog`.
     pub condition: String,
     /// The condition as one sentence.
     pub summary: String,
@@ -73,6 +73,10 @@ pub struct Health {
     /// The brakes of a consumer group; absent if none is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub brakes: Option<super::GroupBrakes>,
+    /// The two lags and the keepers of a group that defers its backlog; else absent.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferral: Option<super::Deferral>,
 }
 
 /// The first uncommitted record of a partition or slice that does not advance.

@@ -15,7 +15,7 @@ fn is_served(method: &Method, route: &str) -> bool {
             "groups",
             _,
             "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill" | "suspend"
-            | "continue" | "limit",
+            | "continue" | "limit" | "defer",
         ]
         | ["cluster", "finalize"]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,
@@ -26,7 +26,7 @@ fn is_served(method: &Method, route: &str) -> bool {
             "groups",
             _,
             "offsets" | "plan" | "reset-plan" | "custody" | "health" | "lag" | "history" | "owners"
-            | "ordering" | "signs" | "brakes",
+            | "ordering" | "signs" | "brakes" | "deferral",
         ] => method == Method::GET || method == Method::HEAD,
         _ => false,
     }

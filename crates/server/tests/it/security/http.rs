@@ -76,6 +76,8 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/resume", &[(Group, AlterConfigs)]),
     ("GET", "/api/v1/groups/{group}/brakes", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/deferral", &[(Group, Describe)]),
+    ("POST", "/api/v1/groups/{group}/defer", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/suspend", &[(Group, AlterConfigs)]),
     (
         "POST",

@@ -1,0 +1,228 @@
+//! The document of a deferral, with the sentences that the commands and the console show.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::group::deferral::{DeferralPhase, DeferralReport, DeferralRole};
+use anabranch_core::ids::Now;
+use anabranch_core::node::Node;
+
+use crate::admin::health::{member_names, plural};
+use crate::admin::model::{Deferral, DeferralMember, DeferralPartition};
+use crate::admin::visibility::Visibility;
+use crate::broker::Broker;
+
+const WARNING: &str = "Each key stays in order within the backlog and within the new records, but not across them, and two \
+    members can work on one key at once. For example, the backlog has \"order 7 is paid\", and \"order 7 is shipped\" arrives \
+    now. The application gets \"shipped\" first, so a plain upsert ends with \"paid\".";
+
+/// Returns the deferral of a group, in the phase `none` if it has none.
+pub(in crate::admin) fn current(broker: &Broker, visible: &Visibility, group: &str) -> Deferral {
+    broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        let node = core.node();
+        if let Some(deferral) = node.groups().deferral(now, &node.partitions(), group) {
+            return document(node, now, visible, group, &deferral);
+        }
+        let mut failure = node.groups().deferral_failure(group).map(ToString::to_string);
+        if let Some(text) = &mut failure {
+            visible.redact(node, group, text);
+        }
+        Deferral {
+            group: group.to_owned(),
+            phase: Deferral::NONE.to_owned(),
+            summary: format!("Group {group} does not defer."),
+            warning: WARNING.to_owned(),
+            failure,
+            ..Deferral::default()
+        }
+    })
+}
+
+pub(super) fn of_plan(broker: &Broker, visible: &Visibility, group: &str, plan: &DeferralReport) -> Deferral {
+    broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        document(core.node(), now, visible, group, plan)
+    })
+}
+
+fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: &DeferralReport) -> Deferral {
+    let mut partitions = Vec::from_iter(deferral.partitions.iter().filter_map(|partition| {
+        let topic = node.topic_by_id(partition.key.0)?;
+        visible.topic(&topic.name).then(|| DeferralPartition {
+            topic: topic.name.clone(),
+            partition: partition.key.1,
+            boundary: partition.boundary,
+            backlog: partition.backlog,
+            new_records: partition.new_records,
+        })
+    }));
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let sum = |lag: fn(&DeferralPartition) -> u64| partitions.iter().map(lag).fold(0, u64::saturating_add);
+    let backlog = sum(|partition| partition.backlog);
+    let new_records = sum(|partition| partition.new_records);
+    let members = node.groups().members(now, group).into_iter();
+    let client_ids = BTreeMap::from_iter(members.map(|member| (member.member_id, member.client_id)));
+    let mut waits_for = deferral.waits_for.clone();
+    if let Some(text) = &mut waits_for {
+        visible.redact(node, group, text);
+    }
+    Deferral {
+        group: group.to_owned(),
+        phase: deferral.phase.name().to_owned(),
+        keepers: deferral.keepers,
+        backlog,
+        new_records,
+        needs_keepers: deferral.needs_keepers,
+        members: Vec::from_iter(deferral.members.iter().map(|member| DeferralMember {
+            member: member.member_id.clone(),
+            role: member.role.name().to_owned(),
+        })),
+        partitions,
+        summary: summary(group, deferral.phase, backlog, new_records),
+        roles: roles(deferral, &client_ids),
+        advice: advice(deferral, node.groups().brakes(group).is_suspended),
+        warning: WARNING.to_owned(),
+        waits_for,
+        failure: None,
+    }
+}
+
+fn summary(group: &str, phase: DeferralPhase, backlog: u64, new_records: u64) -> String {
+    let state = match phase {
+        DeferralPhase::Planned => {
+            return format!(
+                "Group {group} would defer a backlog of {}.",
+                plural(backlog, "record")
+            );
+        }
+        DeferralPhase::Starting => {
+            return format!(
+                "Group {group} is starting to defer a backlog of {}.",
+                plural(backlog, "record")
+            );
+        }
+        DeferralPhase::Assigning => "defers its backlog, and its keepers are getting their slices",
+        DeferralPhase::Running => "reads new records first",
+        DeferralPhase::Cancelled => "no longer reads new records first, since its deferral was cancelled",
+        DeferralPhase::Ending => "is ending its deferral",
+    };
+    format!(
+        "Group {group} {state}: its lag is {}, and {} of backlog.",
+        plural(new_records, "new record"),
+        plural(backlog, "record")
+    )
+}
+
+fn roles(deferral: &DeferralReport, client_ids: &BTreeMap<String, String>) -> String {
+    if deferral.members.is_empty() {
+        return match deferral.keepers {
+            0 => String::new(),
+            keepers => format!(
+                "It has no members. Of those that start, {} will read new records.",
+                plural(keepers.into(), "keeper")
+            ),
+        };
+    }
+    let sentences = [
+        (DeferralRole::Keeper, "New records are for", "keeper"),
+        (DeferralRole::Backlog, "The backlog is for", "member"),
+        (DeferralRole::Both, "Both are read in log order, by", "member"),
+        (DeferralRole::Idle, "No slice is left for", "member"),
+    ];
+    let sentences = sentences.into_iter().filter_map(|(role, start, noun)| {
+        let ids = members_in(deferral, role);
+        let count = plural(ids.len() as u64, noun);
+        (!ids.is_empty()).then(|| format!("{start} {count} ({}).", member_names(&ids, client_ids)))
+    });
+    Vec::from_iter(sentences).join(" ")
+}
+
+fn members_in(deferral: &DeferralReport, role: DeferralRole) -> Vec<String> {
+    let members = deferral.members.iter().filter(|member| member.role == role);
+    members.map(|member| member.member_id.clone()).collect()
+}
+
+/// Returns what helps if new records wait although the group defers.
+fn advice(deferral: &DeferralReport, is_suspended: bool) -> Option<String> {
+    let members = deferral.members.len();
+    if is_suspended || deferral.keepers == 0 {
+        return None;
+    }
+    if members == 1 {
+        return Some("New records wait behind the backlog until the group has a second member.".to_owned());
+    }
+    if !deferral.needs_keepers || members == 0 {
+        return None;
+    }
+    let keepers = members_in(deferral, DeferralRole::Keeper).len();
+    let more = keepers.max(deferral.keepers.into()) + 1;
+    let command = format!("`anabranch group defer --keepers {more}`");
+    Some(if keepers < deferral.keepers.into() {
+        format!(
+            "New records fall behind, and the group has too few members for {}: add members.",
+            plural(deferral.keepers.into(), "keeper")
+        )
+    } else if more < members {
+        format!("New records fall behind: raise the keepers with {command}.")
+    } else {
+        format!("New records fall behind: add members, and then raise the keepers with {command}.")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use DeferralRole::{Backlog, Both, Idle, Keeper};
+
+    fn deferral(keepers: u16, roles: &[DeferralRole]) -> DeferralReport {
+        let member =
+            |(number, role): (usize, &DeferralRole)| anabranch_core::group::deferral::DeferralMember {
+                member_id: format!("m{number}"),
+                role: *role,
+            };
+        DeferralReport {
+            phase: DeferralPhase::Running,
+            keepers,
+            members: roles.iter().enumerate().map(member).collect(),
+            partitions: Vec::new(),
+            needs_keepers: true,
+            waits_for: None,
+        }
+    }
+
+    #[test]
+    fn the_advice_names_only_a_number_of_keepers_that_the_members_allow() {
+        for (keepers, roles, expected) in [
+            (
+                1,
+                &[Keeper, Backlog, Backlog][..],
+                "behind: raise the keepers with `anabranch group defer --keepers 2`",
+            ),
+            (1, &[Keeper, Backlog], "add members, and then raise"),
+            (3, &[Keeper, Backlog], "too few members for 3 keepers"),
+            (1, &[Both], "a second member"),
+        ] {
+            let text = advice(&deferral(keepers, roles), false).unwrap();
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_group_that_keeps_up_or_was_stopped_or_cancelled_gets_no_advice() {
+        let mut keeping_up = deferral(1, &[Keeper, Backlog]);
+        keeping_up.needs_keepers = false;
+        assert_eq!(advice(&keeping_up, false), None);
+        assert_eq!(advice(&deferral(1, &[Idle, Idle]), true), None);
+        assert_eq!(advice(&deferral(1, &[]), false), None);
+        assert_eq!(advice(&deferral(0, &[Both, Both]), false), None);
+    }
+
+    #[test]
+    fn each_role_that_members_have_gets_a_sentence() {
+        let client_ids = BTreeMap::from([("m0".to_owned(), "app".to_owned())]);
+        assert_eq!(
+            roles(&deferral(1, &[Keeper, Backlog, Backlog]), &client_ids),
+            "New records are for 1 keeper (app). The backlog is for 2 members (m1, m2)."
+        );
+    }
+}
