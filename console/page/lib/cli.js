@@ -48,6 +48,7 @@ export const cli = {
   members: (group) => both("group describe", [group], [["--members", true]]),
   suspension: (group, verb) => http(`group ${verb}`, [group]),
   limit: (group, limits) => http("group limit", [group], [["--records-per-second", limits.records_per_second ?? "none"], ["--slices-max", limits.slices_max ?? "none"]]),
+  defer: (group, request) => http("group defer", [group], [["--keepers", request.keepers], ["--min-lag", request.min_lag], ["--cancel", request.cancel], ["--execute", true]]),
   explain: (group) => http("group explain", [group]),
   enable: (group, choice = {}) => kafka("group enable", [group], [["--strict", choice.strict], ["--order-by", choice.order_by || null], ["--slices-max", choice.slices_max]]),
   release: (group, force) => both("group release", [group], [["--force", force]]),

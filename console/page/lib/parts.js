@@ -82,8 +82,8 @@ export function tiles(names) {
     },
     add: (name, child) => by.get(name).tile.append(child),
     /** @param {string[]} hidden */
-    hide(hidden) {
-      for (const name of hidden) by.get(name).tile.hidden = true;
+    hide(hidden, isHidden = true) {
+      for (const name of hidden) by.get(name).tile.hidden = isHidden;
     },
   };
 }

@@ -1,6 +1,7 @@
 // One group: the picture of who reads what, and why.
 
 import { cli } from "../lib/cli.js";
+import { hasKeepers, keeperIds, lagTiles } from "../lib/deferral.js";
 import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { loads as loadsOf } from "../lib/load.js";
@@ -13,6 +14,7 @@ import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { limitDialog, suspensionDialog } from "./brakes.js";
 import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
+import { cancelDeferralDialog, deferDialog } from "./deferral.js";
 import { eventsPanel } from "./events.js";
 import { healthBanner } from "./health.js";
 import { historyPanel } from "./history.js";
@@ -30,6 +32,9 @@ const LAG_AND_UNREAD =
   "Lag can be higher than unread while a partition is split: its committed offset is that of the slowest member, so lag also counts " +
   "records that the other members have already processed.";
 
+const LAG_WHILE_DEFERRING =
+  "Lag counts from the oldest record of the backlog, so it includes new records that are done. It falls all at once when the deferral ends.";
+
 const IN_KAFKA = "The group has no members here, so these are its offsets in Kafka. “anabranch group reset” changes them.";
 
 export function groupView(app, name) {
@@ -40,7 +45,8 @@ export function groupView(app, name) {
   const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, buttons.element);
   const [banner, lag, shared] = [healthBanner(name), lagPanel(), shareGroupPanels(name)];
   let health = null;
-  const sums = tiles(["Lag", "Unread", "Drain", "Out", "Members", "Partitions", "In transit"]);
+  const sums = tiles(["Lag", "Unread", "New records", "Backlog", "Drain", "Out", "Members", "Partitions", "In transit"]);
+  sums.hide(["New records", "Backlog"]);
   const explanation = h("p", { class: "explanation", hidden: true }, LAG_AND_UNREAD);
   const summary = h("div", { class: "panel summary" }, sums.element, explanation);
   const picture = panel("Who reads what", { command: () => cli.group(name), tall: true });
@@ -77,6 +83,9 @@ export function groupView(app, name) {
     columns.hidden = summary.hidden = lag.element.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
+    put(explanation, health?.deferral ? LAG_WHILE_DEFERRING : LAG_AND_UNREAD);
+    sums.hide(["New records", "Backlog"], !health?.deferral);
+    if (health?.deferral) for (const tile of lagTiles(health.deferral)) sums.set(...tile);
     buttons.element.hidden = isNobody();
     if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
     buttons.showCustody(health?.custody);
@@ -93,7 +102,7 @@ export function groupView(app, name) {
     picture.element.hidden = past.element.hidden = shown.length === 0;
     picture.note(shown.length < group.partitions.length ? `${shown.length} of ${text.count(group.partitions.length)} partitions` : "");
     bands.update(shown, owners, health?.stalls ?? []);
-    memberRows.update(group, owners, loads, health?.keepers?.members ?? []);
+    memberRows.update(group, owners, loads, keeperIds(health));
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
     else if (upstream.role && group.members.length === 0) put(about, `${IN_KAFKA} ${statusText(group)}`);
@@ -208,8 +217,12 @@ function actions(app, name, owners) {
   let group = null;
   let custody;
   let brakes;
+  let deferral;
   const limit = button("Limit…", () => limitDialog(name, brakes));
   const suspend = button("Suspend…", () => suspensionDialog(name, brakes));
+  const defer = button("Defer…", () => deferDialog(name, deferral));
+  const cancel = button("Cancel deferral…", () => cancelDeferralDialog(name));
+  cancel.hidden = true;
   const checklist = button("Enable…", () => checklistDialog(name));
   const release = button("Release…", () => releaseDialog(name, custody));
   release.hidden = true;
@@ -220,10 +233,14 @@ function actions(app, name, owners) {
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
-    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, limit, suspend, reset, copy),
+    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, limit, suspend, defer, cancel, reset, copy),
     showBrakes(health) {
       brakes = health?.brakes;
-      limit.disabled = suspend.disabled = !health;
+      deferral = health?.deferral;
+      limit.disabled = suspend.disabled = defer.disabled = !health;
+      put(defer, hasKeepers(deferral) ? "Keepers…" : "Defer…");
+      attribute(defer, "title", hasKeepers(deferral) ? "Change the number of members that read new records" : "Read new records first, and the backlog beside them");
+      cancel.hidden = !hasKeepers(deferral);
       put(suspend, brakes?.suspended ? "Continue…" : "Suspend…");
     },
     showCustody(now) {
@@ -232,7 +249,8 @@ function actions(app, name, owners) {
     },
     show(now, members) {
       group = now;
-      for (const one of [split, merge, pause]) one.hidden = !now;
+      for (const one of [split, merge]) one.hidden = !now || Boolean(deferral);
+      for (const one of [pause, defer]) one.hidden = !now;
       reset.disabled = members > 0 && !brakes?.stopped;
       attribute(reset, "title", reset.disabled ? "Suspend the group, or stop its members first" : null);
       if (!now) return;

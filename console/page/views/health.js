@@ -11,11 +11,12 @@ import { upstream } from "../lib/upstream.js";
 import { loadRecord } from "./record.js";
 
 /**
+ * @import { Deferral } from "../lib/deferral.js"
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string }} Health
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -28,7 +29,8 @@ const VALID_MS = 15_000;
 const RETRY_MS = 1000;
 
 /** @param {Health} health */
-function toneOf({ condition, action, stalls }) {
+function toneOf({ condition, action, stalls, deferral }) {
+  if (condition === "deferring") return deferral?.advice ? "warn" : "";
   if (condition === "no-offsets" && stalls.length > 0) return "warn";
   return TONES[condition] ?? (action ? "warn" : "");
 }
@@ -38,7 +40,7 @@ function toneOf({ condition, action, stalls }) {
  * @param {HTMLElement} element
  * @param {string} sentences
  */
-function putWithCode(element, sentences) {
+export function putWithCode(element, sentences) {
   const pieces = visible(sentences).split("`");
   if (element.textContent !== pieces.join("")) element.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
 }
@@ -49,8 +51,9 @@ export function healthBanner(group) {
   const custody = h("p", { class: "quiet", hidden: true });
   const ordering = h("p", { class: "quiet", hidden: true });
   const keepers = h("p", { class: "quiet", hidden: true });
+  const advice = h("p", { hidden: true });
   const heldBack = h("p", { class: "quiet", hidden: true });
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, keepers, heldBack, rows, ordering, custody);
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, advice, action, keepers, heldBack, rows, ordering, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -66,8 +69,10 @@ export function healthBanner(group) {
       const unusual = health.held_back?.filter((held) => !held.routine) ?? [];
       put(heldBack, unusual.map((held) => held.text).join(" "));
       heldBack.hidden = unusual.length === 0;
-      put(keepers, health.keepers?.text ?? "");
-      keepers.hidden = !health.keepers;
+      put(keepers, health.deferral?.roles ?? health.keepers?.text ?? "");
+      keepers.hidden = keepers.textContent === "";
+      putWithCode(advice, health.deferral?.advice ?? "");
+      advice.hidden = !health.deferral?.advice;
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));

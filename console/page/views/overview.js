@@ -111,7 +111,8 @@ function known(row, figure) {
 
 function stateOf(row) {
   if (row.suspended) return "Suspended";
-  return row.stalled_ms ? `Stalled ${text.duration(row.stalled_ms)}` : row.state;
+  if (row.stalled_ms) return `Stalled ${text.duration(row.stalled_ms)}`;
+  return row.deferring ? `${row.state}, deferring` : row.state;
 }
 
 /** Returns a group's drain time for sorting; null if it is not known. */

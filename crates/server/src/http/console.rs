@@ -54,6 +54,7 @@ static FILES: &[File] = files! {
     "/console/lib/api.js" SCRIPT "lib/api.js";
     "/console/lib/cli.js" SCRIPT "lib/cli.js";
     "/console/lib/decisions.js" SCRIPT "lib/decisions.js";
+    "/console/lib/deferral.js" SCRIPT "lib/deferral.js";
     "/console/lib/dialog.js" SCRIPT "lib/dialog.js";
     "/console/lib/dom.js" SCRIPT "lib/dom.js";
     "/console/lib/format.js" SCRIPT "lib/format.js";
@@ -78,6 +79,7 @@ static FILES: &[File] = files! {
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/checklist.js" SCRIPT "views/checklist.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
+    "/console/views/deferral.js" SCRIPT "views/deferral.js";
     "/console/views/events.js" SCRIPT "views/events.js";
     "/console/views/group.js" SCRIPT "views/group.js";
     "/console/views/health.js" SCRIPT "views/health.js";
