@@ -355,6 +355,69 @@ tests:
           - exp_labels: {severity: warning, job: anabranch, instance: "both:9099", consumergroup: g, topic: t}
             exp_annotations: *falls_behind
 
+  - name: groups that defer, whose lag grows by the new records that are done
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="well",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="well",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_deferred_records{job="anabranch",instance="a:9099",consumergroup="well",topic="t"}'
+        values: "9000-100x30"
+      - series: 'anabranch_group_new_records{job="anabranch",instance="a:9099",consumergroup="well",topic="t"}'
+        values: "5x30"
+      - series: 'anabranch_group_new_lag_seconds{job="anabranch",instance="a:9099",consumergroup="well",topic="t"}'
+        values: "2x30"
+      - series: 'anabranch_group_deferral_keepers{job="anabranch",instance="a:9099",consumergroup="well"}'
+        values: "1x30"
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="well"}'
+        values: "4x30"
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="short",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="short",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_deferred_records{job="anabranch",instance="a:9099",consumergroup="short",topic="t"}'
+        values: "9000-100x30"
+      - series: 'anabranch_group_new_records{job="anabranch",instance="a:9099",consumergroup="short",topic="t"}'
+        values: "5+900x30"
+      - series: 'anabranch_group_new_lag_seconds{job="anabranch",instance="a:9099",consumergroup="short",topic="t"}'
+        values: "120x30"
+      - series: 'anabranch_group_deferral_keepers{job="anabranch",instance="a:9099",consumergroup="short"}'
+        values: "1x30"
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="short"}'
+        values: "4x30"
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="cancelled",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="cancelled",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_deferred_records{job="anabranch",instance="a:9099",consumergroup="cancelled",topic="t"}'
+        values: "9000-100x30"
+      - series: 'anabranch_group_new_records{job="anabranch",instance="a:9099",consumergroup="cancelled",topic="t"}'
+        values: "5+50x30"
+      - series: 'anabranch_group_new_lag_seconds{job="anabranch",instance="a:9099",consumergroup="cancelled",topic="t"}'
+        values: "120x30"
+      - series: 'anabranch_group_deferral_keepers{job="anabranch",instance="a:9099",consumergroup="cancelled"}'
+        values: "0x30"
+      - series: 'anabranch_group_members{job="anabranch",instance="a:9099",consumergroup="cancelled"}'
+        values: "4x30"
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: AnabranchGroupFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: short, topic: t}
+            exp_annotations:
+              summary: "Group short is 15m 0s behind in t, and falls further behind"
+              description: "anabranch_group_desired_members says how many members would catch up within a minute."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 25m
+        alertname: AnabranchNewRecordsWait
+        exp_alerts:
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: short, topic: t}
+            exp_annotations:
+              summary: "New records of t wait for 2m 0s, although group short defers its backlog"
+              description: "`anabranch group explain short` says whether it needs more keepers, or one of them is stalled."
+              runbook_url: docs/operate/alerts.md
+
   - name: a disk that fills up, and one that is just small
     interval: 1m
     input_series:

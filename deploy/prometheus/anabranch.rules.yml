@@ -150,14 +150,26 @@ groups:
           runbook_url: docs/operate/alerts.md
 
       # Before 0.6.0 a broker has lag and members only as kafka_* series. `or` takes those where ours are missing.
+      # The lag of a group that defers includes the new records that are done, so there its two lags decide.
       - alert: AnabranchGroupFallsBehind
-        expr: anabranch_group_lag_seconds > 600 and (deriv(anabranch_group_lag_records[15m]) or deriv(kafka_consumergroup_lag_sum[15m])) > 0
+        expr: anabranch_group_lag_seconds > 600 and (deriv(anabranch_group_lag_records[15m]) or deriv(kafka_consumergroup_lag_sum[15m])) > 0 unless (deriv(anabranch_group_deferred_records[15m]) + deriv(anabranch_group_new_records[15m]) <= 0 and anabranch_group_deferred_records)
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}, and falls further behind"
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
+          runbook_url: docs/operate/alerts.md
+
+      # After a cancel the group has no keepers, and its new records are meant to wait.
+      - alert: AnabranchNewRecordsWait
+        expr: anabranch_group_new_lag_seconds > 60 and on (job, instance, consumergroup) anabranch_group_deferral_keepers > 0 and on (job, instance, consumergroup) anabranch_group_members > 0 unless on (job, instance, consumergroup) anabranch_group_suspended
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "New records of {{ $labels.topic }} wait for {{ $value | humanizeDuration }}, although group {{ $labels.consumergroup }} defers its backlog"
+          description: "`anabranch group explain {{ $labels.consumergroup }}` says whether it needs more keepers, or one of them is stalled."
           runbook_url: docs/operate/alerts.md
 
       # This rule falls back too. anabranch_build_info keeps out the series of a kafka_exporter.
