@@ -66,12 +66,13 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 9] = [
+    const TIMES: [&str; 10] = [
         "anabranch_group_longest_stay_seconds",
         "anabranch_compaction_behind_seconds",
         "process_start_time_seconds",
         "anabranch_tls_certificate_expiry_timestamp_seconds",
         "anabranch_group_lag_seconds",
+        "anabranch_group_new_lag_seconds",
         "anabranch_group_split_gain_seconds",
         "anabranch_group_stuck_seconds",
         "anabranch_transaction_oldest_open_seconds",
