@@ -53,6 +53,7 @@ use crate::config::ConsumerGroupSettings;
 use crate::elastic::Elastic;
 use crate::elastic::clients::Clients;
 use crate::elastic::control::Control;
+use crate::elastic::deferral::Deferrals;
 use crate::elastic::delivery::Delivery;
 use crate::group::model::{GroupEdit, Model};
 use crate::group::state::Group;
@@ -156,6 +157,7 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         elastic.delivery = Delivery::default();
         elastic.control = Control::default();
+        elastic.deferrals = Deferrals::default();
         elastic.ownership.recover(model, &mut step);
         let groups: Vec<String> = model.groups().keys().cloned().collect();
         for group in &groups {

@@ -21,6 +21,7 @@ const PARTS: &[&str] = &[
     "starts",
     "pauses",
     "control",
+    "deferral",
     "dead_letters",
     "drill",
 ];
@@ -68,6 +69,7 @@ fn rank(part: &str) -> Option<usize> {
 fn part_of_field(field: &str) -> &str {
     match field {
         "postponed" => "pauses",
+        "deferrals" => "deferral",
         "drills" => "drill",
         other => other,
     }

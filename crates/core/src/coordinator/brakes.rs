@@ -112,6 +112,7 @@ impl Coordinator {
             {
                 self.inner.rebalance(step, group);
             }
+            self.give_up_pause(step, group);
         } else if view.was_suspended() {
             self.inner.parts_mut().1.forget_measurements(group);
             if is_assigned_here {

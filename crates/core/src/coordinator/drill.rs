@@ -19,6 +19,9 @@ impl Coordinator {
             DrillAction::Begin { .. } if view.brakes().is_suspended => {
                 Some("an operator has suspended the group; run `anabranch group continue` first".to_owned())
             }
+            DrillAction::Begin { .. } if self.is_deferring(group) => {
+                Some("the group defers a backlog; wait until that has ended".to_owned())
+            }
             DrillAction::Begin { .. } if view.state.is_some_and(|state| state.paused) => {
                 Some("an operator has paused the group; run `anabranch group resume` first".to_owned())
             }

@@ -111,6 +111,8 @@ impl Coordinator {
                 true => self.elastic().control.interval_ms(group, topics),
                 false => 0,
             };
+            let pause_left_ms = self.elastic().deferrals.pause_left_ms(group, now.mono_ms);
+            let wait_ms = wait_ms.min(pause_left_ms.unwrap_or(wait_ms));
             pass.wanted.extend(self.with_schemes(topics, group, uncounted));
             let control = &mut self.inner.parts_mut().1.control;
             control.schedule(group, now.mono_ms.saturating_add(wait_ms));
@@ -222,7 +224,7 @@ impl Coordinator {
         let Some(snapshot) = self.snapshot_for(initiator, &mut step, group, counts) else {
             return (None, step.effects);
         };
-        if self.brakes(group).is_suspended {
+        if self.brakes(group).is_suspended || self.is_deferring(group) {
             return (Some(Ordered::default()), step.effects);
         }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
@@ -325,6 +327,9 @@ impl Coordinator {
                 .ownership
                 .set_held_up(group.id, snapshot.held_up_receivers());
         });
+        if self.review_deferral(step, group, &snapshot) {
+            return BTreeSet::new();
+        }
         let mut snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
                 .control

@@ -210,6 +210,12 @@ pub enum GuaranteeFault {
     UnequalPairsFreed,
     /// At the end of a deferral all slots resume at the boundary.
     DeferralEndsAtBoundary,
+    /// The members of a group that defers read both sides of a boundary.
+    SidesMixed,
+    /// A deferral never ends.
+    BoundaryStays,
+    /// A change of its layout frees slots before their member has revoked them.
+    KeeperNotAwaited,
 }
 
 impl GuaranteeFault {

@@ -14,6 +14,7 @@
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
 //! | `pauses` | the members that have not heard of a move | which members are left alone because they may have paused |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
+//! | `deferral` | the pause at either end of `group defer` | which members read new records, and which the backlog |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `held_back` | nothing | why a member gets no more records, and whether only that slows it |
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
@@ -77,6 +78,7 @@ pub(crate) struct Elastic {
     pub(crate) starts: starts::StartLookups,
     pub(crate) postponed: pauses::Postponed,
     pub(crate) control: Control,
+    pub(crate) deferrals: deferral::Deferrals,
     pub(crate) dead_letters: dead_letters::DeadLetters,
     pub(crate) drills: drill::Drills,
 }
@@ -90,6 +92,7 @@ impl Elastic {
         self.starts.forget_group(group);
         self.postponed.forget_group(group);
         self.control.forget_group(group);
+        self.deferrals.forget_group(group);
     }
 
     /// Drops what `delivery` and `control` keep about the splits that `ownership` has ended.

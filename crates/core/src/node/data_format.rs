@@ -5,7 +5,7 @@ use anabranch_wire::ErrorCode;
 use super::Node;
 use crate::Refused;
 use crate::config::{Scope, Values, lookup};
-use crate::data_format::SETTINGS;
+use crate::data_format::{DEFERRAL, SETTINGS};
 use crate::group::deferral::{DeferralRequest, MIN_LAG_DEFAULT};
 
 impl Node {
@@ -42,7 +42,7 @@ impl Node {
         keepers: Option<u16>,
         min_lag: Option<u64>,
     ) -> Result<DeferralRequest, Refused> {
-        self.require_data_format(9, "`anabranch group defer`")?;
+        self.require_data_format(DEFERRAL, "`anabranch group defer`")?;
         if keepers == Some(0) {
             let message = "the number of keepers is 0; give at least 1, or cancel the deferral";
             return Err(Refused::new(ErrorCode::InvalidRequest, message));

@@ -6,6 +6,7 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
+//! - `layout`: what stays of all this while a group defers.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a group is faster with its splits than with whole partitions, and where slices merge.
@@ -22,6 +23,7 @@ mod deferred;
 mod gains;
 mod hot_keys;
 mod keepers;
+mod layout;
 mod planted;
 mod price;
 mod revocations;
@@ -486,4 +488,5 @@ fn has_splits(group: GroupView<'_>, ownership: &Ownership) -> bool {
         .consumer()
         .is_some_and(|consumer| !consumer.shared.is_empty())
         || ownership.has_splits(group.id)
+        || ownership.has_layout(group.id)
 }

@@ -3,6 +3,10 @@
 //! A *reader* is one partition on one connection. Readers take turns, the one that has waited longest first. A look
 //! takes its tokens before the read, and returns those that the response has not used, so concurrent reads cannot
 //! exceed the limit. There is no timer: a Fetch that has to wait is told when to look again.
+//!
+//! The keepers of a group that defers come first. They may overdraw the bucket a little, and the others get records only
+//! when that debt is paid. So the keepers have what they need of the rate, and the backlog has the rest.
+//!
 //! Times are real, monotonic milliseconds unless noted.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,6 +28,9 @@ const STEP_MS: u64 = 20;
 
 /// The longest time between two looks of a reader that waits. A commit or another limit takes effect within it.
 const RETRY_MS_MAX: u64 = 250;
+
+/// Keepers may overdraw the bucket by one token and those of this time.
+const CREDIT_MS: u64 = RETRY_MS_MAX;
 
 /// A reader keeps its turn for so long after it should have looked again.
 const TURN_GRACE_MS: u64 = 50;
@@ -53,6 +60,8 @@ pub(super) struct Demand<'a> {
     pub(super) records: u64,
     /// Whether the group's commits may never cover these records, so that the reader must not wait for them.
     pub(super) may_be_outsider: bool,
+    /// Whether the member reads the new records of a group that defers its backlog.
+    pub(super) is_keeper: bool,
 }
 
 /// What it gets.
@@ -102,6 +111,7 @@ struct Reader {
     /// What its latest look has said of the group's commit, and of [`Demand::may_be_outsider`].
     committed: Option<SliceOffset>,
     may_be_outsider: bool,
+    is_keeper: bool,
     growth: PrefetchGrowth,
     /// When the rate last held it back, in the time of groups.
     held_ms: Option<u64>,
@@ -139,6 +149,7 @@ impl Reader {
         self.has_records = demand.records > 0;
         self.queued_until_ms = 0;
         self.may_be_outsider = demand.may_be_outsider;
+        self.is_keeper = demand.is_keeper;
         self.uncommitted.retain(|Delivered { last, .. }| {
             let is_open = last
                 .slice()
@@ -194,18 +205,29 @@ impl Pacer {
             .readers
             .iter()
             .filter(|(_, reader)| now.real_ms < reader.queued_until_ms);
-        let mut queue = Vec::from_iter(queued.map(|(key, reader)| (reader.turn, *key)));
+        let mut queue = Vec::from_iter(queued.map(|(key, reader)| (reader.is_keeper, reader.turn, *key)));
         queue.sort_unstable();
-        let tokens = self.tokens;
-        let waiting = queue.len().max(1) as u64;
+        let (others, keepers) = queue.split_at(queue.partition_point(|(is_keeper, ..)| !is_keeper));
+        let balance = self.tokens;
         let mut grants = Vec::with_capacity(demands.len());
         for (demand, room) in demands.iter().zip(rooms) {
             let key = (demand.tp, connection);
             let reader = self.readers.entry(key).or_default();
-            let rank = queue.partition_point(|entry| *entry < (reader.turn, key)) as u64;
+            let queue = if demand.is_keeper { keepers } else { others };
+            let credit = if demand.is_keeper {
+                1.0 + limit.records_in(CREDIT_MS) as f64
+            } else {
+                0.0
+            };
+            let tokens = balance + credit;
+            let waiting = queue.len().max(1) as u64;
+            let rank = queue.partition_point(|entry| *entry < (demand.is_keeper, reader.turn, key)) as u64;
             let part = tokens as u64 / waiting + u64::from(rank < tokens as u64 % waiting);
             // A request may name a partition twice.
-            let records = part.min(room).min(demand.records).min(self.tokens as u64);
+            let records = part
+                .min(room)
+                .min(demand.records)
+                .min((self.tokens + credit) as u64);
             let retry_ms = |wait_ms: u64| now.real_ms + wait_ms.clamp(STEP_MS, RETRY_MS_MAX);
             grants.push(if demand.records == 0 {
                 Grant::Records(0)
@@ -255,7 +277,8 @@ impl Pacer {
 
     /// Queues the readers that may get records now. Returns how many more each may have uncommitted.
     ///
-    /// The readers with records have equal parts of `elastic.rate.ahead.ms`, so a stalled one stops no other.
+    /// The readers with records have equal parts of `elastic.rate.ahead.ms`, so a stalled one stops no other. Keepers
+    /// share it as if they were alone, since they may need all of the rate.
     fn enqueue(
         &mut self,
         limit: RateLimit,
@@ -264,12 +287,12 @@ impl Pacer {
         now_ms: u64,
     ) -> Vec<u64> {
         let is_active = |reader: &Reader| is_recent(Some(reader.looked_ms), now_ms);
-        let busy = self
-            .readers
-            .values()
-            .filter(|reader| reader.has_records && is_active(reader))
-            .count() as u64;
-        let part = limit.records_in(limit.ahead_ms).div_ceil(busy.max(1));
+        let with_records = || {
+            let all = self.readers.values();
+            all.filter(|reader| reader.has_records && is_active(reader))
+        };
+        let busy = with_records().count() as u64;
+        let busy_keepers = with_records().filter(|reader| reader.is_keeper).count() as u64;
         let parts = if now_ms < self.equal_until_ms {
             busy + self.starting
         } else {
@@ -283,6 +306,9 @@ impl Pacer {
             let of_log = same.filter(|(_, reader)| reader.slice.is_none() && is_active(reader));
             let may_be_outsider = demand.may_be_outsider || (demand.slices.is_empty() && of_log.count() > 1);
             let reader = self.readers.entry((demand.tp, connection)).or_default();
+            let sharing = if demand.is_keeper { busy_keepers } else { busy };
+            let part = limit.records_in(limit.ahead_ms).div_ceil(sharing.max(1));
+            let parts = if demand.is_keeper { 0 } else { parts };
             reader.pause_ms = parts as f64 * 1e3 / limit.records_per_second as f64;
             if may_be_outsider {
                 reader.uncommitted.clear();

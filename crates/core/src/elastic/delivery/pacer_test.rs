@@ -9,6 +9,8 @@ struct Client {
     /// How long it works on a response.
     away_ms: u64,
     is_stalled: bool,
+    /// For a keeper: so many records arrive in a second.
+    stream: Option<u64>,
     offset: i64,
     next_ms: u64,
 }
@@ -35,8 +37,11 @@ fn run(records_per_second: u64, starting: u64, clients: &mut [Client]) -> Vec<u6
                 from: at(client.offset),
                 committed: (!client.is_stalled).then(|| at(client.offset)),
                 slices: Vec::new(),
-                records: u64::MAX,
+                records: client
+                    .stream
+                    .map_or(u64::MAX, |rate| rate * now_ms / 1_000 - client.offset as u64),
                 may_be_outsider: false,
+                is_keeper: client.stream.is_some(),
             };
             let now = Moment {
                 real_ms: now_ms,
@@ -44,6 +49,7 @@ fn run(records_per_second: u64, starting: u64, clients: &mut [Client]) -> Vec<u6
             };
             pacer.note_starting(now_ms, || starting);
             client.next_ms = match pacer.grant(limit, connection, &[demand], now)[0] {
+                Grant::Records(0) => now_ms + 1,
                 Grant::Records(records) => {
                     client.offset += records as i64;
                     *sum += records;
@@ -78,6 +84,20 @@ fn readers_share_the_rate_evenly_and_no_second_has_a_burst() {
             least >= Some(total / count as u64 * 8 / 10),
             "{rate} {count}: {least:?}"
         );
+    }
+}
+
+#[test]
+fn a_keeper_gets_its_stream_and_the_backlog_the_rest() {
+    // The keeper's stream and the time that it works on a response.
+    for (stream, away_ms) in [(10, 0), (80, 0), (60, 300), (150, 0)] {
+        let mut clients = vec![Client::default(); 12];
+        clients[0].stream = Some(stream);
+        clients[0].away_ms = away_ms;
+        let total: u64 = run(100, 0, &mut clients).iter().sum();
+        assert!((5_800..=6_026).contains(&total), "{stream}: {total}");
+        let kept = clients[0].offset as u64;
+        assert!(kept >= stream.min(100) * 59, "{stream}: {kept}");
     }
 }
 
@@ -138,6 +158,7 @@ fn is_reached(processed_per_second: i64, delay_ms: i64) -> bool {
             slices: Vec::new(),
             records: u64::MAX,
             may_be_outsider: false,
+            is_keeper: false,
         };
         let now = Moment {
             real_ms: now_ms as u64,

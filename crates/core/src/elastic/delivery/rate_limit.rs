@@ -81,6 +81,7 @@ impl Delivery {
                             self.unless_outsider(group, limit, fetch, demand)?
                         }
                     };
+                    demand.is_keeper = ownership.is_keeper(group.id, demand.member_id);
                     demand.records = demand.records.min(verdict.room() as u64);
                     Some((verdict, demand))
                 });
@@ -175,6 +176,7 @@ fn log_demand<'a>(
             0
         },
         may_be_outsider: false,
+        is_keeper: false,
     })
 }
 
@@ -208,5 +210,6 @@ fn slice_demand<'a>(
         slices: chain.slices().iter().map(|slice| slice.id).collect(),
         records: u64::try_from(left).unwrap_or(0),
         may_be_outsider: false,
+        is_keeper: false,
     })
 }

@@ -184,11 +184,13 @@ impl Budgets {
 
     /// Keeps the revocations of an operator's request out of the budgets.
     pub(in crate::elastic) fn exempt(&mut self, change: &Change) {
-        for id in change
-            .moves
-            .iter()
-            .flat_map(|one| one.from.iter().chain([&one.to]))
-        {
+        let moves = change.moves.iter();
+        self.exempt_members(moves.flat_map(|one| one.from.iter().chain([&one.to])));
+    }
+
+    /// Keeps the next revocation of these members out of the budgets.
+    pub(in crate::elastic) fn exempt_members<'a>(&mut self, ids: impl Iterator<Item = &'a MemberId>) {
+        for id in ids {
             if let Some(moves) = self.members.get_mut(id) {
                 moves.expected.get_or_insert(Charge::Free);
             }
@@ -233,7 +235,7 @@ impl Budgets {
             let wait_ms = match interruption.purpose {
                 Purpose::Split | Purpose::Balance => member.wait_ms(now_ms),
                 Purpose::Merge | Purpose::Home => member.budget_wait_ms(now_ms, |_| further),
-                Purpose::Keepers | Purpose::EmptyQueue => member.keeper_wait_ms(now_ms),
+                Purpose::Keepers | Purpose::EmptyQueue | Purpose::Deferral => member.keeper_wait_ms(now_ms),
             };
             wait_ms == 0
         })

@@ -13,6 +13,7 @@
 //! assignment and not from the kind of move.
 
 mod budgets;
+mod deferral;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use super::planner::{Interruption, Purpose};
 use super::{Change, Decision, How, MemberId, Move, Snapshot, Why};
 use crate::group::model::TopicPartition;
 use budgets::Budgets;
+pub(crate) use deferral::{Relayout, Revocation};
 
 /// A move that may begin.
 #[derive(Debug)]
@@ -68,7 +70,7 @@ pub(crate) struct Reassignment {
 }
 
 /// Something that the broker would like to move.
-pub(in crate::elastic) trait Proposal {
+pub(crate) trait Proposal {
     /// Returns the revocations in it that could wait.
     fn interruptions<'a>(&'a self, snapshot: &Snapshot) -> Vec<Interruption<'a>>;
 

@@ -93,9 +93,12 @@ impl Ownership {
             kept = kept.intersection(&own.unwrap_or_default());
         }
         let commit_means_done = group.topics().commit_evidence(group.id, tp.0) == CommitEvidence::Latest;
-        if commit_means_done || self.grants.of_member(group.id, tp, member_id).is_empty() {
+        let pending = self.grants.of_member(group.id, tp, member_id);
+        if commit_means_done || pending.is_empty() {
             return;
         }
+        // One slot of the backlog would make a new keeper read through all of it.
+        let kept = self.on_side_of(view, tp, &kept, &pending);
         for sibling in self.siblings.of(group.id, tp) {
             self.grants.add(group.id, sibling, member_id, &kept);
             self.handovers.leave_out(group.id, sibling, &kept);

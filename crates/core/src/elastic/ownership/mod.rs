@@ -21,13 +21,12 @@
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
-//! - `boundaries`: the start and the end of a deferral;
+//! - `boundaries`: the start and the end of a deferral; `layouts`: its pauses, and who may take its slots;
 //! - `skipped`: records that an operator has skipped; `resets`: offsets that tools commit;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
 mod apply_decision;
-#[expect(dead_code, reason = "the control of a deferral is its only caller")]
 mod boundaries;
 mod expired_ids;
 mod handovers;
@@ -35,6 +34,7 @@ mod id_exhaustion;
 mod id_floors;
 mod id_shortage;
 mod last_records;
+mod layouts;
 mod leavers;
 mod losses;
 mod moves;
@@ -86,6 +86,7 @@ pub(crate) struct Ownership {
     early_ids: BTreeMap<TopicPartition, EarlyIds>,
     shortages: BTreeMap<String, id_shortage::GroupShortages>,
     losses: losses::Losses,
+    layouts: BTreeMap<String, layouts::Layout>,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
 }
@@ -310,6 +311,7 @@ impl Ownership {
         self.small_ids.forget_group(group);
         self.forget_shortages(group);
         self.losses.remove(group);
+        self.layouts.remove(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

@@ -5,6 +5,7 @@
 //! partition.
 
 use super::Ownership;
+use super::layouts::is_separated;
 use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
 use crate::elastic::clients::Admission;
@@ -266,7 +267,9 @@ impl Ownership {
     ) {
         let is_split = group.view().is_split(tp);
         let sharers = group.view().sharers(tp).map_or(0, Sharers::len);
-        if sharers <= 1 {
+        let gets_one_side =
+            is_separated(group.view(), tp) && !self.grants.of_member(group.id, tp, member_id).is_all();
+        if sharers <= 1 && !gets_one_side {
             if is_split || sharers == 1 {
                 self.assign_whole(group, tp, member_id, epoch);
             }

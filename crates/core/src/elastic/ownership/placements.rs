@@ -53,7 +53,14 @@ impl Placements {
     }
 
     /// Moves the placed partitions to their members in an assignment, and drops the placements that have ended.
-    pub(super) fn apply(&mut self, group: GroupView<'_>, problem: &Problem, assignment: &mut Plan) {
+    /// In a group that `defers` they hold whatever its assignor.
+    pub(super) fn apply(
+        &mut self,
+        group: GroupView<'_>,
+        problem: &Problem,
+        assignment: &mut Plan,
+        defers: bool,
+    ) {
         if !self.members.has_group(group.id) {
             return;
         }
@@ -73,7 +80,7 @@ impl Placements {
             // One that is on its way home stays placed, so that its handover can be followed.
             let is_away = self.homes.get(group.id, tp).is_some()
                 || (chosen.is_none() && !group.is_owner(tp, member_id));
-            let may_place = by_load || (has_split && is_away);
+            let may_place = by_load || defers || (has_split && is_away);
             let is_kept = may_place && subscribes && !queued.contains(&topic) && take_out(assignment, tp);
             if !is_kept || (!by_load && chosen.is_none()) {
                 self.homes.remove(group.id, tp);

@@ -17,6 +17,7 @@
 use std::collections::BTreeSet;
 
 use super::Ownership;
+use super::layouts::is_separated;
 use super::places_by_load;
 use crate::cursor::{ChainState, Cursor, Fault};
 use crate::elastic::Handover;
@@ -72,7 +73,8 @@ impl Ownership {
             .flatten()
             .or_else(|| keeps_numbers(group, problem).then(|| assign::fill_gaps(problem)))
             .unwrap_or_else(|| assign::assign(group.assignor(), problem));
-        self.placements.apply(group, problem, &mut assignment);
+        let defers = self.has_layout(group.id);
+        self.placements.apply(group, problem, &mut assignment, defers);
         self.assign_with_siblings(group, &mut assignment);
         assignment
     }
@@ -182,11 +184,11 @@ impl Ownership {
                 .consumer()
                 .is_some_and(|consumer| consumer.is_free_for(tp, member_id)),
         };
-        if !is_free {
+        if !is_free || self.is_paused(group.id, tp.0) {
             return false;
         }
         // Without a committed offset there is nothing to split.
-        is_alone
+        (is_alone && !is_separated(group, tp))
             || group.cursor(tp).is_none()
             || group.held_chain(tp, member_id).is_some()
             || !(self.grantable(group, tp, member_id).is_empty()

@@ -250,7 +250,7 @@ fn main_sharer(group: GroupView<'_>, siblings: &[TopicPartition]) -> Option<Stri
 }
 
 /// Commits the start of an empty log for a group without an offset there. `earliest` and `latest` agree on it.
-fn start_if_empty(group: &mut GroupEdit<'_, '_>, tp @ (topic, partition): TopicPartition) {
+pub(super) fn start_if_empty(group: &mut GroupEdit<'_, '_>, tp @ (topic, partition): TopicPartition) {
     let start = group.topics().log_start(topic, partition);
     let has_offset = match group.view().cursor(tp) {
         Some(Cursor::Plain(plain)) => plain.offset >= 0,

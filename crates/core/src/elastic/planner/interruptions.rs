@@ -32,11 +32,13 @@ pub(in crate::elastic) enum Purpose {
     Home,
     /// A member revokes a slice and gets it again, which empties its queue.
     EmptyQueue,
+    /// A deferral cannot go on or end without it: a member changes its side, or revokes for the end.
+    Deferral,
 }
 
 /// One member gives up a partition or a slice for another, or for itself.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::elastic) struct Interruption<'a> {
+pub(crate) struct Interruption<'a> {
     pub(in crate::elastic) purpose: Purpose,
     pub(in crate::elastic) tp: TopicPartition,
     pub(in crate::elastic) from: &'a MemberId,
@@ -82,7 +84,7 @@ impl Snapshot {
         let keeps_pauses = match purpose {
             // A member that reads the partition revokes only once it consumes again, and a member that has paused
             // gets no other.
-            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue => true,
+            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue | Purpose::Deferral => true,
             Purpose::Keepers if self.reads_backlog(id, tp) => true,
             Purpose::Balance | Purpose::Keepers | Purpose::Home => !self.may_have_paused_any(id),
         };
@@ -110,6 +112,8 @@ impl Snapshot {
         match purpose {
             Purpose::Split | Purpose::Balance | Purpose::Merge => !self.paused && is_present,
             Purpose::EmptyQueue => !self.paused && is_present && has_budget,
+            // An operator has asked for the deferral, so `group pause` does not hold it up.
+            Purpose::Deferral => member.takes() && has_budget,
             // A group that never mixes needs these moves to keep its records flowing.
             Purpose::Keepers | Purpose::Home => {
                 (!self.paused || self.memory.roles.never_mixes) && member.takes() && has_budget
@@ -130,13 +134,15 @@ impl Snapshot {
             Purpose::Split | Purpose::Keepers | Purpose::EmptyQueue => is_excluded,
             Purpose::Balance | Purpose::Merge => is_in_stream(),
             Purpose::Home => is_excluded || is_in_stream(),
+            // Only an enabled group defers, and its co-partitioned topics may move at any time.
+            Purpose::Deferral => false,
         }
     }
 
     fn could_cancel_pause(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
         let is_unrevocable = self.unrevocable.contains_key(&(id.clone(), tp.0, tp.1));
         match purpose {
-            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue => is_unrevocable,
+            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue | Purpose::Deferral => is_unrevocable,
             // The other reasons concern slices, and Kafka's assignors move whole partitions too.
             Purpose::Balance => self.may_have_paused(id, tp),
             // The pause of a quiet partition shows late, so that of any other counts.
@@ -150,7 +156,7 @@ impl Snapshot {
         let is_revoking = member.is_some_and(|member| member.progress.revoking_since_ms.is_some());
         match purpose {
             // These join the earlier move: the member is drained once, and revokes once.
-            Purpose::Split | Purpose::Balance | Purpose::Merge | Purpose::Home => false,
+            Purpose::Split | Purpose::Balance | Purpose::Merge | Purpose::Home | Purpose::Deferral => false,
             Purpose::Keepers => is_revoking && self.has_slices(tp),
             Purpose::EmptyQueue => is_revoking,
         }

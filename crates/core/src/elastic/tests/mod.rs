@@ -8,6 +8,7 @@ mod client_fixture;
 mod client_profile;
 mod commit_metadata;
 mod declared_order;
+mod deferral;
 mod deleted_records;
 mod draining;
 mod drill;

@@ -63,6 +63,8 @@ pub enum EventKind {
     Release = 11,
     /// Splitting was stopped or allowed again, by a pause or by the broker's mark; or a brake was changed.
     Pause = 12,
+    /// A deferral of the backlog has begun, changed or ended. From data format 9 on.
+    Deferral = 13,
 }
 
 /// All of a partition or some of its slots, with log offsets.
@@ -77,7 +79,7 @@ pub enum Extent {
 }
 
 impl EventKind {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Join,
         Self::Leave,
         Self::Assign,
@@ -91,6 +93,7 @@ impl EventKind {
         Self::Takeover,
         Self::Release,
         Self::Pause,
+        Self::Deferral,
     ];
 
     /// Returns its name in JSON, which never changes.
@@ -109,6 +112,7 @@ impl EventKind {
             Self::Takeover => "takeover",
             Self::Release => "release",
             Self::Pause => "pause",
+            Self::Deferral => "deferral",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Which topics must be in a group's shard, because the shard has to see the group's fetches of them.
 //!
-//! A share group needs all its topics, and so does a group with a rate limit.
+//! A share group needs all its topics, and so does a group that has a rate limit or defers its backlog.
 //! A consumer group needs those that it has split or that a split would help, and those
 //! in which it has a record to skip, to [find](super::suspects) or to replay after a reset. Signs against a split can show in any topic, so a
 //! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
@@ -109,6 +109,8 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
         wish.is_tied = !wish.ties.is_empty() && !is_declared(core.node(), id, &(&wish.topics | &wish.ties));
         // One bucket has to see all its fetches.
         wish.is_tied |= core.node().groups().brakes(id).rate.is_some();
+        // The layout of a deferral moves all its partitions, and must see which members consume.
+        wish.is_tied |= core.node().groups().is_deferring(id);
         wish.ties.extend(with_failing_records(core.node(), id));
         let node = core.node();
         if is_held || node.groups().is_wanted(id) || !wish.ties.is_empty() {

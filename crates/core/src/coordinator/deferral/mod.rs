@@ -1,0 +1,279 @@
+//! The requests of `group defer`. `round` has its planning rounds, and [`crate::elastic::deferral`] the rules.
+
+mod round;
+
+use std::collections::BTreeSet;
+
+use super::Coordinator;
+use super::custody::Uncounted;
+use super::pauses::Initiator;
+use crate::elastic::Snapshot;
+use crate::elastic::deferral::{self, Authority, Goal, Sources, Start, boundaries, stored_keepers};
+use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
+use crate::group::history::{Event, EventKind};
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::state::Sharing;
+use crate::group::step::Step;
+use crate::group::{Effects, Topics};
+use crate::ids::Now;
+
+/// What a request would do.
+enum Planned {
+    Start(Start),
+    /// The group defers already, and is to have so many keepers.
+    Keepers(u16),
+}
+
+/// Adds a sentence to the group's history and to the broker's log.
+fn note(group: &mut GroupEdit<'_, '_>, text: String) {
+    group.note(Event::new(EventKind::Deferral, &text));
+    group.notice(text);
+}
+
+fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+#[doc(hidden)]
+impl Coordinator {
+    /// Returns what [`Self::defer`] would do, and changes nothing.
+    pub fn plan_deferral(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        request: DeferralRequest,
+    ) -> Result<DeferralReport, NotDeferred> {
+        let snapshot = self.operators_snapshot(&mut Step::new(now, topics), group);
+        let sources = self.sources(topics, group, &snapshot);
+        match self.plan_request(&sources, request)? {
+            Planned::Start(start) => Ok(start.report(sources.group, topics, sources.ownership)),
+            Planned::Keepers(keepers) => {
+                let mut report = self.deferral(now, topics, group).ok_or(NotDeferred::NoGroup)?;
+                let goal = Goal::during(&boundaries(sources.group), keepers);
+                report.keepers = keepers;
+                report.plan_roles(sources.group, topics, &sources.keepers(&goal));
+                Ok(report)
+            }
+        }
+    }
+
+    /// Starts a deferral, or changes the number of its keepers. Waits for no member.
+    pub fn defer(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        request: DeferralRequest,
+    ) -> (Result<(), NotDeferred>, Effects) {
+        let mut step = Step::new(now, topics);
+        let result = self.defer_in(&mut step, group, request);
+        (result, step.effects)
+    }
+
+    /// Gives up the keepers of a deferral, or a start that is under way. Each key is then with one member again.
+    pub fn cancel_deferral(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+    ) -> (Result<(), NotDeferred>, Effects) {
+        let mut step = Step::new(now, topics);
+        let view = self.model().view(group);
+        let result = if view.state.is_none() {
+            Err(NotDeferred::NoGroup)
+        } else if !self.is_deferring(group) {
+            Err(NotDeferred::NotDeferring)
+        } else {
+            self.check_here(group)
+        };
+        if result.is_ok() && self.elastic().deferrals.is_starting(group) {
+            let why = NotDeferred::Unfit("an operator has cancelled the start".to_owned());
+            self.give_up_start(&mut step, group, why);
+        } else if result.is_ok() {
+            self.change_keepers(&mut step, group, 0);
+        }
+        (result, step.effects)
+    }
+
+    /// Returns the report of a group that [is deferring](Self::is_deferring).
+    pub fn deferral(&self, _now: Now, topics: &dyn Topics, group: &str) -> Option<DeferralReport> {
+        let view = self.model().view(group);
+        let elastic = self.elastic();
+        let mut report = deferral::report(view, topics, &elastic.ownership, &elastic.deferrals)?;
+        if report.phase != DeferralPhase::Running {
+            let shared = view.consumer().into_iter().flat_map(|consumer| &consumer.shared);
+            let yielding = shared.flat_map(|(tp, sharers)| {
+                let all = sharers.iter();
+                all.filter(move |(id, sharing)| **sharing == Sharing::Yields && view.is_owner(*tp, id))
+            });
+            let ids = BTreeSet::from_iter(yielding.map(|(id, _)| id.as_str()));
+            report.waits_for = self.awaited_members(group, ids.into_iter());
+        }
+        Some(report)
+    }
+
+    /// Returns why the latest start was given up after [`Self::defer`] had accepted it.
+    pub fn deferral_failure(&self, group: &str) -> Option<&NotDeferred> {
+        self.elastic().deferrals.failure(group)
+    }
+
+    /// Returns whether a group reads a partition with a boundary, or is about to get one.
+    pub fn is_deferring(&self, group: &str) -> bool {
+        self.elastic().deferrals.is_starting(group) || !boundaries(self.model().view(group)).is_empty()
+    }
+}
+
+impl Coordinator {
+    /// Returns a snapshot in which no member counts as paused. It is empty unless the broker can assign the group.
+    fn operators_snapshot(&mut self, step: &mut Step<'_>, group: &str) -> Snapshot {
+        self.snapshot_for(Initiator::Operator, step, group, &Uncounted)
+            .unwrap_or_default()
+    }
+
+    fn sources<'a>(&'a self, topics: &'a dyn Topics, group: &'a str, snapshot: &'a Snapshot) -> Sources<'a> {
+        Sources {
+            group: self.model().view(group),
+            topics,
+            ownership: &self.elastic().ownership,
+            snapshot,
+        }
+    }
+
+    fn plan_request(&self, sources: &Sources<'_>, request: DeferralRequest) -> Result<Planned, NotDeferred> {
+        let view = sources.group;
+        let topics = sources.topics;
+        if topics.is_share_group(view.id) {
+            let why = "it is a share group, and only consumer groups can defer";
+            return Err(NotDeferred::Unfit(why.to_owned()));
+        }
+        if let Some(why) = self.deferral_obstacle(view.id) {
+            return Err(NotDeferred::Unfit(why));
+        }
+        if view.brakes().is_suspended {
+            return Err(NotDeferred::Suspended);
+        }
+        let boundaries = boundaries(view);
+        if boundaries.is_empty() {
+            return sources.plan_start(request).map(Planned::Start);
+        }
+        let deferred = boundaries.iter().map(|tp| tp.0).collect();
+        sources.check_fit(&deferred)?;
+        if let Some(why) = sources.reason_to_cancel(&boundaries) {
+            return Err(NotDeferred::Unfit(why));
+        }
+        match (request.keepers, stored_keepers(view, &boundaries)) {
+            (None, present @ 1..) => Ok(Planned::Keepers(present)),
+            (asked, _) => sources.keepers_for(&deferred, asked).map(Planned::Keepers),
+        }
+    }
+
+    /// Returns why the broker cannot lay out the present members of a group.
+    fn deferral_obstacle(&self, group: &str) -> Option<String> {
+        let view = self.model().view(group);
+        let has_own_assignor = view.members().any(|state| state.member.own_assignor().is_some());
+        if has_own_assignor || (self.has_members(group) && view.members().next().is_none()) {
+            return Some(
+                "only its clients know its assignor, so the broker cannot assign its partitions".to_owned(),
+            );
+        }
+        if self.elastic().drills.is_in_charge(group) {
+            return Some("a drill is running in it".to_owned());
+        }
+        view.passed().filter(|it| it.has_direct_members)?.obstacle.clone()
+    }
+
+    /// Checks that this coordinator serves a group now.
+    fn check_here(&self, group: &str) -> Result<(), NotDeferred> {
+        let view = self.model().view(group);
+        let why = if view.is_changing_shard() {
+            "it is moving to another node"
+        } else if view.passed().is_some() || view.is_returning() {
+            "the node has yet to take it from Kafka"
+        } else {
+            return Ok(());
+        };
+        Err(NotDeferred::NotHeld(why.to_owned()))
+    }
+
+    /// Checks that this coordinator serves the fetches of these partitions.
+    fn check_led(
+        &self,
+        topics: &dyn Topics,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<(), NotDeferred> {
+        let mut found = partitions.iter().filter_map(|tp| topics.by_id(tp.0));
+        match found.find(|topic| !self.model().reach.leads(topic.name)) {
+            Some(topic) => Err(NotDeferred::NotHeld(format!(
+                "topic {:?} is on its way to the node of the group",
+                topic.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn defer_in(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        request: DeferralRequest,
+    ) -> Result<(), NotDeferred> {
+        let snapshot = self.operators_snapshot(step, group);
+        let sources = self.sources(step.topics, group, &snapshot);
+        let planned = self.plan_request(&sources, request)?;
+        self.check_here(group)?;
+        let start = match planned {
+            Planned::Start(start) => start,
+            Planned::Keepers(keepers) => {
+                self.change_keepers(step, group, keepers);
+                return Ok(());
+            }
+        };
+        self.check_led(step.topics, &start.lagging)?;
+        let revocation = sources.revocation(start.lagging.iter().copied());
+        self.change(step, group, |elastic, group| {
+            let revocation = elastic
+                .control
+                .exempt_for_deferral(group.id, &snapshot, revocation);
+            elastic
+                .deferrals
+                .begin_pause(group.id, group.now().mono_ms, Some(start));
+            elastic.postponed.forget_group(group.id);
+            elastic.control.plan_soon(group);
+            elastic.ownership.pause(group, &revocation)
+        });
+        self.continue_pause(step, group);
+        self.deferral_failure(group).cloned().map_or(Ok(()), Err)
+    }
+
+    /// Stores the number of keepers that an operator asks for, and starts the moves. 0 cancels the deferral.
+    fn change_keepers(&mut self, step: &mut Step<'_>, group: &str, keepers: u16) {
+        let view = self.model().view(group);
+        let boundaries = boundaries(view);
+        let is_idle = view.brakes().is_suspended || self.elastic().deferrals.pause(group).is_some();
+        if keepers != stored_keepers(view, &boundaries) {
+            let text = match keepers {
+                0 => "an operator has cancelled the deferral; each key is read in log order again".to_owned(),
+                _ => format!(
+                    "an operator has given the deferral {}",
+                    count(keepers.into(), "keeper")
+                ),
+            };
+            self.store_keepers(step, group, keepers, text);
+        }
+        if !is_idle {
+            let snapshot = self.operators_snapshot(step, group);
+            let goal = Goal::during(&boundaries, keepers);
+            self.lay_out(step, group, &snapshot, &goal, Authority::Operator);
+        }
+    }
+
+    fn store_keepers(&mut self, step: &mut Step<'_>, group: &str, keepers: u16, text: String) {
+        self.inner.with_hooks(step, group, |elastic, group| {
+            elastic.ownership.set_keepers(group, keepers.into());
+            elastic.deferrals.keepers_changed(group.id);
+            elastic.control.plan_soon(group);
+            note(group, text);
+        });
+    }
+}

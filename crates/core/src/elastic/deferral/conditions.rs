@@ -1,0 +1,367 @@
+//! Which groups may defer, which partitions get a boundary, and when a deferral has to change.
+
+use std::collections::BTreeSet;
+
+use super::Sources;
+use super::report::{DeferralRequest, NotDeferred};
+use crate::cursor::Pieces;
+use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
+use crate::elastic::inference::{Inference, lasting_exclusion, split_mode};
+use crate::elastic::names::CONNECT_PREFIX;
+use crate::elastic::ownership::Ownership;
+use crate::elastic::programs::is_connect_task;
+use crate::elastic::{Eligibility, MemberId, Mode};
+use crate::group::Topics;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::ids::TopicId;
+use crate::ordering::{Deferral, RecordsLeft, SlotScheme};
+
+/// What the start of a deferral is going to do.
+#[derive(Clone, Debug)]
+pub(crate) struct Start {
+    pub(crate) keepers: u16,
+    pub(crate) min_lag: u64,
+    /// The partitions that get a boundary.
+    pub(crate) lagging: BTreeSet<TopicPartition>,
+    /// The members that become keepers.
+    pub(crate) chosen: BTreeSet<MemberId>,
+}
+
+/// Returns the topics that a group's members read, or those of its commits while it has none.
+pub(super) fn topics_read(group: GroupView<'_>, topics: &dyn Topics) -> BTreeSet<TopicId> {
+    let names = group.members().flat_map(|state| &state.member.topics);
+    let mut read = BTreeSet::from_iter(names.filter_map(|name| Some(topics.by_name(name)?.id)));
+    // Each partition that a pattern matches is shared or in a target assignment.
+    read.extend(group.members().flat_map(|state| state.target.keys()));
+    let shared = group.consumer().into_iter().flat_map(|it| it.shared.keys());
+    let empty = group.state.filter(|_| group.members().next().is_none());
+    let committed = empty.into_iter().flat_map(|state| state.cursors.keys());
+    read.extend(shared.chain(committed).map(|tp| tp.0));
+    let letters = topics.dead_letter_topic(group.id);
+    read.retain(|id| topics.by_id(*id).is_some_and(|it| Some(it.name) != letters));
+    read
+}
+
+/// Iterates over all partitions of some topics.
+pub(super) fn partitions_of(
+    topics: &dyn Topics,
+    ids: BTreeSet<TopicId>,
+) -> impl Iterator<Item = TopicPartition> {
+    let found = ids.into_iter().filter_map(|id| topics.by_id(id));
+    found.flat_map(|topic| (0..topic.partitions).map(move |partition| (topic.id, partition)))
+}
+
+/// Returns the partitions with a boundary that a group reads. The boundary of another topic rests until a member
+/// subscribes to it again.
+pub(crate) fn boundaries(group: GroupView<'_>) -> Vec<TopicPartition> {
+    let is_unassigned = || group.members().next().is_none() || group.brakes().is_suspended;
+    let is_read = |tp: &TopicPartition| {
+        group.sharers(*tp).is_some()
+            || is_unassigned()
+            || group.members().any(|state| state.target.contains_key(&tp.0))
+    };
+    let splits = group.split_cursors();
+    let found = splits.filter_map(|(tp, split)| split.deferral().map(|_| tp));
+    found.filter(is_read).collect()
+}
+
+pub(super) fn deferral_of(group: GroupView<'_>, tp: TopicPartition) -> Option<&Deferral> {
+    group.split_cursor(tp)?.deferral()
+}
+
+/// Returns the number of keepers in these cursors. A crash can cut a change short, and then the lowest counts.
+pub(crate) fn stored_keepers(group: GroupView<'_>, boundaries: &[TopicPartition]) -> u16 {
+    let each = boundaries.iter().filter_map(|tp| deferral_of(group, *tp));
+    let lowest = each.map(Deferral::keepers).min().unwrap_or(0);
+    u16::try_from(lowest).unwrap_or(u16::MAX)
+}
+
+/// Estimates the records that these slots of a partition have left. Without a boundary all count as backlog.
+pub(super) fn records_of(
+    group: GroupView<'_>,
+    topics: &dyn Topics,
+    tp: TopicPartition,
+    resume: &Pieces,
+) -> RecordsLeft {
+    let unsplit = SlotScheme::BY_KEY;
+    let scheme = group.split_cursor(tp).map_or(&unsplit, |it| it.slot_scheme());
+    let resume = resume.raised(topics.log_start(tp.0, tp.1));
+    scheme.records_left(&resume, topics.log_end(tp.0, tp.1), |from, upto| {
+        topics.records_between(tp.0, tp.1, from, upto)
+    })
+}
+
+/// Estimates both lags of a partition. Without a boundary all its records count as new.
+pub(super) fn lags(
+    group: GroupView<'_>,
+    topics: &dyn Topics,
+    ownership: &Ownership,
+    tp: TopicPartition,
+) -> RecordsLeft {
+    let left = records_of(group, topics, tp, &ownership.positions(group).resume(tp));
+    match deferral_of(group, tp) {
+        Some(_) => left,
+        None => RecordsLeft {
+            backlog: 0,
+            new: left.total(),
+        },
+    }
+}
+
+fn is_connect_sink(group: GroupView<'_>, topics: &dyn Topics) -> bool {
+    let members = || group.members().map(|state| &state.member);
+    let is_java = |family| matches!(family, Family::JavaClassic | Family::JavaConsumer);
+    topics.connector(group.id).is_some()
+        || members().any(|member| is_connect_task(&member.client_id))
+        || (group.id.starts_with(CONNECT_PREFIX) && members().all(|member| is_java(member.habits().family)))
+}
+
+impl Sources<'_> {
+    pub(super) fn name(&self, (topic, partition): TopicPartition) -> String {
+        let name = self.topics.by_id(topic).map_or("", |topic| topic.name);
+        format!("{name}-{partition}")
+    }
+
+    pub(super) fn lags(&self, tp: TopicPartition) -> RecordsLeft {
+        lags(self.group, self.topics, self.ownership, tp)
+    }
+
+    /// Estimates both lags of the whole group.
+    pub(crate) fn records_left(&self) -> RecordsLeft {
+        let all = partitions_of(self.topics, topics_read(self.group, self.topics));
+        all.map(|tp| self.lags(tp))
+            .fold(RecordsLeft::default(), |sum, one| RecordsLeft {
+                backlog: sum.backlog.saturating_add(one.backlog),
+                new: sum.new.saturating_add(one.new),
+            })
+    }
+
+    /// Checks that a group can bear records out of order in these topics, and that they may be split.
+    pub(crate) fn check_fit(&self, read: &BTreeSet<TopicId>) -> Result<(), NotDeferred> {
+        let group = self.group;
+        let topics = self.topics;
+        let state = group.state.ok_or(NotDeferred::NoGroup)?;
+        let unfit = |text: String| Err(NotDeferred::Unfit(text));
+        let found = || read.iter().filter_map(|id| topics.by_id(*id));
+        if let Some(topic) = found().find(|topic| topics.is_compacted(topic.id)) {
+            return unfit(format!(
+                "topic {:?} is compacted, so its readers need the newest record of each key last",
+                topic.name
+            ));
+        }
+        if let Some(topic) = found().find(|topic| topics.read_queues(topic.id).is_some()) {
+            return unfit(format!(
+                "topic {:?} is in queue mode, which opens and closes its partitions by their backlog",
+                topic.name
+            ));
+        }
+        if is_connect_sink(group, topics) {
+            return unfit(
+                "it is, or is named like, a Kafka Connect sink, whose connector may drop the backlog as records that it \
+                 has written already"
+                    .to_owned(),
+            );
+        }
+        if state.has_transactional_slices || !state.pending.is_empty() {
+            return unfit(
+                "it commits offsets in transactions, and its output would be out of order for all readers"
+                    .to_owned(),
+            );
+        }
+        if let Some(reason) = group.never_split() {
+            return unfit(format!("it is not split: {reason}"));
+        }
+        if Inference::of(group, topics).is_some() {
+            return Err(NotDeferred::NotEnabled);
+        }
+        for topic in found() {
+            let name = topic.name;
+            if split_mode(group, topics, topic.id) != Mode::Slices {
+                return unfit(format!(
+                    "its elastic.mode is not slices in topic {name:?}; `anabranch group enable` sets that"
+                ));
+            }
+            let denied = check_rights(topics, group, topic.id).err();
+            if let Some(why) =
+                lasting_exclusion(group, topics, topic.id).or(denied.map(|why| why.to_string()))
+            {
+                return unfit(format!("topic {name:?} is not split: {why}"));
+            }
+        }
+        check_stateless(group, topics).or_else(|why| unfit(why.to_string()))
+    }
+
+    /// Returns why a member may hold no slice. A new member has yet to ask for its offsets, which is no reason.
+    pub(super) fn objection(&self, id: &MemberId) -> Option<String> {
+        let Eligibility::No(text) = &self.snapshot.members.get(id)?.eligibility else {
+            return None;
+        };
+        let state = self.group.member(id)?;
+        let is_new = !state.current.assigned.is_empty() && !state.member.client.asks_position;
+        let is_admitted = Admission::of(self.group, self.topics)
+            .check(&state.member)
+            .is_ok();
+        (!is_new || !is_admitted).then(|| text.clone())
+    }
+
+    /// Returns whether the group is marked, or only members that may hold no slice read a topic with a boundary.
+    pub(crate) fn has_no_readers(&self, boundaries: &[TopicPartition]) -> bool {
+        let members = &self.snapshot.members;
+        let has_reader = |topic: &TopicId| {
+            let mut all = members.iter();
+            all.any(|(id, view)| view.topics.contains(topic) && self.objection(id).is_none())
+        };
+        let deferred = BTreeSet::from_iter(boundaries.iter().map(|tp| tp.0));
+        self.group.never_split().is_some() || (!members.is_empty() && !deferred.iter().all(has_reader))
+    }
+
+    /// Returns whether the split of a partition or of a sibling has to end, as at a release.
+    pub(crate) fn has_to_end(&self, tp: TopicPartition) -> bool {
+        let siblings = self.ownership.siblings().of(self.group.id, tp);
+        siblings.into_iter().any(|tp| {
+            let topic = self.snapshot.topics.get(&tp.0);
+            self.snapshot.ending.contains(&tp)
+                || topic.is_some_and(|it| it.settings.mode != Mode::Slices || it.excluded.is_some())
+        })
+    }
+
+    /// Returns why a group that defers must not have keepers any more, as a clause.
+    pub(crate) fn reason_to_cancel(&self, boundaries: &[TopicPartition]) -> Option<String> {
+        if boundaries.iter().any(|tp| self.has_to_end(*tp)) {
+            return Some("its splits have to end, as at a release".to_owned());
+        }
+        match self.check_fit(&boundaries.iter().map(|tp| tp.0).collect()) {
+            // The history shows this to users who may not know the topics.
+            Err(_) => Some("it could not defer now; `anabranch group defer` says why".to_owned()),
+            Ok(()) => self
+                .has_no_readers(boundaries)
+                .then(|| "none of its members can read slices".to_owned()),
+        }
+    }
+
+    /// Returns what a start would do now.
+    pub(crate) fn plan_start(&self, request: DeferralRequest) -> Result<Start, NotDeferred> {
+        self.check_fit(&topics_read(self.group, self.topics))?;
+        if let Some(why) = self.snapshot.members.keys().find_map(|id| self.objection(id)) {
+            return Err(NotDeferred::Unfit(why));
+        }
+        let lagging = self.lagging(request.min_lag.max(1))?;
+        let deferred = lagging.iter().map(|tp| tp.0).collect();
+        let keepers = self.keepers_for(&deferred, request.keepers)?;
+        for &tp in &lagging {
+            self.check_room(tp)?;
+        }
+        let positions = self.ownership.positions(self.group);
+        let committed = Vec::from_iter(
+            lagging
+                .iter()
+                .copied()
+                .filter(|tp| positions.committed(*tp).is_some()),
+        );
+        self.ownership
+            .check_boundaries(self.group, &committed)
+            .map_err(|(tp, why)| self.without_boundary(tp, &why))?;
+        Ok(Start {
+            keepers,
+            min_lag: request.min_lag,
+            chosen: self.first_keepers(&lagging, keepers),
+            lagging,
+        })
+    }
+
+    /// Returns the error for a partition that cannot get a boundary.
+    pub(crate) fn without_boundary(&self, tp: TopicPartition, why: &dyn std::fmt::Display) -> NotDeferred {
+        NotDeferred::Unfit(format!("{} cannot get a boundary: {why}", self.name(tp)))
+    }
+
+    /// Checks that two members may share a partition, and that it has slice ids for the start and the end.
+    fn check_room(&self, tp: TopicPartition) -> Result<(), NotDeferred> {
+        let slices_max = self.topics.elastic(self.group.id, tp.0).slices_max as usize;
+        if slices_max < 2 {
+            let why = "elastic.slices.max allows it only one member; `anabranch group limit` changes that";
+            return Err(self.without_boundary(tp, &why));
+        }
+        let needed = 2 * slices_max.min(self.snapshot.members.len()) + 2;
+        match self.snapshot.partition(tp) {
+            Some(view) if (view.ids_left as usize) < needed => {
+                let why = format!("it has {} slice ids left, and needs {needed}", view.ids_left);
+                Err(self.without_boundary(tp, &why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the partitions that have at least this lag together with their siblings.
+    fn lagging(&self, min_lag: u64) -> Result<BTreeSet<TopicPartition>, NotDeferred> {
+        let topics = self.topics;
+        let read = topics_read(self.group, topics);
+        let positions = self.ownership.positions(self.group);
+        let has_position = |tp: &TopicPartition| {
+            let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
+            !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || positions.committed(*tp).is_some())
+        };
+        let has_members = self.group.members().next().is_some();
+        let mut lagging = BTreeSet::new();
+        let mut largest = 0;
+        for tp in partitions_of(topics, read.clone()) {
+            let lag = self.lags(tp).total();
+            largest = largest.max(lag);
+            if lag < min_lag || lagging.contains(&tp) {
+                continue;
+            }
+            let mut siblings = self.ownership.siblings().of(self.group.id, tp);
+            if !has_members {
+                // The assignor of the next members is not known, and it may keep these together.
+                let count = |id: TopicId| topics.by_id(id).map(|topic| topic.partitions);
+                let alike = read.iter().filter(|id| count(**id) == count(tp.0));
+                siblings.extend(alike.map(|id| (*id, tp.1)).filter(has_position));
+            }
+            if let Some(sibling) = siblings.iter().find(|tp| !has_position(tp)) {
+                let why = format!(
+                    "the group has committed no offset in {}, which is co-partitioned",
+                    self.name(*sibling)
+                );
+                return Err(self.without_boundary(tp, &why));
+            }
+            lagging.extend(siblings);
+        }
+        if lagging.is_empty() {
+            return Err(NotDeferred::NoLag { min_lag, largest });
+        }
+        Ok(lagging)
+    }
+
+    /// Returns whether every record before the boundaries was delivered.
+    pub(crate) fn is_backlog_delivered(&self, boundaries: &[TopicPartition]) -> bool {
+        boundaries.iter().all(|tp| {
+            let Some(((split, live), deferral)) = self
+                .ownership
+                .split(self.group, *tp)
+                .zip(deferral_of(self.group, *tp))
+            else {
+                return false;
+            };
+            let boundary = deferral.boundary();
+            let is_past = |pieces: &Pieces| pieces.lowest().is_none_or(|from| from >= boundary);
+            is_past(&split.grantable(live))
+                && split.view(live).iter().all(|chain| {
+                    is_past(&chain.movable) || split.searched_to(live, chain.chain) >= Some(boundary)
+                })
+        })
+    }
+
+    /// Returns whether the backlog is processed, and only lacks the commit of its last records because the members commit
+    /// the offset of their last record instead of the next.
+    pub(crate) fn is_held_at_last_records(&self, boundaries: &[TopicPartition]) -> bool {
+        let mut left = boundaries.iter().filter(|tp| !self.has_reached(**tp));
+        left.all(|tp| {
+            let split = self.ownership.split(self.group, *tp);
+            split.is_some_and(|(split, live)| split.is_held_at_last_record(live))
+        })
+    }
+
+    /// Returns whether the backlog of a partition has reached its boundary.
+    pub(crate) fn has_reached(&self, tp: TopicPartition) -> bool {
+        self.ownership.has_reached_boundary(self.group, self.topics, tp)
+    }
+}

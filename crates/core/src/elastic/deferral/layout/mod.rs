@@ -1,0 +1,203 @@
+//! Who reads which slots while a group defers: a pure function of who has them now. No speed is estimated.
+//!
+//! 1. `roles` chooses the keepers.
+//! 2. Each partition becomes *lots*, which are sets of slots with the members that may have them. One with a boundary
+//!    has a lot for the keepers and one for the others. One without is a single lot for the keepers.
+//! 3. `lots` gives each lot its receivers, and each receiver an equal part.
+//!
+//! A member keeps what it may keep, so the layout of a layout is the same one, and a restart moves nothing. Where the
+//! sides cannot be kept apart, as after a cancel, `keys` has one member read both slots of a key.
+
+mod keys;
+mod lots;
+mod roles;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) use roles::Roles;
+
+use crate::elastic::MemberId;
+use crate::group::model::TopicPartition;
+use crate::ids::TopicId;
+use crate::ordering::Deferral;
+use crate::slots::SlotSet;
+use lots::Lot;
+
+/// The slots of one partition by member. The sets are disjoint, and none is empty.
+pub(super) type Holders = BTreeMap<MemberId, SlotSet>;
+
+/// How soon a member would take more slots. It gets some only if no receiver is readier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Readiness {
+    Ready,
+    /// It is stalled, or overdue with a revocation.
+    Slow,
+    /// It is away, or may have paused.
+    Absent,
+}
+
+/// A member that may hold slices.
+#[derive(Clone, Debug)]
+pub(super) struct Reader {
+    pub(super) topics: BTreeSet<TopicId>,
+    pub(super) readiness: Readiness,
+    /// Whether it may be made to revoke now. Otherwise it keeps all that it has.
+    pub(super) may_yield: bool,
+}
+
+/// Which of a partition's slots may leave a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Movable {
+    All,
+    /// Those on the wrong side, and those of new records. Evening out a backlog that is done would help nobody.
+    NotForBacklog,
+    /// None, as when slice ids are short.
+    None,
+}
+
+/// A partition, which also stands for its co-partitioned siblings.
+#[derive(Clone, Debug)]
+pub(super) struct Partition<'a> {
+    pub(super) deferral: Option<&'a Deferral>,
+    /// Who has its slots, or is about to.
+    pub(super) holders: Holders,
+    /// The most members that may share it; at least 1.
+    pub(super) width: usize,
+    /// Its uncommitted records.
+    pub(super) lag: u64,
+    pub(super) movable: Movable,
+}
+
+/// Everything that a layout depends on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Problem<'a> {
+    pub(super) readers: BTreeMap<MemberId, Reader>,
+    pub(super) partitions: BTreeMap<TopicPartition, Partition<'a>>,
+    /// The topics with a boundary.
+    pub(super) deferred_topics: BTreeSet<TopicId>,
+    /// The number of keepers in each [`Pool`] with such a topic.
+    pub(super) keepers: usize,
+}
+
+/// Members that are connected by their subscriptions. Most groups are one pool.
+#[derive(Debug, Default)]
+pub(super) struct Pool<'a> {
+    pub(super) members: Vec<&'a MemberId>,
+    pub(super) topics: BTreeSet<TopicId>,
+}
+
+/// How much a layout changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Slots move if they have no owner, or one that must not have them.
+    Necessary,
+    /// They also move to a member that has much less than the others.
+    Even,
+}
+
+impl Problem<'_> {
+    /// Returns the pools that read a topic with a boundary.
+    pub(super) fn deferring_pools(&self) -> Vec<Pool<'_>> {
+        let mut pools: Vec<Pool<'_>> = Vec::new();
+        for (id, reader) in &self.readers {
+            let mut joined = Pool {
+                members: Vec::new(),
+                topics: reader.topics.clone(),
+            };
+            for mut pool in pools.extract_if(.., |pool| !pool.topics.is_disjoint(&reader.topics)) {
+                joined.members.append(&mut pool.members);
+                joined.topics.append(&mut pool.topics);
+            }
+            joined.members.push(id);
+            pools.push(joined);
+        }
+        pools.retain(|pool| !pool.topics.is_disjoint(&self.deferred_topics));
+        pools
+    }
+
+    /// Returns the holders that each partition is to have. Slots that nobody may get now are in no set.
+    pub(super) fn lay_out(&self, roles: &Roles, extent: Extent) -> BTreeMap<TopicPartition, Holders> {
+        let all = self.partitions.iter();
+        let lots = Vec::from_iter(all.flat_map(|(tp, partition)| self.lots(*tp, partition, roles)));
+        let receivers = lots::choose_receivers(&lots, &self.readers, extent);
+        let mut layout: BTreeMap<TopicPartition, Holders> = BTreeMap::new();
+        for (lot, receivers) in lots.iter().zip(receivers) {
+            let parts = match lot.keys_of {
+                Some(deferral) => keys::distribute(lot, deferral, &receivers, &self.readers, extent),
+                None => lot.distribute(&receivers, &self.readers, extent),
+            };
+            let holders = layout.entry(lot.tp).or_default();
+            for (id, slots) in parts {
+                holders.entry(id).or_default().insert_all(&slots);
+            }
+        }
+        layout
+    }
+
+    fn lots<'a>(&'a self, tp: TopicPartition, partition: &'a Partition<'a>, roles: &Roles) -> Vec<Lot<'a>> {
+        let subscribers = self
+            .readers
+            .iter()
+            .filter(|(_, reader)| reader.topics.contains(&tp.0));
+        let subscribers = Vec::from_iter(subscribers.map(|(id, _)| id));
+        let (keepers, others): (Vec<_>, Vec<_>) =
+            subscribers.iter().partition(|id| roles.keepers.contains(**id));
+        let lot = |slots: SlotSet, candidates, width| Lot {
+            tp,
+            holders: restricted(&partition.holders, &slots),
+            slots,
+            candidates,
+            width,
+            lag: partition.lag,
+            may_even: partition.movable != Movable::None,
+            keys_of: None,
+        };
+        if partition.movable == Movable::None {
+            let width = partition.holders.len().max(1);
+            return vec![lot(SlotSet::all(), subscribers, width)];
+        }
+        // While a role is vacant its slots wait, and do not go to the other side.
+        let is_vacant = roles.vacant_topics.contains(&tp.0);
+        let Some(deferral) = partition.deferral else {
+            let has_keepers = !keepers.is_empty() || (is_vacant && !partition.holders.is_empty());
+            let candidates = if has_keepers { keepers } else { subscribers };
+            return vec![lot(SlotSet::all(), candidates, partition.width)];
+        };
+        let has_both_roles = is_vacant || !(keepers.is_empty() || others.is_empty());
+        if !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
+            return vec![Lot {
+                keys_of: Some(deferral),
+                ..lot(SlotSet::all(), subscribers, partition.width)
+            }];
+        }
+        let proportional = partition.width.saturating_mul(keepers.len()) / subscribers.len();
+        let for_keepers = proportional.min(keepers.len()).clamp(1, partition.width - 1);
+        let backlog = Lot {
+            may_even: partition.movable == Movable::All,
+            ..lot(deferral.backlog_slots(), others, partition.width - for_keepers)
+        };
+        vec![lot(deferral.freed().clone(), keepers, for_keepers), backlog]
+    }
+}
+
+/// Returns who has which of these slots.
+fn restricted(holders: &Holders, slots: &SlotSet) -> Holders {
+    let parts = holders.iter().map(|(id, own)| (id, own.intersection(slots)));
+    parts
+        .filter(|(_, part)| !part.is_empty())
+        .map(|(id, part)| (id.clone(), part))
+        .collect()
+}
+
+/// Returns those of these slots that nobody has.
+fn unowned(holders: &Holders, slots: &SlotSet) -> SlotSet {
+    holders
+        .values()
+        .fold(slots.clone(), |left, own| left.difference(own))
+}
+
+fn may_yield(readers: &BTreeMap<MemberId, Reader>, id: &MemberId) -> bool {
+    readers.get(id).is_some_and(|reader| reader.may_yield)
+}

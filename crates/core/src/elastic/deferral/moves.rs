@@ -1,0 +1,190 @@
+//! Turns a layout into moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::conditions::records_of;
+use super::layout::{Extent, Holders};
+use super::sources::{Authority, Goal, Sources, held_slots, holders, stays};
+use crate::elastic::gate::Relayout;
+use crate::elastic::planner::Purpose;
+use crate::elastic::{
+    CommitEvidence, Decision, GrantInputs, How, Inputs, MemberId, Move, Outcome, PartitionRef, Receiver,
+    decide,
+};
+use crate::group::model::TopicPartition;
+use crate::slots::SlotSet;
+
+/// The result of a layout.
+#[derive(Debug, Default)]
+pub(crate) struct Layout {
+    pub(crate) keepers: BTreeSet<MemberId>,
+    /// The unsplit partitions that stay where they are.
+    pub(crate) placed: Vec<(TopicPartition, MemberId)>,
+    /// Each is made whole or not at all.
+    pub(crate) proposals: Vec<Relayout>,
+}
+
+impl Sources<'_> {
+    /// Returns the keepers that a goal would have.
+    pub(crate) fn keepers(&self, goal: &Goal) -> BTreeSet<MemberId> {
+        self.problem(goal, Authority::Operator).roles().keepers
+    }
+
+    /// Lays the group out. The broker evens out only what needs no other move, and asks for each source by itself.
+    pub(crate) fn lay_out(&self, goal: &Goal, authority: Authority) -> Layout {
+        let problem = self.problem(goal, authority);
+        let roles = problem.roles();
+        let moves_to = |extent| {
+            let all = problem.lay_out(&roles, extent).into_iter();
+            Vec::from_iter(all.flat_map(|(tp, wanted)| self.moves(tp, wanted)))
+        };
+        let necessary = moves_to(match authority {
+            Authority::Operator => Extent::Even,
+            Authority::Broker | Authority::Limit => Extent::Necessary,
+        });
+        let mut proposals = Vec::new();
+        if !necessary.is_empty() {
+            proposals.push(Relayout::new(Purpose::Deferral, self.with_kept_slots(necessary)));
+        } else if authority == Authority::Broker {
+            let mut by_source: BTreeMap<_, Vec<Move>> = BTreeMap::new();
+            for one in moves_to(Extent::Even) {
+                by_source.entry(one.from.clone()).or_default().push(one);
+            }
+            let each = by_source.into_values();
+            proposals.extend(each.map(|moves| Relayout::new(Purpose::Split, self.with_kept_slots(moves))));
+        }
+        let unsplit = problem
+            .partitions
+            .iter()
+            .filter(|(tp, _)| !self.group.is_split(**tp));
+        Layout {
+            placed: unsplit
+                .filter_map(|(tp, it)| Some((*tp, it.holders.keys().next()?.clone())))
+                .collect(),
+            keepers: roles.keepers,
+            proposals,
+        }
+    }
+
+    fn reference(&self, (topic, partition): TopicPartition) -> PartitionRef {
+        let name = self.topics.by_id(topic).map_or("", |topic| topic.name);
+        PartitionRef {
+            topic,
+            name: name.to_owned(),
+            partition,
+        }
+    }
+
+    /// Returns the moves that give a partition the holders that it is to have.
+    fn moves(&self, tp: TopicPartition, mut wanted: Holders) -> Vec<Move> {
+        let group = self.group;
+        let present = holders(group, self.ownership, tp);
+        if present.is_empty() {
+            self.keep_last_slots(tp, &mut wanted);
+        }
+        let staying = match group.split_cursor(tp) {
+            Some(split) => Vec::from_iter(held_slots(split)),
+            None => Vec::from_iter(present.keys().map(|id| (id.as_str(), SlotSet::all()))),
+        };
+        let staying = Vec::from_iter(staying.into_iter().filter(|(id, _)| stays(group, tp, id)));
+        let (from_member, from_nobody) = match group.is_split(tp) {
+            true => (How::Regrant, How::Grant),
+            false => (How::Assign, How::Assign),
+        };
+        let mut moves = Vec::new();
+        for (to, mut gained) in wanted {
+            gained.remove_all(&present.get(&to).cloned().unwrap_or_default());
+            let mut add = |slots: SlotSet, from: Option<&str>, how| {
+                if !slots.is_empty() {
+                    moves.push(Move {
+                        of: self.reference(tp),
+                        slots,
+                        from: from.map(str::to_owned),
+                        to: to.clone(),
+                        how,
+                    });
+                }
+            };
+            for (from, held) in staying.iter().filter(|(from, _)| *from != to) {
+                add(gained.intersection(held), Some(from), from_member);
+                gained.remove_all(held);
+            }
+            add(gained, None, from_nobody);
+        }
+        moves
+    }
+
+    /// Leaves the slots of its last record with a member that may still be processing it, if it stays on that side.
+    fn keep_last_slots(&self, tp: TopicPartition, wanted: &mut Holders) {
+        if self.topics.commit_evidence(self.group.id, tp.0) == CommitEvidence::Latest {
+            return;
+        }
+        for id in Vec::from_iter(wanted.keys().cloned()) {
+            let Some(last) = self.ownership.last_slots(self.group.id, tp, &id) else {
+                continue;
+            };
+            let kept = self.ownership.on_side_of(self.group, tp, last, &wanted[&id]);
+            wanted.values_mut().for_each(|slots| slots.remove_all(&kept));
+            wanted.entry(id).or_default().insert_all(&kept);
+        }
+    }
+
+    /// Adds the slots that each source gets back after its revocation.
+    fn with_kept_slots(&self, mut moves: Vec<Move>) -> Vec<Move> {
+        let mut kept: BTreeMap<(TopicPartition, MemberId), SlotSet> = BTreeMap::new();
+        for one in moves.iter().filter(|one| one.how == How::Regrant) {
+            let tp = (one.of.topic, one.of.partition);
+            if let Some(from) = &one.from {
+                let own = || holders(self.group, self.ownership, tp).remove(from);
+                kept.entry((tp, from.clone()))
+                    .or_insert_with(|| own().unwrap_or_default());
+            }
+        }
+        for ((tp, id), mut slots) in kept {
+            for one in moves.iter().filter(|one| (one.of.topic, one.of.partition) == tp) {
+                slots.remove_all(&one.slots);
+            }
+            moves.extend((!slots.is_empty()).then(|| Move {
+                of: self.reference(tp),
+                slots,
+                from: Some(id.clone()),
+                to: id,
+                how: How::Regrant,
+            }));
+        }
+        moves
+    }
+
+    /// Returns the entry of the decision log for a move of slots that have no owner; `None` for any other move.
+    pub(crate) fn decision(&self, one: &Move) -> Option<Decision> {
+        let tp = (one.of.topic, one.of.partition);
+        let (split, live) = self.ownership.split(self.group, tp)?;
+        let pieces = split.grantable(live).restricted(&one.slots);
+        if one.how != How::Grant || pieces.slots() != one.slots {
+            return None;
+        }
+        let inputs = Inputs::Grant(Box::new(GrantInputs {
+            of: one.of.clone(),
+            slots: one.slots.clone(),
+            remaining: records_of(self.group, self.topics, tp, &pieces).total(),
+            weights: None,
+            for_ms: 0,
+            receivers: vec![Receiver {
+                id: one.to.clone(),
+                load: 0,
+                slots: 0,
+            }],
+            sharers: 0,
+            slices_max: self.slices_allowed(tp) as u32,
+            split_min_remaining: 1,
+        }));
+        let Outcome::Change(change) = decide(&inputs) else {
+            return None;
+        };
+        Some(Decision {
+            at_ms: self.snapshot.now.wall_ms,
+            change,
+            inputs,
+        })
+    }
+}

@@ -1,0 +1,303 @@
+//! Shows a group to the layout.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::conditions::{deferral_of, partitions_of};
+use super::layout::{Holders, Movable, Partition, Problem, Reader, Readiness};
+use super::report::{MIN_LAG_DEFAULT, NotDeferred};
+use crate::cursor::{ChainState, Divided, GuaranteeFault};
+use crate::elastic::gate::Revocation;
+use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
+use crate::elastic::planner::{Purpose, is_unresponsive};
+use crate::elastic::{MemberId, MemberState, Snapshot};
+use crate::group::Topics;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::Sharing;
+use crate::ids::TopicId;
+use crate::limits::STANDING_SLICES_MAX;
+use crate::slots::SlotSet;
+
+/// Free slots wait for so long for a receiver that is away or may have paused, in milliseconds.
+const ABSENT_RECEIVER_MS: u64 = 10_000;
+
+/// Everything that is read of a group in one step.
+#[derive(Clone, Copy)]
+pub(crate) struct Sources<'a> {
+    pub(crate) group: GroupView<'a>,
+    pub(crate) topics: &'a dyn Topics,
+    pub(crate) ownership: &'a Ownership,
+    /// It has each of co-partitioned topics by itself, and is empty unless the broker can assign the group.
+    pub(crate) snapshot: &'a Snapshot,
+}
+
+/// Who wants a layout, which decides whom it may interrupt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Authority {
+    /// Only members that the gate allows.
+    Broker,
+    /// All but those that are away.
+    Operator,
+    /// All: more members share a partition than may.
+    Limit,
+}
+
+/// What a layout is for.
+#[derive(Clone, Debug)]
+pub(crate) struct Goal {
+    /// The partitions that have a boundary, or have just lost it.
+    deferred: BTreeSet<TopicPartition>,
+    keepers: u16,
+    /// After the end: so many members share a partition that keeps up.
+    width_at_end: Option<usize>,
+}
+
+impl Goal {
+    pub(crate) fn during(boundaries: &[TopicPartition], keepers: u16) -> Self {
+        Self {
+            deferred: boundaries.iter().copied().collect(),
+            keepers,
+            width_at_end: None,
+        }
+    }
+
+    /// Returns the layout that the planner begins with. So many members as have kept up with the new records go on
+    /// sharing each partition.
+    pub(crate) fn after(boundaries: &[TopicPartition], keepers: u16) -> Self {
+        Self {
+            width_at_end: Some(if keepers == 0 { usize::MAX } else { keepers.into() }),
+            ..Self::during(boundaries, 0)
+        }
+    }
+
+    fn topics(&self) -> BTreeSet<TopicId> {
+        self.deferred.iter().map(|tp| tp.0).collect()
+    }
+}
+
+/// Returns who has the slots of a partition, or is about to get them.
+pub(super) fn holders(group: GroupView<'_>, ownership: &Ownership, tp: TopicPartition) -> Holders {
+    let Some(split) = group.split_cursor(tp) else {
+        return Holders::from_iter(whole_owner(group, tp).0.map(|id| (id, SlotSet::all())));
+    };
+    let mut holders = Holders::from_iter(held_slots(split).map(|(id, slots)| (id.to_owned(), slots)));
+    for (id, pending) in ownership.grants().of_partition(group.id, tp) {
+        holders.values_mut().for_each(|slots| slots.remove_all(pending));
+        holders.entry(id.clone()).or_default().insert_all(pending);
+    }
+    holders.retain(|_, slots| !slots.is_empty());
+    holders
+}
+
+pub(super) fn held_slots(split: &Divided) -> impl Iterator<Item = (&str, SlotSet)> {
+    let held = split.chains().filter(|(_, it)| it.state() == ChainState::Held);
+    held.map(|(_, chain)| (chain.member(), chain.slots()))
+}
+
+/// Returns whether a member owns a partition, and has not been asked to revoke it.
+pub(super) fn stays(group: GroupView<'_>, tp: TopicPartition, id: &str) -> bool {
+    let is_wanted = match group.sharers(tp) {
+        Some(sharers) => sharers.get(id) == Some(&Sharing::Holds),
+        None => group
+            .member(id)
+            .is_some_and(|state| state.target.get(&tp.0).is_some_and(|all| all.contains(&tp.1))),
+    };
+    is_wanted && group.is_owner(tp, id)
+}
+
+impl<'a> Sources<'a> {
+    fn readers(&self, deferred_topics: BTreeSet<TopicId>, keepers: u16, authority: Authority) -> Problem<'a> {
+        let snapshot = self.snapshot;
+        let fit = snapshot
+            .members
+            .iter()
+            .filter(|(id, _)| self.objection(id).is_none());
+        let readers = fit.map(|(id, view)| {
+            let readiness = match view.takes() {
+                false => Readiness::Absent,
+                true if is_unresponsive(snapshot, id) => Readiness::Slow,
+                true => Readiness::Ready,
+            };
+            let owned = self.group.member(id).map(|state| state.current.partitions());
+            let mut kept = owned
+                .into_iter()
+                .flatten()
+                .filter(|tp| stays(self.group, *tp, id));
+            let may_yield = match authority {
+                Authority::Broker => kept.all(|tp| snapshot.may_give(Purpose::Deferral, id, tp)),
+                Authority::Operator => view.state != MemberState::Away || kept.next().is_none(),
+                Authority::Limit => true,
+            };
+            let reader = Reader {
+                topics: view.topics.clone(),
+                readiness,
+                may_yield,
+            };
+            (id.clone(), reader)
+        });
+        Problem {
+            readers: readers.collect(),
+            partitions: BTreeMap::new(),
+            deferred_topics,
+            keepers: keepers.into(),
+        }
+    }
+
+    /// Returns the topics of all members that read one of these, or share a topic with one that does.
+    pub(crate) fn topics_around(
+        &self,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) -> BTreeSet<TopicId> {
+        let problem = self.readers(partitions.map(|tp| tp.0).collect(), 0, Authority::Limit);
+        let pools = problem.deferring_pools().into_iter();
+        let mut topics = BTreeSet::from_iter(pools.flat_map(|pool| pool.topics));
+        topics.extend(&problem.deferred_topics);
+        topics
+    }
+
+    /// Returns the revocation of all partitions that a change of these partitions' scheme may move.
+    pub(crate) fn revocation(&self, partitions: impl Iterator<Item = TopicPartition>) -> Revocation {
+        let topics = self.topics_around(partitions);
+        let owners = self.group.consumer().into_iter().flat_map(|it| &it.owners);
+        let owners = owners.filter(|(tp, _)| topics.contains(&tp.0));
+        let owners = owners.flat_map(|(tp, ids)| ids.iter().map(|id| (*tp, id.clone())));
+        Revocation::new(owners.collect(), topics)
+    }
+
+    /// Returns the number of keepers for a request: by default half of the members.
+    pub(crate) fn keepers_for(
+        &self,
+        deferred: &BTreeSet<TopicId>,
+        asked: Option<u16>,
+    ) -> Result<u16, NotDeferred> {
+        let problem = self.readers(deferred.clone(), 0, Authority::Limit);
+        let sizes = problem
+            .deferring_pools()
+            .into_iter()
+            .map(|pool| pool.members.len());
+        let sizes = Vec::from_iter(sizes.filter(|size| *size > 1));
+        let half = sizes.iter().min().map_or(1, |size| size / 2);
+        match (asked, sizes.into_iter().max()) {
+            (Some(asked), Some(members)) if usize::from(asked) >= members => {
+                Err(NotDeferred::TooManyKeepers { asked, members })
+            }
+            _ => Ok(asked.unwrap_or(u16::try_from(half).unwrap_or(u16::MAX))),
+        }
+    }
+
+    /// Returns the members that a start would make keepers.
+    pub(super) fn first_keepers(
+        &self,
+        lagging: &BTreeSet<TopicPartition>,
+        keepers: u16,
+    ) -> BTreeSet<MemberId> {
+        let goal = Goal::during(&Vec::from_iter(lagging.iter().copied()), keepers);
+        let mut problem = self.problem(&goal, Authority::Limit);
+        problem
+            .partitions
+            .retain(|tp, _| !lagging.contains(tp) && !self.group.is_split(*tp));
+        problem.roles().keepers
+    }
+
+    /// Returns whether more members share a partition than a limit or the end of its split allows.
+    pub(crate) fn exceeds_limit(&self) -> bool {
+        self.group.split_cursors().any(|(tp, _)| {
+            let most = self.slices_allowed(tp);
+            holders(self.group, self.ownership, tp).len() > most
+        })
+    }
+
+    pub(super) fn slices_allowed(&self, tp: TopicPartition) -> usize {
+        let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
+        let limits = siblings.filter_map(|tp| Some(self.snapshot.topics.get(&tp.0)?.settings.slices_max));
+        let most = limits.min().filter(|_| !self.has_to_end(tp));
+        most.map_or(1, |most| most.max(1) as usize)
+    }
+
+    pub(super) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
+        let mut problem = self.readers(goal.topics(), goal.keepers, authority);
+        let around = self.topics_around(goal.deferred.iter().copied());
+        let group = self.group;
+        let letters = self.topics.dead_letter_topic(group.id);
+        let read = self.snapshot.topics.iter();
+        let read = read.filter(|(_, topic)| Some(topic.name.as_str()) != letters);
+        for tp in partitions_of(self.topics, read.map(|(id, _)| *id).collect()) {
+            let siblings = self.ownership.siblings().of(group.id, tp);
+            let rank = |tp: &&TopicPartition| (deferral_of(group, **tp).is_none(), !group.is_split(**tp));
+            // An assignor that fixes the places of partitions gets them back at the end, and only it places queues.
+            let is_placed = around.contains(&tp.0)
+                && group.sharers(tp).is_none()
+                && self.topics.read_queues(tp.0).is_none()
+                && (goal.width_at_end.is_none() || places_by_load(group));
+            if siblings.iter().min_by_key(rank) == Some(&tp) && (group.is_split(tp) || is_placed) {
+                let partition = self.partition(goal, &siblings, tp, around.contains(&tp.0));
+                problem.partitions.insert(tp, partition);
+            }
+        }
+        problem
+    }
+
+    fn partition(
+        &self,
+        goal: &Goal,
+        siblings: &[TopicPartition],
+        tp: TopicPartition,
+        is_around: bool,
+    ) -> Partition<'a> {
+        let group = self.group;
+        let deferral = deferral_of(group, tp);
+        let holders = self.holders_at_work(tp);
+        let lag = siblings.iter().map(|tp| self.lags(*tp).total()).sum();
+        let freed = |tp: &TopicPartition| deferral_of(group, *tp).map(|it| it.freed());
+        let are_alike = siblings
+            .iter()
+            .all(|sibling| goal.deferred.contains(sibling) && freed(sibling) == freed(&tp));
+        let widest = (STANDING_SLICES_MAX / goal.deferred.len().max(1)).max(2);
+        let keeps_up = lag < MIN_LAG_DEFAULT && !self.snapshot.settings.is_standing;
+        let wanted = match goal.width_at_end {
+            _ if !is_around => holders.len().max(1),
+            _ if !are_alike => 1,
+            Some(width) if keeps_up => width.min(widest),
+            _ => widest,
+        };
+        let allowed = self.slices_allowed(tp);
+        let width = wanted.min(allowed);
+        let views = siblings.iter().filter_map(|tp| self.snapshot.partition(*tp));
+        let ids_left = views.map(|view| view.ids_left as usize).min().unwrap_or(0);
+        let lacks_ids = group.is_split(tp) && ids_left < width.min(self.snapshot.members.len()) + 2;
+        let movable = if (lacks_ids || !is_around) && holders.len() <= allowed {
+            Movable::None
+        } else if siblings.iter().all(|tp| self.has_reached(*tp)) {
+            Movable::NotForBacklog
+        } else {
+            Movable::All
+        };
+        let is_mixed = self.ownership.planted().breaks(GuaranteeFault::SidesMixed);
+        Partition {
+            deferral,
+            holders,
+            width: if is_mixed { 1 } else { width },
+            lag,
+            movable,
+        }
+    }
+
+    /// Does [`holders`], but leaves out the free slots that wait for a member which does not take them.
+    fn holders_at_work(&self, tp: TopicPartition) -> Holders {
+        let snapshot = self.snapshot;
+        let mut holders = holders(self.group, self.ownership, tp);
+        let Some((split, live)) = self.ownership.split(self.group, tp) else {
+            return holders;
+        };
+        let since_ms = snapshot.granted_ms.get(&tp).copied();
+        let is_late =
+            since_ms.is_some_and(|ms| snapshot.now.mono_ms.saturating_sub(ms) >= ABSENT_RECEIVER_MS);
+        holders.retain(|id, slots| {
+            let takes = snapshot.members.get(id).is_some_and(|view| view.takes());
+            if is_late && (!takes || is_unresponsive(snapshot, id)) {
+                slots.remove_all(&split.grantable(live).slots());
+            }
+            !slots.is_empty()
+        });
+        holders
+    }
+}

@@ -1,0 +1,92 @@
+//! What a deferral proposes: the pause at either end, and changes of its layout.
+
+use std::collections::BTreeSet;
+
+use super::{Permitted, Proposal};
+use crate::elastic::planner::{Interruption, Purpose};
+use crate::elastic::{Change, Kind, MemberId, Move, Snapshot, Why};
+use crate::group::model::TopicPartition;
+use crate::ids::TopicId;
+
+/// All members revoke the partitions of some topics, and get none until the pause is lifted.
+#[derive(Clone, Debug)]
+pub(crate) struct Revocation {
+    pub(in crate::elastic) owners: Vec<(TopicPartition, MemberId)>,
+    pub(crate) topics: BTreeSet<TopicId>,
+}
+
+impl Revocation {
+    pub(in crate::elastic) fn new(
+        owners: Vec<(TopicPartition, MemberId)>,
+        topics: BTreeSet<TopicId>,
+    ) -> Self {
+        Self { owners, topics }
+    }
+}
+
+impl Proposal for Revocation {
+    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+        let each = self.owners.iter().map(|(tp, id)| Interruption {
+            purpose: Purpose::Deferral,
+            tp: *tp,
+            from: id,
+            to: id,
+        });
+        each.collect()
+    }
+
+    fn moves(&self) -> usize {
+        self.owners.len()
+    }
+}
+
+/// Moves of a layout that make sense only together.
+#[derive(Clone, Debug)]
+pub(crate) struct Relayout {
+    purpose: Purpose,
+    pub(crate) moves: Vec<Move>,
+}
+
+impl Relayout {
+    pub(in crate::elastic) fn new(purpose: Purpose, moves: Vec<Move>) -> Self {
+        Self { purpose, moves }
+    }
+}
+
+impl Proposal for Relayout {
+    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+        let each = self.moves.iter().filter_map(|one| {
+            let from = one.from.as_ref()?;
+            Some(Interruption {
+                purpose: self.purpose,
+                tp: (one.of.topic, one.of.partition),
+                from,
+                // Slots that must leave a member are like slots without an owner: their receiver revokes once it consumes.
+                to: if self.purpose == Purpose::Deferral {
+                    from
+                } else {
+                    &one.to
+                },
+            })
+        });
+        each.collect()
+    }
+
+    fn moves(&self) -> usize {
+        self.moves.len()
+    }
+}
+
+impl Permitted<Change> {
+    /// Joins the permitted moves of one round, so that each member revokes once for all of them.
+    pub(crate) fn of_layout(parts: Vec<Permitted<Relayout>>) -> Self {
+        Self(Change {
+            kind: Kind::Merge,
+            why: Why::NoHolder,
+            moves: parts.into_iter().flat_map(|part| part.0.moves).collect(),
+            shares: Vec::new(),
+            passed_over: Vec::new(),
+            error: 0,
+        })
+    }
+}

@@ -1,0 +1,206 @@
+//! What holds for the assignments of a group that defers.
+//!
+//! - In a *pause* every owner yields its partitions, and no member may take one. Each owner has a pending grant of what it
+//!   had, so lifting the pause restores the group. A restart lifts it too.
+//! - While a partition has keepers, a member gets only the slots that were granted to it. The assignor would give it both
+//!   sides of the boundary.
+
+use std::collections::BTreeSet;
+
+use super::sibling_moves::start_if_empty;
+use super::{Ownership, places_by_load};
+use crate::cursor::GuaranteeFault;
+use crate::elastic::gate::{Permitted, Revocation};
+use crate::elastic::{How, Move};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Sharing;
+use crate::ids::TopicId;
+use crate::slots::SlotSet;
+
+/// The volatile rules of one group.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    paused: BTreeSet<TopicId>,
+    keepers: BTreeSet<String>,
+}
+
+/// Returns whether the sides of a partition's boundary go to different members.
+pub(super) fn is_separated(group: GroupView<'_>, tp: TopicPartition) -> bool {
+    let deferral = group.split_cursor(tp).and_then(|split| split.deferral());
+    deferral.is_some_and(|deferral| deferral.keepers() > 0)
+        && group.members().nth(1).is_some()
+        && group.never_split().is_none()
+}
+
+impl Ownership {
+    /// Returns whether a planning round or a request has found that a group defers, and none that it has stopped.
+    pub(crate) fn has_layout(&self, group: &str) -> bool {
+        self.layouts.contains_key(group)
+    }
+
+    /// Returns whether the latest layout of a group has this keeper.
+    pub(in crate::elastic) fn is_keeper(&self, group: &str, member_id: &str) -> bool {
+        self.layouts
+            .get(group)
+            .is_some_and(|layout| layout.keepers.contains(member_id))
+    }
+
+    pub(crate) fn is_paused(&self, group: &str, topic: TopicId) -> bool {
+        self.layouts
+            .get(group)
+            .is_some_and(|layout| layout.paused.contains(&topic))
+    }
+
+    /// Notes the keepers, and keeps the assignor from moving the unsplit partitions.
+    pub(crate) fn set_layout(
+        &mut self,
+        group: &str,
+        keepers: BTreeSet<String>,
+        placed: &[(TopicPartition, String)],
+    ) {
+        self.layouts.entry(group.to_owned()).or_default().keepers = keepers;
+        for (tp, member_id) in placed {
+            for sibling in self.siblings.of(group, *tp) {
+                self.placements.place(group, sibling, member_id);
+            }
+        }
+    }
+
+    /// Lifts a pause, and leaves the unsplit partitions to the assignor again.
+    pub(crate) fn end_layout(&mut self, group: GroupView<'_>) -> Rebalance {
+        let Some(layout) = self.layouts.remove(group.id) else {
+            return Rebalance::NotNeeded;
+        };
+        let mut rebalance = Rebalance::needed_if(!layout.paused.is_empty());
+        // An assignor that keeps partitions where they are has nothing to correct.
+        rebalance |= Rebalance::needed_if(self.placements.has_group(group.id) && !places_by_load(group));
+        self.placements.forget_group(group.id);
+        rebalance
+    }
+
+    /// Lifts the pause of a start that is given up.
+    pub(crate) fn drop_layout(&mut self, group: &str) -> Rebalance {
+        let rebalance = self.lift_pause(group);
+        self.layouts.remove(group);
+        rebalance
+    }
+
+    /// Begins a pause, or adds topics to it.
+    pub(crate) fn pause(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        revocation: &Permitted<Revocation>,
+    ) -> Rebalance {
+        let layout = self.layouts.entry(group.id.to_owned()).or_default();
+        layout.paused.extend(&revocation.topics);
+        self.revoke_paused(group)
+    }
+
+    /// Has each owner yield its paused partitions. A client that leads the group may have assigned some since the last call.
+    pub(crate) fn revoke_paused(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        let mut rebalance = Rebalance::NotNeeded;
+        for (tp, member_id) in self.paused_owners(group.view()) {
+            let view = group.view();
+            if view.sharers(tp).and_then(|sharers| sharers.get(&member_id)) == Some(&Sharing::Yields) {
+                continue;
+            }
+            let held = view.held_chain(tp, &member_id).map(|(_, chain)| chain.slots());
+            let own = if view.is_split(tp) {
+                held.unwrap_or_default()
+            } else {
+                SlotSet::all()
+            };
+            let kept = own.difference(&self.grants.of_others(group.id, tp, &member_id));
+            rebalance |= self.regrant(group, tp, &member_id, &kept);
+        }
+        rebalance
+    }
+
+    /// Returns the members that still own a paused partition, each with that partition.
+    pub(crate) fn paused_owners(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
+        let owners = group.consumer().into_iter().flat_map(|consumer| &consumer.owners);
+        owners
+            .filter(|(tp, _)| self.is_paused(group.id, tp.0))
+            .flat_map(|(tp, ids)| ids.iter().map(|id| (*tp, id.clone())))
+            .collect()
+    }
+
+    /// Lifts a pause. The members get back what they had.
+    pub(crate) fn lift_pause(&mut self, group: &str) -> Rebalance {
+        let paused = self
+            .layouts
+            .get_mut(group)
+            .map(|it| std::mem::take(&mut it.paused));
+        Rebalance::needed_if(paused.is_some_and(|topics| !topics.is_empty()))
+    }
+
+    /// Lifts a pause in which the slots have changed, so that nothing is promised to any member. Sharers of split
+    /// partitions stay listed for now, since some clients would have to prove their revocation again.
+    pub(crate) fn lift_pause_for_new_slots(&mut self, group: &mut GroupEdit<'_, '_>) {
+        let shared = super::sharers::shared(group.view()).map(|(tp, _)| *tp);
+        for tp in Vec::from_iter(shared.filter(|tp| self.is_paused(group.id, tp.0))) {
+            self.grants.cancel_partition(group.id, tp);
+            if !group.view().is_split(tp) {
+                group.set_sharers(tp, [].into());
+            }
+        }
+        self.placements.forget_group(group.id);
+        let _ = self.lift_pause(group.id);
+    }
+
+    /// Drops the listed sharers of split partitions that neither own them nor are to get a slot.
+    pub(crate) fn drop_unused_sharers(&mut self, group: &mut GroupEdit<'_, '_>) {
+        let view = group.view();
+        let mut changed = Vec::new();
+        for (tp, sharers) in super::sharers::shared(view).filter(|(tp, _)| view.is_split(**tp)) {
+            let mut used = sharers.clone();
+            used.retain(|id, _| {
+                view.is_owner(*tp, id) || !self.grants.of_member(view.id, *tp, id).is_empty()
+            });
+            if used != *sharers && !used.is_empty() {
+                changed.push((*tp, used));
+            }
+        }
+        for (tp, sharers) in changed {
+            group.set_sharers(tp, sharers);
+        }
+    }
+
+    /// Gives the empty logs among these partitions a committed offset, so that they can get a boundary.
+    pub(crate) fn start_empty_logs(group: &mut GroupEdit<'_, '_>, partitions: &BTreeSet<TopicPartition>) {
+        partitions.iter().for_each(|tp| start_if_empty(group, *tp));
+    }
+
+    /// Returns those of `slots` that are on a side of the boundary which `own` has slots of; all without a boundary.
+    pub(in crate::elastic) fn on_side_of(
+        &self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        slots: &SlotSet,
+        own: &SlotSet,
+    ) -> SlotSet {
+        match group.split_cursor(tp).and_then(|split| split.deferral()) {
+            Some(deferral) if own.is_subset(deferral.freed()) => slots.intersection(deferral.freed()),
+            Some(deferral) if own.is_disjoint(deferral.freed()) => slots.difference(deferral.freed()),
+            _ => slots.clone(),
+        }
+    }
+
+    /// Returns whether a simulator has planted this fault.
+    pub(crate) fn is_planted_against(&self, guarantee: GuaranteeFault) -> bool {
+        self.planted.breaks(guarantee)
+    }
+
+    /// Frees the slots of a layout's sources before they have revoked, if a simulator has planted that fault.
+    pub(crate) fn plant_early_release(&mut self, group: &mut GroupEdit<'_, '_>, moves: &[Move]) {
+        if !self.planted.breaks(GuaranteeFault::KeeperNotAwaited) {
+            return;
+        }
+        for one in moves.iter().filter(|one| one.how == How::Regrant) {
+            if let Some(from) = &one.from {
+                self.free_chain(group, (one.of.topic, one.of.partition), from, true);
+            }
+        }
+    }
+}
