@@ -216,6 +216,12 @@ impl Advisor<'_> {
         if let Some(barrier) = self.transactions.ahead_of(load, self.samples) {
             self.name_transaction(&mut advice, &barrier);
         }
+        // `group defer` rejects sinks and compacted topics.
+        if advice.verdict == Verdict::NothingToGain && !is_sink && !self.catalog.has_compacted(load) {
+            advice
+                .notes
+                .extend(summary::deferral(load, &assessment, &group.group));
+        }
         advice
     }
 

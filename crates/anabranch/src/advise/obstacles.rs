@@ -79,6 +79,12 @@ impl Catalog {
             .collect()
     }
 
+    /// Returns whether a group is known to read a compacted topic.
+    pub(super) fn has_compacted(&self, load: &GroupLoad) -> bool {
+        let mut backlogs = load.readers.iter().flat_map(|reader| &reader.backlogs);
+        backlogs.any(|backlog| self.compacted.get(&backlog.at.topic) == Some(&true))
+    }
+
     /// Lists the obstacles that `group enable` lifts, for a group that reads a partition of each topic in `read`.
     fn signs<'a>(&self, group: &GroupDescription, read: impl Iterator<Item = &'a str>) -> Vec<String> {
         let mut partitions: BTreeMap<&str, usize> = BTreeMap::new();

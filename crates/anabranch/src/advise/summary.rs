@@ -7,7 +7,10 @@ use super::advice::{Advice, DrainTime, HotKey, HotPartition, Verdict};
 use super::obstacles::has_moved;
 use super::text::{percent, time};
 use crate::client::{GroupDescription, SHARE, STREAMS};
-use crate::output::plural;
+use crate::output::{argument, plural};
+
+/// The time to drain a backlog above which `group defer` is worth naming, in seconds.
+const DEFER_FROM_S: f64 = 600.0;
 
 /// Returns the verdict, and the words that follow the group's name. `advice` has all but those.
 pub(super) fn verdict(
@@ -114,6 +117,24 @@ pub(super) fn wait_of_others(load: &GroupLoad) -> Option<String> {
              batch of the application. They also wait for the rebalance of each move",
             plural(count, "partition"),
             QUEUED_AHEAD_MS.div_ceil(1_000)
+        )
+    })
+}
+
+/// Names `group defer` if today's members need long for the backlog. It is no help to a group that never catches up.
+pub(super) fn deferral(load: &GroupLoad, assessment: &Assessment, group: &str) -> Option<String> {
+    let today = assessment
+        .estimates
+        .iter()
+        .find(|row| row.members == load.members)?;
+    (today.unsplit_s.is_finite() && today.unsplit_s > DEFER_FROM_S).then(|| {
+        format!(
+            "the backlog takes {}, and new records wait behind it. With Anabranch and two members or more, \
+             `anabranch group defer {}` has some of them read new records first. That suits only a group that can \
+             process a key's new records before its old ones, as for logs or alerts: a plain upsert would end with \
+             an old value",
+            drain_time(today.unsplit_s),
+            argument(group)
         )
     })
 }

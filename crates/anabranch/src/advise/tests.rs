@@ -206,6 +206,38 @@ fn a_hot_key_is_named() {
 }
 
 #[test]
+fn a_deferral_is_named_with_its_condition_where_a_split_gains_nothing_and_the_backlog_is_long() {
+    let names_deferral = |group: GroupDescription, flow: Flow, key: fn(u64) -> u64, verdict| {
+        let advice = advise_on(&OpenTransactions::default(), group, &[flow], key);
+        assert_eq!(advice.verdict, verdict, "{}", advice.summary);
+        let notes = advice.notes.concat();
+        let is_named = notes.contains("`anabranch group defer billing`");
+        assert_eq!(
+            notes.contains("a plain upsert would end with an old value"),
+            is_named
+        );
+        is_named
+    };
+    let long = || flow("orders", 0, 80_000, 0, 100);
+    let short = flow("orders", 0, 60_000, 0, 100);
+    let endless = flow("orders", 0, 80_000, 200, 100);
+    assert!(names_deferral(group(4, 1), long(), |_| 7, Verdict::NothingToGain));
+    assert!(!names_deferral(group(4, 1), short, |_| 7, Verdict::NothingToGain));
+    assert!(!names_deferral(
+        group(4, 1),
+        endless,
+        |_| 7,
+        Verdict::NothingToGain
+    ));
+    assert!(!names_deferral(
+        group(4, 1),
+        long(),
+        |offset| offset,
+        Verdict::Gains
+    ));
+}
+
+#[test]
 fn more_members_on_kafka_are_named_first() {
     let advice = uniform(group(1, 4), &[25; 4]);
     assert_eq!(advice.verdict, Verdict::NothingToGain);
