@@ -1,5 +1,5 @@
-//! `anabranch demo`: a backlog in one partition, members that come and go, and a check of every record. Queue mode and share
-//! groups have their own, in `queues` and `share`.
+//! `anabranch demo`: a backlog in one partition, members that come and go, and a check of every record. Queue mode, share
+//! groups and deferrals have their own, in `queues`, `share` and `defer`.
 //!
 //! ```text
 //! place (own broker or a running one) <- backlog <- workload (keys drawn, or lines of a file)
@@ -14,6 +14,7 @@
 
 mod backlog;
 mod broker_view;
+mod defer;
 mod input;
 mod journal;
 mod member;
@@ -54,6 +55,7 @@ Examples:
   anabranch demo                                       a broker of its own, for under a minute
   anabranch demo --mode queues                         queues that follow their consumers
   anabranch demo --mode share                          a share group that retries in key order
+  anabranch demo --mode defer                          new records overtake a backlog
   anabranch demo --client own                          the same with another client
   anabranch demo --members 8 --zipf 1.0 --keys 10000   an uneven backlog
   anabranch demo --input access.log --key-column 1 --delimiter ' '
@@ -89,12 +91,14 @@ enum Mode {
     Queues,
     /// A share group keeps key order through retries.
     Share,
+    /// One member reads new records, while the others read a backlog.
+    Defer,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// What is shown: slices, a backlog that is split; queues, whose number follows the members; or share, a share group in key order.
+    /// What is shown: slices, a backlog that is split; queues, whose number follows the members; share, a share group in key order; or defer, new records first.
     #[arg(
         long,
         value_name = "MODE",
@@ -239,6 +243,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         return share::run(args, format);
     }
     args.check_client()?;
+    if args.mode == Mode::Defer {
+        return defer::run(args, format);
+    }
     if args.mode == Mode::Queues {
         if !args.upstream.is_empty() {
             return Err(Failure::usage("--upstream cannot be used with --mode queues"));

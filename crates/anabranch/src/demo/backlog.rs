@@ -1,5 +1,6 @@
 //! Writes the backlog: one producer that never writes twice, so that the log has the records in the order of the list.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,26 +21,59 @@ pub(crate) const HEADER: &str = "demo-record";
 
 /// Writes all records and waits until they are acknowledged; stops early if interrupted.
 pub(crate) fn write(place: &Place, workload: &Workload, interrupted: &Arc<AtomicBool>) -> Outcome {
-    let mut config = place.client()?;
-    for (name, value) in [("enable.idempotence", "true"), ("linger.ms", "5")] {
-        config.set(name, value);
-    }
-    let producer: ThreadedProducer<Tally> = config
-        .create_with_context(Tally::default())
-        .map_err(|error| Failure::usage(setup_error(&error)))?;
-    crate::client::tunnel::attach(producer.client());
-    for record in 0..workload.len() {
-        if interrupted.load(Ordering::Relaxed) {
-            break;
+    Writer::open(place, workload)?.write(0..workload.len(), interrupted)
+}
+
+/// The producer of a workload's records.
+pub(crate) struct Writer<'a> {
+    producer: ThreadedProducer<Tally>,
+    place: &'a Place,
+    workload: &'a Workload,
+}
+
+impl<'a> Writer<'a> {
+    pub(crate) fn open(place: &'a Place, workload: &'a Workload) -> Outcome<Self> {
+        let mut config = place.client()?;
+        for (name, value) in [("enable.idempotence", "true"), ("linger.ms", "5")] {
+            config.set(name, value);
         }
-        send(&producer, &place.topic, workload, record)?;
+        let producer: ThreadedProducer<Tally> = config
+            .create_with_context(Tally::default())
+            .map_err(|error| Failure::usage(setup_error(&error)))?;
+        crate::client::tunnel::attach(producer.client());
+        Ok(Self {
+            producer,
+            place,
+            workload,
+        })
     }
-    // Ends for certain: librdkafka gives a record up after its delivery timeout.
-    let flushed = producer.flush(Timeout::Never);
-    if let Err(error) = flushed {
-        producer.context().refused(&error);
+
+    /// Writes records and waits until they are acknowledged; stops early if interrupted.
+    pub(crate) fn write(&self, records: Range<u32>, interrupted: &AtomicBool) -> Outcome {
+        for record in records {
+            if interrupted.load(Ordering::Relaxed) {
+                break;
+            }
+            self.send(record)?;
+        }
+        self.flush()
     }
-    producer.context().verdict(&place.topic, place.address())
+
+    /// Sends one record, and does not wait for its acknowledgement.
+    pub(crate) fn send(&self, record: u32) -> Outcome {
+        send(&self.producer, &self.place.topic, self.workload, record)
+    }
+
+    /// Waits until all that was sent is acknowledged.
+    pub(crate) fn flush(&self) -> Outcome {
+        // Ends for certain: librdkafka gives a record up after its delivery timeout.
+        if let Err(error) = self.producer.flush(Timeout::Never) {
+            self.producer.context().refused(&error);
+        }
+        self.producer
+            .context()
+            .verdict(&self.place.topic, self.place.address())
+    }
 }
 
 /// Hands one record to librdkafka; waits while its queue is full.

@@ -131,6 +131,11 @@ impl Place {
         self.connection.config()
     }
 
+    /// Opens an admin client of this broker.
+    pub(crate) fn admin(&self) -> Outcome<Admin> {
+        Admin::open(&self.connection)?
+    }
+
     /// Ends the demo's own broker, or deletes topic and group of one that goes on.
     pub(crate) fn close(mut self) -> Outcome {
         match self.own.take() {
