@@ -10,6 +10,7 @@ mod format_3;
 mod format_6;
 mod format_7;
 mod format_8;
+mod format_9;
 mod interface;
 mod no_order;
 mod share_groups;
