@@ -1,6 +1,6 @@
 //! Applications whose store is down for a while.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::application::{Application, Commit, Library, Protocol};
 use super::cases::{burst, group, keepers, steady};
@@ -11,6 +11,9 @@ use super::time::{Micros, seconds};
 
 /// So many seeds in a row have each protocol with each kind of group.
 pub(super) const VARIANTS: u64 = 12;
+
+/// In one move to keepers a member revokes once to give up its quiet partitions, and once to get the keepers' slots.
+const REVOCATIONS_OF_A_MOVE: usize = 2;
 
 /// A time in which no record can be processed.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,7 +37,7 @@ pub(super) enum Reaction {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Revocations {
     pub(super) counted: usize,
-    /// The first of each member that blocks.
+    /// Those of one move to keepers, if the members block.
     pub(super) exempt: usize,
 }
 
@@ -52,8 +55,14 @@ impl Outage {
             watched.to_s += application.step_s(record_s) + handover_s(application, history);
         }
         let within = history.revocations.iter().filter(|it| watched.includes(it.at));
-        let members = BTreeSet::from_iter(within.clone().map(|it| it.member));
-        let exempt = if blocks { members.len() } else { 0 };
+        let mut by_member = BTreeMap::<usize, usize>::new();
+        for revocation in within.clone().filter(|_| blocks) {
+            *by_member.entry(revocation.member).or_default() += 1;
+        }
+        let exempt = by_member
+            .values()
+            .map(|count| REVOCATIONS_OF_A_MOVE.min(*count))
+            .sum();
         Revocations {
             counted: within.count() - exempt,
             exempt,

@@ -88,8 +88,10 @@ pub(super) struct Member {
     fetcher: Fetcher,
     thread: Thread,
     tasks: VecDeque<Task>,
-    /// The rest of a batch that has met an outage. All partitions are paused until a retry succeeds.
+    /// The rest of a batch that has met an outage, until its retry begins.
     failed: VecDeque<Task>,
+    /// All partitions are paused from such a failure until a retry succeeds.
+    is_paused: bool,
     /// The records that a sink has collected, and when it writes them at the latest.
     batch: Vec<Buffered>,
     batch_due: Micros,
@@ -128,6 +130,7 @@ impl Member {
             thread: Thread::Stopped,
             tasks: VecDeque::new(),
             failed: VecDeque::new(),
+            is_paused: false,
             batch: Vec::new(),
             batch_due: ORIGIN,
             uncommitted: 0,
@@ -203,7 +206,7 @@ impl Member {
             }
             self.membership.advance(world, &self.fetcher);
             self.look_up_positions(world);
-            if self.failed.is_empty() {
+            if !self.is_paused {
                 self.fetcher.send(world)?;
             }
         }
@@ -396,6 +399,7 @@ impl Member {
                     ends = micros(outage.to_s);
                 }
                 Some(_) => {
+                    self.is_paused = true;
                     self.failed.push_back(Task::Process(buffered));
                     self.failed.append(&mut self.tasks);
                 }
@@ -462,6 +466,7 @@ impl Member {
         if world.history.is_keeper(self.machine, world.now()) {
             world.history.kept.insert(buffered.id);
         }
+        self.is_paused = false;
         self.uncommitted += 1;
         match world.application.commit {
             Commit::Timer(_) => {}
