@@ -45,6 +45,8 @@ pub(super) struct Fetch {
     pub(super) delivered: Option<u64>,
     /// Whether the client sends requests only when its application polls.
     pub(super) is_in_poll: bool,
+    /// Whether it sends a Fetch before it works on the response to the one before. All but kafkajs do.
+    pub(super) is_ahead: bool,
     /// Whether its member also holds a partition without a backlog in which records may arrive.
     pub(super) holds_quiet_partition: bool,
     /// Whether its group has a rate limit, under which long responses would only come in bursts.
@@ -92,6 +94,16 @@ pub(crate) struct Ramp {
     paced_requests: u8,
     /// The time before the latest request, if the client was busy in it.
     gap: Option<Period>,
+    /// The time before the latest request of a client that does not fetch ahead. It went into the response in work.
+    earlier_gap: Gap,
+}
+
+/// The time between two requests.
+#[derive(Clone, Copy, Debug, Default)]
+struct Gap {
+    ms: u64,
+    /// Whether the client had records for a good part of it, and did not only wait for the response.
+    was_busy: bool,
 }
 
 impl Ramp {
@@ -138,9 +150,8 @@ impl Ramp {
         self.paced_requests = RESPONSES_AHEAD;
     }
 
-    /// Clients fetch one response ahead, so a Fetch shows only that the response before the last is processed.
+    /// Times the response before the last. Most clients fetch one ahead, so a Fetch shows only that this one is processed.
     fn begin_request(&mut self, fetch: Fetch) -> Option<Timed> {
-        let arrived_ms = fetch.arrived_ms;
         let done = std::mem::replace(
             &mut self.in_work,
             Response {
@@ -153,11 +164,10 @@ impl Ramp {
             Stage::Known(_) => self.short_responses.saturating_add(1),
             Stage::Unknown | Stage::OneSize(_) => self.short_responses,
         };
+        let Gap { ms, was_busy } = self.end_gap(fetch);
         let mut poll = Period {
             records: done.records,
-            ms: arrived_ms
-                .saturating_sub(std::mem::replace(&mut self.arrived_ms, arrived_ms))
-                .max(1),
+            ms,
         };
         // The first two sizes are always timed. Otherwise a short queue would keep the responses at them for good.
         let is_paced = self.paced_requests > 0 && fetch.is_in_poll && !matches!(done.trial, Some(1..=3));
@@ -169,7 +179,6 @@ impl Ramp {
         if poll.records == 0 || is_paced {
             return None;
         }
-        let was_busy = arrived_ms.saturating_sub(self.answered_ms) >= poll.ms / 8;
         self.has_waited = !was_busy;
         self.gap = was_busy.then_some(poll);
         // One short gap is no measurement: a client may send two fetches at once, or skip a few duplicates.
@@ -194,6 +203,21 @@ impl Ramp {
                 .then(|| self.timer.costs()),
             poll_cost_ms: self.timer.poll_cost_ms(),
         })
+    }
+
+    /// Notes the arrival of a request. Returns the time in which the client has worked on the response before the last.
+    fn end_gap(&mut self, fetch: Fetch) -> Gap {
+        let before_ms = std::mem::replace(&mut self.arrived_ms, fetch.arrived_ms);
+        let ms = fetch.arrived_ms.saturating_sub(before_ms).max(1);
+        let gap = Gap {
+            ms,
+            was_busy: fetch.arrived_ms.saturating_sub(self.answered_ms) >= ms / 8,
+        };
+        if fetch.is_ahead {
+            gap
+        } else {
+            std::mem::replace(&mut self.earlier_gap, gap)
+        }
     }
 
     /// Returns the most records for one partition, and whether that is a trial.

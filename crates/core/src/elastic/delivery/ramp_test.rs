@@ -17,6 +17,7 @@ fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) ->
                 readers: 1,
                 delivered: None,
                 is_in_poll: true,
+                is_ahead: true,
                 holds_quiet_partition: false,
                 has_rate_limit: false,
                 is_exempt: false,
@@ -139,6 +140,7 @@ fn an_application_that_is_slow_only_once_does_not_wait_at_every_other_fetch() {
                 readers: 1,
                 delivered: None,
                 is_in_poll: true,
+                is_ahead: true,
                 holds_quiet_partition: false,
                 has_rate_limit: false,
                 is_exempt: false,
@@ -177,6 +179,7 @@ fn a_slice_beside_a_quiet_partition_gets_short_responses_although_each_poll_has_
                 readers: 1,
                 delivered: None,
                 is_in_poll: true,
+                is_ahead: true,
                 holds_quiet_partition,
                 has_rate_limit: false,
                 is_exempt: false,
@@ -208,6 +211,7 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
             readers: 1,
             delivered: None,
             is_in_poll: true,
+            is_ahead: true,
             holds_quiet_partition: true,
             has_rate_limit: false,
             is_exempt: false,
@@ -239,6 +243,7 @@ fn paced_polls(slow_poll: usize) -> Vec<u64> {
             readers: 1,
             delivered: None,
             is_in_poll: true,
+            is_ahead: true,
             holds_quiet_partition: true,
             has_rate_limit: false,
             is_exempt: false,
@@ -283,6 +288,7 @@ fn slice_polls(count: usize, mut poll_ms: impl FnMut(usize, u64) -> u64) -> (Vec
             readers: 4,
             delivered: None,
             is_in_poll: true,
+            is_ahead: true,
             holds_quiet_partition: false,
             has_rate_limit: false,
             is_exempt: false,
@@ -326,4 +332,41 @@ fn a_backlog_comes_in_full_polls_although_slow_records_hide_their_cost() {
         }
     });
     assert!(polls.iter().sum::<u64>() >= 60 * 8, "{polls:?}");
+}
+
+#[test]
+fn a_client_that_fetches_only_after_its_work_gets_responses_of_a_second_also_when_records_get_costlier() {
+    for first_ms in [1, 20, 400] {
+        let mut ramp = Ramp::default();
+        let mut part = RampPart::default();
+        let mut now_ms = 1;
+        let mut offset = 0;
+        let mut times_ms = Vec::new();
+        for nth in 0..120 {
+            let fetch = Fetch {
+                at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+                arrived_ms: now_ms,
+                wait_ms: 5_000,
+                available: 100_000,
+                readers: 3,
+                delivered: None,
+                is_in_poll: false,
+                is_ahead: false,
+                holds_quiet_partition: true,
+                has_rate_limit: false,
+                is_exempt: false,
+            };
+            let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap_or(100_000);
+            let record_ms = if nth < 60 { 5 } else { 30 };
+            let ms = records * record_ms + if nth == 0 { first_ms } else { 1 };
+            offset += records as i64;
+            now_ms += ms;
+            times_ms.push(ms);
+        }
+        let long = Vec::from_iter(times_ms.iter().filter(|ms| **ms > 2_000));
+        assert!(
+            long.len() <= 3 && long.iter().all(|ms| **ms < 7_000),
+            "{times_ms:?}"
+        );
+    }
 }

@@ -137,6 +137,7 @@ impl Delivery {
                 .filter(|_| at.slice().is_some())
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
+            is_ahead: family != Family::KafkaJs,
             holds_quiet_partition: self.queues.expects_quiet_records(group, state),
             has_rate_limit: self.pacer(group.id).is_some(),
             is_exempt: catches_up_alone
