@@ -6,7 +6,7 @@ use super::Coordinator;
 use crate::elastic::{Gain, Snapshot, Workload, control};
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts};
-use crate::ids::TopicId;
+use crate::ids::{Now, TopicId};
 
 impl Coordinator {
     /// Iterates over the groups that would gain from splitting a topic whose mode is `off`, as of their latest
@@ -18,6 +18,13 @@ impl Coordinator {
     /// Returns the records that a member of a group processes in a second, if that was measured under a backlog.
     pub fn member_rate(&self, group: &str) -> Option<f64> {
         Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
+    }
+
+    /// Returns after how many milliseconds without a commit a member is stalled if its calls are as long as the longest
+    /// recent one in its group; `None` without recent commits.
+    #[doc(hidden)]
+    pub fn stall_after_ms(&self, now: Now, group: &str) -> Option<u64> {
+        self.elastic().delivery.stall_after_ms(now.mono_ms, group)
     }
 
     /// Returns the number of members beyond which a group with a backlog has not become faster, if more were tried.

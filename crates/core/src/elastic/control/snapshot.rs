@@ -9,7 +9,9 @@ use super::slice_view::{estimate, mean_log_records, slice_view};
 use super::traffic::Traffic;
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, Divided, Pieces, Record, SliceId};
-use crate::elastic::clients::{Admission, Clients, check_rights, check_stateless, member_eligibility};
+use crate::elastic::clients::{
+    Admission, Clients, Family, check_rights, check_stateless, member_eligibility,
+};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::estimator::Work;
 use crate::elastic::inference::{Inference, exclusion, lasting_exclusion, split_mode};
@@ -89,6 +91,7 @@ impl Control {
         let indistinct = clients.indistinct(view);
         let mut loads = Load::of_members(view, &snapshot, (ownership, &self.traffic));
         let batch_records = delivery.estimators.batch_records(view.id);
+        let usual_speed = delivery.estimators.usual_speed(view.id);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
                 continue;
@@ -104,11 +107,16 @@ impl Control {
             };
             let work = Work {
                 batch_records,
+                usual_speed,
+                may_commit_ahead: member.member.habits().family == Family::Librdkafka,
                 ..load.work
             };
             let estimator = delivery.observe_member(now.mono_ms, view.id, &id, state, work);
             if estimator.is_held_back(now.mono_ms) {
                 snapshot.memory.held_back.insert(id.clone());
+            }
+            if estimator.is_in_long_call(now.mono_ms, work) {
+                snapshot.memory.in_long_call.insert(id.clone());
             }
             // The size of a backlog is no reason for a split if the broker sets the pace.
             let is_paced = view.brakes().rate.is_some() || estimator.is_held_back(now.mono_ms);

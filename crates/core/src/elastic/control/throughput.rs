@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::elastic::planner::ROUGH_RECORDS_MAX;
 use crate::elastic::{MemberState, MemberView, Reading, Snapshot};
 
 /// The least time and the fewest records that show the throughput of a group.
@@ -32,6 +33,8 @@ const BASELINE_KEPT_MS: u64 = 60_000;
 #[derive(Clone, Copy, Debug)]
 struct Baseline {
     level: Level,
+    /// Whether it may rest on a part of a call. If members commit long calls in advance, it is then far too fast.
+    is_rough: bool,
     /// When a member was last behind, and when the group was last as fast as `level`.
     behind_ms: u64,
     matched_ms: u64,
@@ -51,13 +54,16 @@ impl Baseline {
             members: 0.0,
             per_s: 0.0,
         };
+        let mut is_rough = false;
         for member in snapshot.members.values().filter(|member| is_working(member)) {
+            is_rough |= member.progress.measured_records <= ROUGH_RECORDS_MAX;
             level.members += 1.0;
             level.per_s += 1e6 / member.progress.record_us?.max(1) as f64;
         }
         let now_ms = snapshot.now.mono_ms;
         (level.members > 0.0).then_some(Self {
             level,
+            is_rough,
             behind_ms: now_ms,
             matched_ms: now_ms,
             saturated_at: None,
@@ -121,6 +127,8 @@ impl Throughput {
             baseline.behind_ms = now_ms;
         }
         self.baseline = Baseline::of(snapshot).or(self.baseline);
+        self.baseline
+            .take_if(|baseline| baseline.is_rough && !snapshot.memory.in_long_call.is_empty());
         if !is_behind || self.limited_since_ms.is_some_and(is_old) {
             *self = Self {
                 baseline: self.baseline,
@@ -275,6 +283,23 @@ mod tests {
             // No member is behind while the owners revoke.
             group.run(5, 0, 0);
             assert_eq!(group.run(1_000, 6, per_s), None);
+            assert_eq!(group.throughput.saturated_at(), saturated_at);
+        }
+    }
+
+    #[test]
+    fn long_calls_are_compared_only_with_a_speed_that_was_measured_on_whole_ones() {
+        for (measured_records, saturated_at) in [(ROUGH_RECORDS_MAX, None), (500, Some(4))] {
+            let mut group = Group::default();
+            group.run(1, 1, 100);
+            for member in group.snapshot.members.values_mut() {
+                member.progress.record_us = Some(10_000);
+                member.progress.measured_records = measured_records;
+            }
+            group.run(1, 1, 100);
+            group.run(5, 0, 0);
+            group.snapshot.memory.in_long_call.insert("1".to_owned());
+            group.run(100, 4, 100);
             assert_eq!(group.throughput.saturated_at(), saturated_at);
         }
     }

@@ -61,7 +61,7 @@ pub use verdict::{FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screeni
 
 use std::collections::BTreeMap;
 
-use super::estimator::{Estimator, Estimators, Work};
+use super::estimator::{Estimator, Estimators, Speed, Work, stall_after_ms};
 use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
@@ -341,7 +341,13 @@ impl Delivery {
 
     /// Returns the median of the microseconds that a record takes the members of a group.
     pub(crate) fn record_us(&self, group: &str) -> Option<u64> {
-        self.estimators.median_record_us(group)
+        self.estimators.usual_speed(group).map(Speed::record_us)
+    }
+
+    /// Returns after how many milliseconds without a commit a member is stalled, by the longest recent call in its group.
+    pub(crate) fn stall_after_ms(&self, now_ms: u64, group: &str) -> Option<u64> {
+        let wait_ms = self.estimators.recent_wait_ms(now_ms, group)?;
+        Some(stall_after_ms(Some(wait_ms)))
     }
 
     /// Notes the state in which the planner sees a member, and returns what is known of its work.

@@ -3,8 +3,14 @@
 //! Both come from one clock, which runs while the member has records and starts again at each commit with
 //! progress. So a member that had nothing to do is not slow to commit. The *commit interval* is the moving
 //! average of what the clock shows at a commit. The member is *stalled* when the clock shows three intervals.
+//!
+//! librdkafka's automatic commit covers a call as soon as the application has got its records. So the commit of a
+//! *long call*, one that outlasts a tick of the timer, comes before its work.
 
 use super::Work;
+use super::speed::Period;
+use super::timer::CommitTimer;
+use crate::elastic::planner::ROUGH_RECORDS_MAX;
 use crate::elastic::{Commits, LAG_MIN_MS, MemberState};
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, SLOW_STILL_MS_MIN};
 
@@ -13,6 +19,9 @@ const LATEST_PERCENT: u64 = 40;
 
 /// A member is stalled when it has missed so many commits.
 const COMMITS_MISSED: u64 = 3;
+
+/// A commit may be ahead of the work if it has over so many times the records of the one before, and of the known speed.
+pub(super) const AHEAD_FACTOR: u64 = 2;
 
 /// Returns after how many milliseconds without a commit a member with records is stalled. An interval that is
 /// not known counts as the default of Kafka's clients.
@@ -57,11 +66,18 @@ pub(super) struct CommitHistory {
     busy_since_ms: Option<u64>,
     /// Since when it has had delivered records of a slice, which is exact.
     uncommitted_since_ms: Option<u64>,
+    timer: CommitTimer,
+    /// Whether it has got other partitions since the latest commit.
+    is_interrupted: bool,
 }
 
 impl CommitHistory {
     pub(super) fn delivered(&mut self, now_ms: u64) {
         self.uncommitted_since_ms.get_or_insert(now_ms);
+    }
+
+    pub(super) fn interrupted(&mut self) {
+        self.is_interrupted = true;
     }
 
     pub(super) fn observe(&mut self, now_ms: u64, state: MemberState, work: Work) {
@@ -113,7 +129,9 @@ impl CommitHistory {
                 self.earlier = [self.earlier[1], Some(latest)];
             }
             self.records = [self.records[1], 0];
+            self.timer.committed(now_ms.saturating_sub(latest.at_ms));
         }
+        self.is_interrupted = false;
         self.records[1] = self.records[1].saturating_add(records);
         self.most_records = self.most_records.max(self.records[1]);
         if self.records[0] == self.records[1] {
@@ -153,6 +171,34 @@ impl CommitHistory {
             .unwrap_or(COMMIT_INTERVAL_ASSUMED_MS)
             .max(poll_ms);
         self.silent_ms(now_ms) >= Some(missed_after_ms(COMMITS_MISSED - 1, interval_ms))
+    }
+
+    /// Returns whether the latest commit has far more records than the one before. If the client commits ahead of its
+    /// work, it proves only that those earlier ones are done.
+    pub(super) fn has_grown(&self) -> bool {
+        self.records[1]
+            > self.records[0]
+                .saturating_mul(AHEAD_FACTOR)
+                .max(ROUGH_RECORDS_MAX)
+    }
+
+    /// Returns the records of the latest commit and the time since, if the member has had records and its timer has
+    /// missed a tick by half. A shorter timer counts as the default one, since a rebalance takes as long.
+    pub(super) fn since_missed_tick(&self, now_ms: u64) -> Option<Period> {
+        let is_late = |ms: &u64, period_ms: u64| *ms > period_ms.saturating_add(period_ms / 2);
+        let ms = self
+            .busy_ms(now_ms)
+            .filter(|ms| !self.is_interrupted && is_late(ms, COMMIT_INTERVAL_ASSUMED_MS))?;
+        is_late(&ms, self.timer.period_ms()?).then_some(Period {
+            ms,
+            records: self.records[1],
+        })
+    }
+
+    /// Returns the longer wait for the latest two commits, until a silence after them would be a stall even by that.
+    pub(super) fn recent_wait_ms(&self, now_ms: u64) -> Option<u64> {
+        let wait_ms = self.waits_ms.into_iter().max().flatten()?;
+        (now_ms.saturating_sub(self.latest_ms()?) < stall_after_ms(Some(wait_ms))).then_some(wait_ms)
     }
 
     pub(super) fn summary(&self) -> Commits {

@@ -152,10 +152,9 @@ impl Estimators {
     /// Returns how fast a member is expected to work on a backlog, or `None` if no member was measured with one.
     pub(in crate::elastic) fn backlog_speed(&self, group: &str, member_id: &str) -> Option<Speed> {
         let own = self.get(group, member_id).map(|member| &member.speed);
-        let measured = own.and_then(SpeedMeter::smoothed).or_else(|| {
-            let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());
-            median_by(speeds, |speed| speed.record_us())
-        })?;
+        let measured = own
+            .and_then(SpeedMeter::smoothed)
+            .or_else(|| self.usual_speed(group))?;
         let latest = own.and_then(SpeedMeter::latest);
         Some(
             latest
@@ -187,10 +186,17 @@ impl Estimators {
             .unwrap_or(0)
     }
 
-    /// Returns the median of the microseconds that a record takes the measured members of a group.
-    pub(in crate::elastic) fn median_record_us(&self, group: &str) -> Option<u64> {
+    /// Returns the longest time that a member has lately had records before it committed some, in milliseconds.
+    pub(in crate::elastic) fn recent_wait_ms(&self, now_ms: u64, group: &str) -> Option<u64> {
+        self.of_group(group)
+            .filter_map(|member| member.commits.recent_wait_ms(now_ms))
+            .max()
+    }
+
+    /// Returns the median speed of the measured members of a group.
+    pub(in crate::elastic) fn usual_speed(&self, group: &str) -> Option<Speed> {
         let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());
-        median_by(speeds.map(Speed::record_us), |us| *us)
+        median_by(speeds, |speed| speed.record_us())
     }
 
     /// Returns the records in each commit of a group that commits by count or in full batches; else 0.

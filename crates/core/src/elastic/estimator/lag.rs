@@ -14,9 +14,13 @@
 //!   in for commits until those show its speed.
 //! - A librdkafka application that takes hundreds of slow records in one call shows nothing. It is *overdue*,
 //!   and so behind, once records have piled up for long.
+//!
+//! Such an application's automatic commits come too early instead. A commit proves only that the records of the one
+//! before are done. So one with far more records is believed only as far as the known speed explains it: the member's
+//! own, or else the group's. If none is known it counts as rough, and a long silence after it lowers the speed.
 
 use super::Work;
-use super::commits::{Commit, CommitHistory};
+use super::commits::{AHEAD_FACTOR, Commit, CommitHistory};
 use super::polls::Timed;
 use super::speed::{Average, BOUND_RECORDS_MIN, Period, Recovery, SpeedMeter};
 use crate::elastic::planner::{LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, ROUGH_RECORDS_MAX};
@@ -120,6 +124,10 @@ pub(super) struct Lag {
     /// [`Work::oldest_ms`] in the latest round.
     oldest_ms: Option<u64>,
     was_observed: bool,
+    /// The latest [`Work::may_commit_ahead`].
+    may_commit_ahead: bool,
+    /// Whether the latest commit may be mostly of a call that has only begun.
+    may_be_ahead: bool,
     /// Whether the latest sample of commits was far faster than the speed.
     was_far_faster: bool,
 }
@@ -204,6 +212,7 @@ impl Lag {
         };
         self.oldest_ms = oldest_ms;
         self.was_observed = true;
+        self.may_commit_ahead = work.map_or(self.may_commit_ahead, |work| work.may_commit_ahead);
         self.kept_per_min = speed.keeping_up_per_min().unwrap_or(self.kept_per_min);
         let before = speed.smoothed();
         self.measure_commits(work, commits, speed);
@@ -212,6 +221,7 @@ impl Lag {
         let recovery = Recovery::between(before, speed.smoothed(), RECOVERY_FACTOR).filter(|_| !is_rough);
         if let Some(work) = work {
             self.measure_fetches(work, speed);
+            self.correct_for_calls(now_ms, work, commits, speed);
             self.check_overdue(now_ms, work, commits);
         } else {
             self.forget_fetches();
@@ -230,7 +240,7 @@ impl Lag {
         let age_ms = |at_ms: Option<u64>| at_ms.map_or(0, |at_ms| end.at_ms.saturating_sub(at_ms));
         let lag_ms = age_ms(self.oldest_ms);
         let has_lag = self.is_lag(lag_ms, age_ms(start_ms));
-        self.has_lag = has_lag;
+        let had_lag = std::mem::replace(&mut self.has_lag, has_lag);
         let mut from_ms = start_ms;
         if has_lag {
             from_ms = from_ms
@@ -246,6 +256,11 @@ impl Lag {
                 .total_records
                 .saturating_sub(start.map_or(0, |start| start.total_records)),
         };
+        let is_whole = from_ms == start_ms;
+        if period.records > 0 {
+            // After a move the commit before is of other work.
+            self.may_be_ahead = self.may_commit_ahead && (commits.has_grown() || !is_whole);
+        }
         let is_enough = period.ms >= LAG_MIN_MS && period.records > 0;
         if is_enough || period.ms == 0 {
             self.measured = Some(end);
@@ -256,11 +271,16 @@ impl Lag {
         self.has_risen = lag_ms >= self.measured_lag_ms.saturating_add(LAG_CHANGE_MS);
         self.measured_lag_ms = lag_ms;
         let Some(work) = work.filter(|_| has_lag) else {
-            return speed.kept_up(period);
+            // One commit that ends a backlog is the first sign of a recovery, and the other members must not wait for a second.
+            return speed.kept_up(period, had_lag || !self.may_be_ahead);
         };
         if start_ms < self.recovered_ms || self.is_outlier(period, speed) {
             return;
         }
+        let known = speed.smoothed().or(work.usual_speed);
+        let is_doubtful = self.may_be_ahead
+            && !self.by_commits.is_exact
+            && known.is_none_or(|known| period.is_far_faster_than(known));
         // A forecast leaves room for the timer of a batch. Records that have waited so long need none.
         let hidden_ms = commits
             .summary()
@@ -268,7 +288,7 @@ impl Lag {
             .filter(|_| lag_ms < SPLIT_FIRST_WORK_MS);
         let sample = Sample {
             period,
-            is_exact: from_ms == start_ms,
+            is_exact: is_whole && !is_doubtful,
             lag_ms,
             work,
             hidden_ms: hidden_ms.unwrap_or(0),
@@ -278,18 +298,41 @@ impl Lag {
                 self.worked = self.worked.plus(period);
                 speed.worked(period, self.by_commits.average);
             }
-            speed.measured(self.by_commits.average, self.by_commits.is_exact);
+            if !is_doubtful || known.is_none() {
+                speed.measured(self.by_commits.average, self.by_commits.is_exact);
+            }
+        }
+    }
+
+    /// Lowers the speeds that a commit in advance of its call has raised.
+    fn correct_for_calls(&self, now_ms: u64, work: Work, commits: &CommitHistory, speed: &mut SpeedMeter) {
+        if !self.may_be_ahead {
+            return;
+        }
+        if let Some(call) = commits
+            .since_missed_tick(now_ms)
+            .filter(|_| !self.by_commits.is_exact)
+        {
+            speed.limit_to(call);
+        }
+        if let Some(known) = speed.smoothed().or(work.usual_speed) {
+            speed.doubt_latest(known);
         }
     }
 
     /// Returns whether a period of a backlog is far faster than those before it, and the first to be so. The
-    /// application may have skipped some duplicates.
+    /// application may have skipped some duplicates, or have begun a longer call.
     ///
     /// A slow period always counts. A member that is not measured yet could not leave out an outage, and would then
     /// look far slower than those that did.
     fn is_outlier(&mut self, period: Period, speed: &SpeedMeter) -> bool {
         let known = speed.smoothed().filter(|_| self.by_commits.is_exact);
-        let is_far_faster = Recovery::between(known, period.speed(), RECOVERY_FACTOR).is_some();
+        let factor = if self.may_be_ahead {
+            AHEAD_FACTOR
+        } else {
+            RECOVERY_FACTOR
+        };
+        let is_far_faster = Recovery::between(known, period.speed(), factor).is_some();
         !std::mem::replace(&mut self.was_far_faster, is_far_faster) && is_far_faster
     }
 

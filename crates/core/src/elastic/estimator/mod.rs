@@ -23,6 +23,7 @@ mod polls;
 mod speed;
 #[cfg(test)]
 mod tests;
+mod timer;
 
 pub(super) use commits::stall_after_ms;
 pub(super) use group::{Estimators, Pace};
@@ -56,6 +57,10 @@ pub(super) struct Work {
     pub(super) has_slice: bool,
     /// The result of [`Estimators::batch_records`] for its group.
     pub(super) batch_records: u64,
+    /// The result of [`Estimators::usual_speed`] for its group.
+    pub(super) usual_speed: Option<Speed>,
+    /// Whether its client can commit a whole call before the application has worked on it.
+    pub(super) may_commit_ahead: bool,
 }
 
 /// What is known of one member.
@@ -107,6 +112,7 @@ impl Estimator {
 
     /// Notes that the member runs rebalance callbacks, whose time is not that of its records.
     pub(super) fn interrupted(&mut self, now_ms: u64) {
+        self.commits.interrupted();
         if self.speed.smoothed().is_some() {
             self.lag.withheld(now_ms);
         }
@@ -233,6 +239,11 @@ impl Estimator {
     /// Returns for how many milliseconds the member has had records and committed none, or `None` if it has none.
     pub(super) fn busy_ms(&self, now_ms: u64) -> Option<u64> {
         self.commits.busy_ms(now_ms)
+    }
+
+    /// Returns whether the member seems to be in a long call that it has committed in advance. It may be in an outage instead.
+    pub(super) fn is_in_long_call(&self, now_ms: u64, work: Work) -> bool {
+        work.may_commit_ahead && self.commits.since_missed_tick(now_ms).is_some()
     }
 
     /// Returns since when the member has had delivered records of a slice, and committed none.

@@ -5,6 +5,7 @@
 //! that of the last second of commits. It is known sooner, but is too low if the member ran out of records.
 //! The *sustained* one is the smoothed one over minutes, which keeps the slices of a long backlog together.
 
+use super::commits::AHEAD_FACTOR;
 use super::polls::Timed;
 use crate::elastic::planner::{LAG_MIN_MS, ROUGH_RECORDS_MAX, STANDARD_ERRORS};
 use crate::limits::MEASURED_OVER_MS_MIN;
@@ -71,6 +72,11 @@ impl Period {
             ms: self.ms.saturating_add(other.ms),
             records: self.records.saturating_add(other.records),
         }
+    }
+
+    /// Returns whether it has over [`AHEAD_FACTOR`] times the records that a known speed explains.
+    pub(super) fn is_far_faster_than(self, known: Speed) -> bool {
+        self.records > known.records_in(self.ms).saturating_mul(AHEAD_FACTOR)
     }
 
     /// Returns the speed, or `None` without records.
@@ -168,6 +174,24 @@ impl SpeedMeter {
         }
     }
 
+    /// Counts the latest commits only as far as the known speed explains them, since they may be ahead of the work.
+    pub(super) fn doubt_latest(&mut self, known: Speed) {
+        if self.current.is_far_faster_than(known) {
+            self.current.records = known.records_in(self.current.ms).max(1);
+        }
+    }
+
+    /// Lowers the speeds to that of a call which is not over yet.
+    pub(super) fn limit_to(&mut self, call: Period) {
+        let Some(most) = call.speed() else { return };
+        if let Some(smoothed) = &mut self.smoothed {
+            smoothed.record_us = smoothed.record_us.max(most.record_us);
+        }
+        if call.ms >= self.current.ms {
+            self.current = call;
+        }
+    }
+
     /// Notes a period in which the member had lag throughout. `recent` includes it.
     pub(super) fn worked(&mut self, period: Period, recent: Average) {
         let difference = recent.slower_than(self.sustained).abs();
@@ -215,12 +239,14 @@ impl SpeedMeter {
         self.keeping_up_by_fetches = Average::default();
     }
 
-    /// Notes a period without lag. The member may have waited for records, so this can only raise its speed.
-    pub(super) fn kept_up(&mut self, period: Period) {
+    /// Notes a period without lag. The member may have waited for records, so this can only raise its speed,
+    /// and only if its records are known to be done.
+    pub(super) fn kept_up(&mut self, period: Period, is_done: bool) {
         self.keeping_up.add(period);
         self.sustained.fade(period.ms, LONG_MEMORY_MS / 4);
         let least = self.keeping_up.speed();
-        if self.keeping_up.records >= BOUND_RECORDS_MIN as f64
+        if is_done
+            && self.keeping_up.records >= BOUND_RECORDS_MIN as f64
             && least.map(Speed::record_us) < self.smoothed.map(Speed::record_us)
         {
             self.smoothed = least;

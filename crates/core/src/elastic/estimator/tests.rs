@@ -360,3 +360,135 @@ fn an_outage_slows_a_measured_member_as_it_does_a_new_one() {
     };
     assert!(record_us(1) > 500_000 && record_us(4) > 500_000);
 }
+
+/// A librdkafka member that has kept up with a light stream for 20 s, and commits by a timer of 5 s.
+struct Caller {
+    member: Estimator,
+    now_ms: u64,
+    work: Work,
+}
+
+impl Caller {
+    fn new(usual_speed: Option<Speed>) -> Self {
+        let mut caller = Self {
+            member: Estimator::new(0),
+            now_ms: 0,
+            work: Work {
+                remaining: 1,
+                usual_speed,
+                may_commit_ahead: true,
+                ..backlog()
+            },
+        };
+        for _ in 0..4 {
+            caller.commit_after(5, 10);
+        }
+        caller
+    }
+
+    /// Gives it a backlog, 2 s before its next tick.
+    fn with_backlog(mut self) -> Self {
+        self.wait(3);
+        self.work.remaining = 20_000;
+        self.work.oldest_ms = Some(self.now_ms);
+        self
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.member.observe(self.now_ms, MemberState::Busy, self.work);
+            self.now_ms += 1_000;
+        }
+    }
+
+    fn commit_after(&mut self, seconds: u64, records: u64) {
+        self.wait(seconds);
+        self.member.committed(self.now_ms, records);
+        self.member.observe(self.now_ms, MemberState::Busy, self.work);
+    }
+
+    /// Returns the milliseconds of a record by its smoothed and its latest speed.
+    fn record_ms(&self) -> [Option<u64>; 2] {
+        [self.member.speed.smoothed(), self.member.latest_speed()].map(|it| Some(it?.record_us() / 1_000))
+    }
+}
+
+#[test]
+fn the_silence_after_a_first_call_corrects_its_speed() {
+    let mut caller = Caller::new(None).with_backlog();
+    caller.commit_after(2, 500);
+    assert!(caller.member.lag.is_behind());
+    caller.wait(7);
+    assert!(!caller.member.is_in_long_call(caller.now_ms, caller.work));
+    caller.wait(12);
+    assert!(caller.member.is_in_long_call(caller.now_ms, caller.work));
+    assert_eq!(caller.record_ms(), [Some(36); 2]);
+    caller.commit_after(1, 500);
+    assert_eq!(caller.record_ms(), [Some(40); 2]);
+}
+
+#[test]
+fn a_first_call_is_compared_with_the_speed_of_the_group() {
+    let mut caller = Caller::new(speed(1, 40)).with_backlog();
+    caller.commit_after(2, 500);
+    assert_eq!(caller.record_ms(), [None, Some(40)]);
+    caller.commit_after(20, 500);
+    assert_eq!(caller.record_ms(), [Some(40); 2]);
+}
+
+#[test]
+fn a_member_that_is_really_faster_than_its_group_shows_that_with_two_like_commits() {
+    let mut caller = Caller::new(speed(1, 40)).with_backlog();
+    caller.commit_after(2, 400);
+    caller.commit_after(5, 1_000);
+    caller.commit_after(5, 1_000);
+    assert_eq!(caller.record_ms(), [Some(5); 2]);
+}
+
+#[test]
+fn a_call_that_is_longer_than_those_before_it_changes_no_speed() {
+    let mut caller = Caller::new(None).with_backlog();
+    caller.commit_after(2, 50);
+    caller.commit_after(5, 125);
+    caller.commit_after(5, 125);
+    caller.commit_after(5, 450);
+    assert_eq!(caller.record_ms(), [Some(40); 2]);
+    assert_eq!(caller.member.lag.worked().records, 250);
+}
+
+#[test]
+fn a_burst_that_one_call_takes_is_no_recovery() {
+    let mut caller = Caller::new(None).with_backlog();
+    caller.commit_after(2, 50);
+    caller.commit_after(5, 125);
+    caller.work.oldest_ms = None;
+    caller.commit_after(5, 10);
+    caller.commit_after(5, 2_000);
+    assert_eq!(caller.record_ms(), [Some(40); 2]);
+}
+
+#[test]
+fn neither_a_rebalance_nor_a_client_that_commits_after_its_work_is_in_a_long_call() {
+    let mut caller = Caller::new(None).with_backlog();
+    caller.commit_after(2, 500);
+    caller.wait(10);
+    let java = Work {
+        may_commit_ahead: false,
+        ..caller.work
+    };
+    assert!(!caller.member.is_in_long_call(caller.now_ms, java));
+    caller.member.interrupted(caller.now_ms);
+    assert!(!caller.member.is_in_long_call(caller.now_ms, caller.work));
+}
+
+#[test]
+fn the_longest_call_of_a_group_counts_until_it_is_long_ago() {
+    let mut group = Estimators::default();
+    for (id, commits_ms) in [("a", [5_000, 25_000]), ("b", [20_000, 25_000])] {
+        for now_ms in commits_ms {
+            group.get_or_start(0, "g", id).committed(now_ms, 500);
+        }
+    }
+    assert_eq!(group.recent_wait_ms(84_999, "g"), Some(20_000));
+    assert_eq!(group.recent_wait_ms(85_000, "g"), None);
+}

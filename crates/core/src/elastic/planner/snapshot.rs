@@ -71,6 +71,8 @@ pub struct Memory {
     pub(in crate::elastic) pinned: BTreeSet<((TopicId, i32), Slot)>,
     /// The members that get through all that a rate limit or a quota lets them have.
     pub(in crate::elastic) held_back: BTreeSet<MemberId>,
+    /// The members that seem to be in a long call, which their client's timer has committed in advance.
+    pub(in crate::elastic) in_long_call: BTreeSet<MemberId>,
     /// The members of a standing split whose backlog has stayed high.
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
     /// The members whose budgets allow no further revocation now.

@@ -43,7 +43,6 @@ pub(super) fn long_calls_848(seed: u64) -> Application {
     };
     Application {
         is_declared: true,
-        merge_delay_s: Some(60.0),
         protocol: Protocol::Consumer("uniform"),
         poll_records_max: 300,
         ..group(seed, 5, 5, vec![steady(5, 300.0, 5.0, 0.04), backlogs])

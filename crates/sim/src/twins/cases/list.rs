@@ -102,12 +102,12 @@ pub(in crate::twins) const ALL: [Case; 33] = [
     Case {
         help_rule: HelpRule::Usual,
         seeds: 3,
-        known_failures: &[Oracle::OthersFlow, Oracle::NoLongWait],
+        known_failures: &[Oracle::OthersFlow],
         ..case("long_calls_standing", keepers::long_calls_standing)
     },
     Case {
         help_rule: HelpRule::Usual,
-        seeds: 2,
+        seeds: 8,
         known_failures: &[Oracle::OthersFlow],
         ..case("long_calls_848", keepers::long_calls_848)
     },

@@ -137,8 +137,6 @@ impl<'r, 'a> Chooser<'r, 'a> {
         let record_s = measured.map_or(self.usual_s, |member| {
             member.progress.expected_record_s(self.usual_s, 1)
         });
-        // A member that has committed a long call in advance only seems fast, and must not get all partitions.
-        let record_s = record_s.max(self.usual_s / 2.0);
         // Its polls grow with its load, so their cost does not.
         let without_polls_s = self
             .round

@@ -1,7 +1,12 @@
 //! Whether slices of a backlog delay quiet partitions, or could do so unseen.
 //!
 //! Only a commit shows a delay, since a member that commits nothing may be waiting for its store. For the same reason
-//! one long silence is forgiven. Two in a row are how the application works. All moments are monotonic milliseconds.
+//! one long silence is forgiven. Two in a row are how the application works.
+//!
+//! A long call that was committed in advance is not forgiven: such commits make the member seem fast, so its queue and
+//! its next call grow. An outage in which it blocks looks the same, and costs the group one move.
+//!
+//! All moments are monotonic milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +35,8 @@ struct Silences {
     has_committed: bool,
     since_ms: Option<u64>,
     long_in_a_row: u32,
+    /// Whether it may have paused since that commit.
+    has_paused: bool,
     /// Since when it has read a slice of a backlog without a long silence.
     helping_since_ms: Option<u64>,
     /// Its positions in quiet partitions meanwhile, and since when each has stood.
@@ -42,6 +49,7 @@ impl Silences {
         self.has_committed = std::mem::replace(&mut self.commit_ms, commit_ms) != commit_ms;
         let is_long = self.has_committed && commit_ms.is_some_and(|at_ms| self.is_long(at_ms, long_ms));
         if self.has_committed {
+            self.has_paused = false;
             self.long_in_a_row = if is_long {
                 self.long_in_a_row.saturating_add(1)
             } else {
@@ -59,6 +67,11 @@ impl Silences {
     fn is_long(&self, at_ms: u64, long_ms: u64) -> bool {
         self.since_ms
             .is_some_and(|since_ms| at_ms.saturating_sub(since_ms) > long_ms)
+    }
+
+    /// Returns whether the silence follows a commit beside the slice, and is about to exceed the allowed wait without a pause.
+    fn may_be_call(&self, now_ms: u64, wait_ms: u64) -> bool {
+        !self.has_paused && self.commit_ms >= self.helping_since_ms && self.is_long(now_ms, wait_ms / 4 * 3)
     }
 
     /// Returns how long the oldest record of a quiet partition had waited beside the slice, at a new commit.
@@ -109,11 +122,15 @@ impl Harm {
             let silences = self.members.entry(id.clone()).or_default();
             let is_helping = round.slice_readers.contains(id);
             silences.observe(now_ms, member, is_helping, long_ms);
+            silences.has_paused |= snapshot.may_have_paused_any(id);
             // Short polls show that its queue is short, however rarely it commits.
             let commits_rarely = if round.polling_often.contains(id) {
                 false
             } else if is_helping {
-                silences.long_in_a_row > 1 || (!commits_often && silences.is_long(now_ms, long_ms))
+                silences.long_in_a_row > 1
+                    || (!commits_often && silences.is_long(now_ms, long_ms))
+                    || (snapshot.memory.in_long_call.contains(id)
+                        && silences.may_be_call(now_ms, round.wait_ms))
             } else {
                 // This moves nothing before the split, which needs a commit of the owner.
                 owners.contains(id) && (silences.long_in_a_row > 0 || silences.is_long(now_ms, long_ms))

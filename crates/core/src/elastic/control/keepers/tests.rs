@@ -392,6 +392,34 @@ fn one_long_silence_of_a_helper_is_forgiven_and_an_old_quiet_record_is_not() {
 }
 
 #[test]
+fn the_first_long_call_that_was_committed_in_advance_is_a_cause_unless_the_member_has_paused() {
+    // elastic.quiet.wait.ms, the second of the silence in which "b" seems to have paused, and that of the cause.
+    let rows = [
+        (10_000, None, Some(8)),
+        (10_000, Some(3), None),
+        (20_000, None, Some(16)),
+        (60_000, None, None),
+    ];
+    for (wait_ms, paused_s, expected) in rows {
+        let mut group = Group::with_backlog();
+        group.circumstances.waits_ms.insert(TOPIC, wait_ms);
+        group.split();
+        let mut backlogs = Backlogs::default();
+        let mut harm = Harm::default();
+        group.tick(&[]);
+        group.round(&mut backlogs, |round| harm.observe(round));
+        group.snapshot.memory.in_long_call.insert("b".into());
+        let found = (1..30).find(|second| {
+            group.tick(&["b"]);
+            let pause = (("b".to_owned(), TOPIC, 0), MAY_HAVE_PAUSED.to_owned());
+            group.snapshot.unrevocable = BTreeMap::from_iter((paused_s == Some(*second)).then_some(pause));
+            group.round(&mut backlogs, |round| harm.observe(round)) == Some(RareCommits)
+        });
+        assert_eq!(found, expected, "{wait_ms} ms, paused in {paused_s:?}");
+    }
+}
+
+#[test]
 fn a_cause_can_be_refuted_only_before_the_split() {
     use Phase::{Expected, Mixing, Overridden, Separated};
     let rows = [
