@@ -27,6 +27,10 @@ const AT_GAP: &str = "Its commits end at a gap in its slice, as if the applicati
     Do not skip the record, which would lead to the next gap. Unless the member's log shows an error, set \
     elastic.order=auto: the broker then ends the split, and delivers the records after the gap again.";
 
+/// The action for a stall while the group waits for polls.
+const AWAITS_POLL: &str = "A rebalance or a revocation waits for the members' next polls. A long call delays those, and \
+    ends by itself. If no call takes this long, check the members' logs, and restart those that no longer poll.";
+
 /// The action for a partition that waits while its member commits in others.
 const WAITS: &str = "The member may be working through other partitions first, or may have paused this one. Skip the \
     record only if the member's log shows that it fails.";
@@ -87,6 +91,8 @@ pub(super) struct Facts {
     /// The members of a passed group that do not use this shard.
     pub(super) direct_members: u64,
     pub(super) is_rebalancing: bool,
+    /// The member that the broker has waited for longest to revoke a partition, if that is longer than usual.
+    pub(super) revoking: Option<String>,
     pub(super) splitting: Splitting,
     /// The number of members beyond which it has not become faster.
     pub(super) downstream_limit: Option<u64>,
@@ -155,10 +161,16 @@ impl Facts {
                 plural(count, "member")
             ),
         };
+        let revocation = self.revoking.as_ref().map_or_else(String::new, |member| {
+            format!("; a revocation waits for a poll of member {}", self.name(member))
+        });
         Health {
             drain: self.drain(),
             condition: diagnosis.condition.to_owned(),
-            summary: format!("Group {} {}{elsewhere}.", self.group, diagnosis.predicate),
+            summary: format!(
+                "Group {} {}{revocation}{elsewhere}.",
+                self.group, diagnosis.predicate
+            ),
             action: diagnosis.action.map(str::to_owned),
             group: self.group,
             unread: self.unread,
@@ -205,9 +217,10 @@ impl Facts {
             ));
         }
         let Some(stall) = self.stalls.first() else {
+            let action = "It waits for the next poll of each member, which a long call delays.";
             return self
                 .is_rebalancing
-                .then(|| found("rebalancing", format!("is rebalancing, with {unread}"), None));
+                .then(|| found("rebalancing", format!("is rebalancing, with {unread}"), action));
         };
         let place = format!("offset {} of {}-{}", stall.offset, stall.topic, stall.partition);
         let (time, owner) = (
@@ -233,8 +246,10 @@ impl Facts {
         let owner = owner.map(|name| format!(" (member {name})")).unwrap_or_default();
         let action = if self.has_died_after_split() {
             LOST_AFTER_SPLIT
-        } else if self.is_rebalancing {
-            "The group is rebalancing, and waits for all its members. Restart those that no longer poll."
+        } else if self.is_rebalancing
+            || (self.revoking.is_some() && self.revoking == stall.member && !stall.at_gap)
+        {
+            AWAITS_POLL
         } else if stall.at_gap {
             AT_GAP
         } else if others.is_empty() {

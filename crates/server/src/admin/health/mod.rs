@@ -55,6 +55,9 @@ const HOT_PARTITIONS_MAX: usize = 3;
 /// A partition with less than the longest backlog, divided by this, has no work for further members.
 const MINOR_BACKLOG_DIVISOR: u64 = 10;
 
+/// A member that polls often revokes within so many milliseconds, which is one heartbeat of KIP-848.
+const REVOCATION_MS_USUAL: u64 = 5_000;
+
 fn no_group(group: &str) -> Rejection {
     refused(
         StatusCode::NOT_FOUND,
@@ -389,6 +392,13 @@ fn add_backlog(
         .filter(|(id, _)| separation.is_none_or(|separation| !separation.keepers.contains(id)))
         .filter(|(_, member)| matches!(member.state, MemberState::Idle | MemberState::Drained))
         .count();
+    facts.revoking = snapshot
+        .members
+        .iter()
+        .filter_map(|(id, member)| Some((member.progress.revoking_since_ms?, id)))
+        .filter(|(since_ms, _)| now_ms.saturating_sub(*since_ms) >= REVOCATION_MS_USUAL)
+        .min()
+        .map(|(_, id)| id.clone());
     facts.downstream_limit = node.groups().downstream_limit(&group);
     facts.is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
     facts.is_capped = fullest

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Pieces};
-use anabranch_core::elastic::{MemberView, Reading, Snapshot};
+use anabranch_core::elastic::{Commits, Reading, Snapshot};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::node::Node;
 use anabranch_core::slots::SlotSet;
@@ -197,6 +197,7 @@ pub(super) fn current(
     snapshot: Option<&Snapshot>,
 ) -> Vec<Stall> {
     let reading = GroupProgress::new(node, group, now);
+    let calls_ms = node.groups().stall_after_ms(now, group).unwrap_or(0);
     let mut stalls = Vec::new();
     for (place @ ((topic, partition), _), wait) in waits {
         let (Some(offset), Some(named)) = (wait.stalled_at(), node.topic_by_id(*topic)) else {
@@ -210,16 +211,17 @@ pub(super) fn current(
             let member = position.slice.map_or_else(whole_owner, |(holder, _)| holder);
             let owner = snapshot.and_then(|all| Some((all.members.get(member.as_ref()?)?, all.now.mono_ms)));
             let commits_elsewhere = owner.is_some_and(|(owner, now_ms)| {
-                owner
-                    .commits
-                    .last_ms
-                    .is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < patience_ms(owner))
+                owner.commits.last_ms.is_some_and(|last_ms| {
+                    now_ms.saturating_sub(last_ms) < patience_ms(Some(owner.commits), calls_ms)
+                })
             });
             let needed_ms = match owner {
-                Some((owner, _)) if commits_elsewhere => patience_ms(owner).max(WAIT_MS_MIN),
-                Some((owner, _)) => patience_ms(owner),
-                None if snapshot.is_some() => STALL_MS_MIN,
-                None => WAIT_MS_MIN,
+                Some((owner, _)) if commits_elsewhere => {
+                    patience_ms(Some(owner.commits), calls_ms).max(WAIT_MS_MIN)
+                }
+                Some((owner, _)) => patience_ms(Some(owner.commits), calls_ms),
+                None if snapshot.is_some() => patience_ms(None, calls_ms),
+                None => patience_ms(None, calls_ms).max(WAIT_MS_MIN),
             };
             let awaits_turn = snapshot
                 .zip(member.as_deref())
@@ -262,16 +264,40 @@ fn mark_gaps(node: &Node, group: &str, stalls: &mut [Stall]) {
     }
 }
 
-/// Returns for how long a member may commit nothing before it counts as stalled. One whose interval is not known yet may
-/// be a sink that writes once a minute.
-fn patience_ms(member: &MemberView) -> u64 {
-    let missed_ms = member.commits.stall_after_ms();
-    missed_ms.map_or(WAIT_MS_MIN, |ms| ms.clamp(STALL_MS_MIN, STALL_MS_MAX))
+/// Returns for how long a position may wait for its owner's commit before it counts as stalled. An owner whose interval is
+/// not known yet may be a sink that writes once a minute.
+///
+/// `calls_ms` is that time by the group's longest recent call. Any member may have begun such a call, and in a rebalance
+/// a position waits for those of the others too.
+fn patience_ms(owner: Option<Commits>, calls_ms: u64) -> u64 {
+    let own_ms = owner.map_or(0, |commits| commits.stall_after_ms().unwrap_or(WAIT_MS_MIN));
+    own_ms.max(calls_ms).clamp(STALL_MS_MIN, STALL_MS_MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_of_the_groups_usual_length_is_no_stall_whoever_owns_the_position() {
+        let every = |interval_ms| {
+            Some(Commits {
+                interval_ms,
+                ..Commits::default()
+            })
+        };
+        let rows = [
+            (every(Some(5_000)), 15_000, 15_000),
+            (every(Some(5_000)), 60_000, 60_000),
+            (every(None), 15_000, WAIT_MS_MIN),
+            (None, 0, STALL_MS_MIN),
+            (None, 60_000, 60_000),
+            (None, 900_000, STALL_MS_MAX),
+        ];
+        for (owner, calls_ms, expected) in rows {
+            assert_eq!(patience_ms(owner, calls_ms), expected, "{owner:?}, {calls_ms}");
+        }
+    }
 
     #[test]
     fn a_position_before_a_last_marker_starts_to_wait_only_with_the_next_record() {

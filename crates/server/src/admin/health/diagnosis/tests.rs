@@ -46,6 +46,27 @@ fn a_stall_outweighs_the_former_rate() {
 }
 
 #[test]
+fn a_revocation_says_whose_poll_it_waits_for() {
+    let revoking = || Some("app-111111".to_owned());
+    let words = "; a revocation waits for a poll of member app..111111.";
+    check("backlog", words, |facts| facts.revoking = revoking());
+    check("rebalancing", words, |facts| {
+        facts.revoking = revoking();
+        facts.is_rebalancing = true;
+    });
+    let facts = Facts {
+        client_ids: [("app-111111".to_owned(), "app".to_owned())].into(),
+        revoking: revoking(),
+        stalls: vec![Stall {
+            member: revoking(),
+            ..Stall::default()
+        }],
+        ..Facts::default()
+    };
+    assert_eq!(facts.into_health().action.as_deref(), Some(AWAITS_POLL));
+}
+
+#[test]
 fn a_group_is_caught_up_only_if_that_is_known() {
     check("caught-up", "no unread records", |facts| facts.unread = 0);
     check("caught-up", "about 3 s of work", |facts| {
