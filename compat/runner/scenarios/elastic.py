@@ -164,7 +164,9 @@ def steal(context, **options):
     """One member is slow, the other quick: who is done with its share takes from the other's, and each key stays in order."""
     crew = Workers(context, **options)
     crew.write(RECORDS)
-    crew.join("slow", record_us=1500)
+    # The quick member's first slice is too short to show its speed, so a steal may give it only half of what is left.
+    # This one is slow enough for that half to be a sixth of all records.
+    crew.join("slow", record_us=3000)
     crew.until_committed("slow")
     # Through a node it is quick only after the split: with the whole partition from Kafka's assignor it would need no help.
     crew.join("quick", record_us=100 if context.broker.has_log else None)
