@@ -1,7 +1,7 @@
 //! Checks that a group is faster with its splits than with whole partitions, as on Kafka.
 //!
 //! Members that contend for a lock or a connection can be slower together. But the records may also have become
-//! costlier, so only a trial can tell: all slices merge at their [homes](homes), and stay there unless that proves slower.
+//! costlier, so only a trial can tell: all slices merge at their [`homes`], and stay there unless that proves slower.
 //!
 //! ```text
 //! Splitting -- two slow windows of a long backlog --> Merging -- all are whole --> Whole
@@ -59,6 +59,8 @@ pub(super) struct SplitCheck {
     suspect_per_s: Option<f64>,
     /// Whether the splits of this backlog have proved faster, or are an operator's.
     is_settled: bool,
+    /// Whether the latest trial has shown whole partitions to be as fast. The next one then needs no long backlog.
+    is_confirmed: bool,
     /// The trials since splits last proved faster.
     trials: u32,
     /// When a member was last behind, and the number of partitions with a backlog then.
@@ -166,7 +168,8 @@ impl SplitCheck {
         // No member is behind for the moment in which the owners revoke.
         if is_behind {
             self.behind = Some((now_ms, backlogs(snapshot)));
-        } else if (self.behind)
+        } else if self
+            .behind
             .take_if(|(at_ms, _)| now_ms.saturating_sub(*at_ms) >= WINDOW_MS)
             .is_some()
         {
@@ -206,8 +209,12 @@ impl SplitCheck {
             return;
         };
         self.window = None;
-        if (self.whole_per_s).is_some_and(|whole| measured.per_s >= whole * GAIN_MIN) {
+        if self
+            .whole_per_s
+            .is_some_and(|whole| measured.per_s >= whole * GAIN_MIN)
+        {
             self.is_settled = true;
+            self.is_confirmed = false;
             self.trials = 0;
         }
         let is_no_faster = !self.is_settled && self.whole_per_s.is_none_or(|whole| measured.per_s < whole);
@@ -216,7 +223,7 @@ impl SplitCheck {
             && is_no_faster
             && measured.per_s < previous * WARM_UP_FACTOR
             && may_begin
-            && self.is_long(snapshot, measured)
+            && (self.is_confirmed || self.is_long(snapshot, measured))
         {
             self.enter(Phase::Merging(Trial {
                 split_per_s: f64::midpoint(measured.per_s, previous),
@@ -252,6 +259,7 @@ impl SplitCheck {
         self.whole_per_s = Some(measured.per_s);
         let level = trial.split_per_s * AS_FAST;
         let is_slower = measured.per_s < level;
+        self.is_confirmed = !is_slower;
         let previous = std::mem::replace(&mut self.suspect_per_s, is_slower.then_some(measured.per_s));
         if most_per_s < level || (is_slower && previous.is_some()) {
             self.give_up(snapshot.now.mono_ms);
@@ -270,6 +278,7 @@ impl SplitCheck {
     /// Ends a trial that was of no use. The next one waits the longer, the more there were.
     fn give_up(&mut self, now_ms: u64) {
         let trial_from_ms = now_ms.saturating_add(self.whole_ms() / 6);
+        self.is_confirmed = false;
         self.enter(Phase::Splitting { trial_from_ms });
     }
 

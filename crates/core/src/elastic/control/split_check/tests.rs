@@ -227,6 +227,10 @@ fn partitions_that_are_as_fast_stay_whole_until_their_time_is_over_and_a_member_
     set_backlog(&mut group, 60_000);
     group.run(1, &["a"], 20);
     assert!(group.targets().is_empty());
+    // What is left would be too short for a first trial.
+    group.split(0, 5_000);
+    group.run(65, &MEMBERS, 3);
+    assert_eq!(group.targets().len(), 1);
 }
 
 #[test]
