@@ -17,10 +17,15 @@ impl Divided {
         let Some(chain) = self.chain(plan.chain).filter(|_| plan.from < log_start) else {
             return false;
         };
+        // A slice of a deferred backlog has lost nothing beyond the boundary, searched or not.
+        let lost_below = match self.deferral() {
+            Some(_) => log_start.min(plan.sieve.records_end()),
+            None => log_start,
+        };
         let found = chain.find(plan.slice);
         found
             .and_then(|(at, _)| first_needed(live, (plan.chain, chain), at, plan.from))
-            .is_some_and(|needed| needed < log_start)
+            .is_some_and(|needed| needed < lost_below)
     }
 }
 

@@ -151,6 +151,27 @@ fn both_changes_wait_for_the_members_and_the_end_for_the_backlog() {
 }
 
 #[test]
+fn retention_overtakes_a_slice_of_the_backlog_only_before_the_boundary() {
+    let is_overtaken = |resume: Offset, is_keeper: bool| {
+        let mut bench = loose_at(|_| resume);
+        defer(&mut bench, 10).unwrap();
+        let deferral = bench.divided().deferral().unwrap();
+        let slots = if is_keeper {
+            deferral.freed().clone()
+        } else {
+            deferral.backlog_slots()
+        };
+        let slice = bench.grant("a", 1, &slots).unwrap();
+        let Found::Read(plan) = bench.locate(slice, 0) else {
+            panic!("the slice was just granted");
+        };
+        bench.divided().is_overtaken(&bench.live, &plan, 20)
+    };
+    assert!(is_overtaken(9, false) && is_overtaken(9, true));
+    assert!(!is_overtaken(10, false));
+}
+
+#[test]
 fn a_member_that_commits_its_last_record_is_held_before_the_boundary() {
     let mut bench = Bench::new(&[0, 1, 0, 1]);
     bench.divide().unwrap();
