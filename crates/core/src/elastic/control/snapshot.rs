@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use anabranch_wire::slot::{Slot, SlotRule};
 
-use super::slice_view::{estimate, mean_log_records, slice_view};
+use super::slice_view::{estimate, mean_log_records, share_of_arrivals, slice_view};
 use super::traffic::Traffic;
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, Divided, Pieces, Record, SliceId};
@@ -321,7 +321,7 @@ impl Sources<'_> {
             .iter()
             .filter(|chain| chain.state == ChainState::Held)
         {
-            let mut slice = slice_view(chain, end, &count);
+            let mut slice = slice_view(chain, split.slot_scheme(), end, &count);
             if let Some(chain) = split.chain(chain.chain) {
                 slice.mean_log_records = mean_log_records(&chain.tail().pieces, slice.position..end);
             }
@@ -343,7 +343,12 @@ impl Sources<'_> {
                     slots,
                     source: chain.member.clone(),
                     since_ms: transit.since_ms,
-                    remaining: estimate(&transit.pieces, end, count(&transit.pieces).as_ref()),
+                    remaining: estimate(
+                        split.slot_scheme(),
+                        &transit.pieces,
+                        end,
+                        count(&transit.pieces).as_ref(),
+                    ),
                 });
             }
         }
@@ -378,6 +383,7 @@ impl Sources<'_> {
         let end = self.topics.log_end(tp.0, tp.1);
         let times = self.control.splits.get(self.group.id, tp);
         let since_ms = times.and_then(|times| times.unowned_since_ms).unwrap_or(0);
+        let scheme = slot_scheme(self.group, self.topics, tp);
         let mut parts = Vec::new();
         let mut take = |slots: &SlotSet, receiver: Option<&String>, set_aside| {
             let pieces = left.restricted(slots);
@@ -390,7 +396,7 @@ impl Sources<'_> {
                 slots: pieces.slots(),
                 promised: receiver.cloned(),
                 since_ms,
-                remaining: estimate(&pieces, end, counts.as_ref()),
+                remaining: estimate(&scheme, &pieces, end, counts.as_ref()),
                 counts,
                 set_aside,
             });
@@ -466,7 +472,8 @@ impl Load {
                             load.is_stuck |= slice.stuck.is_some();
                             load.work.delivered = load.work.delivered.saturating_add(slice.handed_out);
                             load.undelivered = load.undelivered.saturating_add(slice.undelivered);
-                            add(load, slice.position, slice.remaining, slice.share_of_arrivals());
+                            let share = share_of_arrivals(slice, group.split_cursor(tp));
+                            add(load, slice.position, slice.remaining, share);
                         }
                     }
                 }
