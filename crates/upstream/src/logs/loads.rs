@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::Logs;
 use super::responses::{FETCH_VERSIONS, RESPONSE_BYTES_MAX, Sent, fetch_request};
 use super::table::{Speed, Table};
+use super::throttling::Read;
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 
@@ -203,7 +204,7 @@ impl Logs {
             Ok((response, delay)) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
                 let took = (self.now() - sent_at).saturating_sub(delay);
-                let received = self.take(broker, &sent, sent_at, response).await;
+                let received = self.take(broker, Read::Load, &sent, sent_at, response).await;
                 self.note_delay(all, delay);
                 self.table()
                     .load_bytes

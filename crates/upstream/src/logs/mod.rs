@@ -46,6 +46,7 @@ pub(crate) use batches::has_valid_checksum;
 pub use batches::unmark;
 use spill::Spill;
 use table::{Partition, Table};
+use throttling::ReadRate;
 pub use throttling::Throttle;
 
 use crate::cluster::Cluster;
@@ -109,9 +110,7 @@ pub struct Logs {
     confirmations: watch::Sender<()>,
     truncations: AtomicU64,
     read_bytes: AtomicU64,
-    bytes_per_second: u64,
-    /// When the bytes that were read so far are paid for, by `bytes_per_second`.
-    paid_at: Mutex<Instant>,
+    rate: Mutex<ReadRate>,
 }
 
 impl Logs {
@@ -127,10 +126,10 @@ impl Logs {
             Spill::open(directory, *bytes).inspect_err(warn).ok()
         });
         Arc::new(Self {
-            paid_at: Mutex::new(cluster.runtime.now()),
+            rate: Mutex::new(ReadRate::new(sizes.bytes_per_second, cluster.runtime.now())),
             loader: cluster.separate(ALL_LOADS_MAX),
             cluster,
-            table: Mutex::new(Table::new(sizes.memory_bytes)),
+            table: Mutex::new(Table::new(sizes.memory_bytes).with_rate(sizes.bytes_per_second)),
             spill,
             observer: OnceLock::new(),
             news: Notify::new(),
@@ -138,7 +137,6 @@ impl Logs {
             confirmations: watch::Sender::new(()),
             truncations: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
-            bytes_per_second: sizes.bytes_per_second,
         })
     }
 

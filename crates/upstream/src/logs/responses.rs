@@ -17,6 +17,7 @@ use super::Logs;
 use super::batches::{self, Chunk};
 use super::ranges::Lane;
 use super::table::{ACTIVE_FOR, Partition, Table};
+use super::throttling::Read;
 use crate::apis;
 use crate::cluster::{TIMEOUT, Target};
 use crate::{Failure, error_code};
@@ -126,6 +127,7 @@ impl Logs {
     pub(super) async fn take(
         self: &Arc<Self>,
         broker: i32,
+        read: Read,
         sent: &BTreeMap<(Uuid, i32), Sent>,
         sent_at: Instant,
         response: FetchResponse,
@@ -163,7 +165,7 @@ impl Logs {
                     .check_lag(self.now(), partition.bounds.unwrap_or_default().last_stable);
             }
         }
-        self.pause(broker, bytes, response.throttle_time_ms).await;
+        self.pause(broker, read, bytes, response.throttle_time_ms).await;
         bytes
     }
 
@@ -433,8 +435,14 @@ impl Logs {
             .and_then(|topic| topic.partitions.first());
         // A throttled response has no partitions.
         let code = data.map_or(ErrorCode::RequestTimedOut.code(), |data| data.error_code);
-        self.take(leader, &BTreeMap::from([(sent.key, sent)]), sent_at, response)
-            .await;
+        self.take(
+            leader,
+            Read::Load,
+            &BTreeMap::from([(sent.key, sent)]),
+            sent_at,
+            response,
+        )
+        .await;
         match error_code(code) {
             ErrorCode::OffsetOutOfRange => Ok(()),
             _ => Failure::check(code),

@@ -207,6 +207,8 @@ pub(super) struct Table {
     pub(super) has_news: bool,
     /// The most partitions that had demands at once, recently.
     pub(super) breadth: usize,
+    /// The most bytes that one round of loads asks for over all partitions.
+    round_bytes_max: usize,
 }
 
 impl Table {
@@ -222,13 +224,24 @@ impl Table {
             loads: 0,
             has_news: false,
             breadth: 1,
+            round_bytes_max: usize::MAX,
         }
+    }
+
+    /// Keeps loads to half a second of a limit on reads; 0 is no limit. A partition's other readers wait until a load is
+    /// paid for, also those of its newest records.
+    pub(super) fn with_rate(mut self, bytes_per_second: u64) -> Self {
+        if bytes_per_second > 0 {
+            self.round_bytes_max = usize::try_from(bytes_per_second / 2).unwrap_or(usize::MAX);
+        }
+        self
     }
 
     /// Returns the bytes to load of one partition, such that what is loaded ahead for all fits into the cache.
     pub(super) fn portion(&self) -> usize {
         let readers = self.breadth.max(self.demanded.len()).max(1);
-        (self.cache.bytes_max() / 8 / readers).clamp(PORTION_BYTES.0, PORTION_BYTES.1)
+        let round_bytes = self.round_bytes_max.min(self.cache.bytes_max() / 8);
+        (round_bytes / readers).clamp(PORTION_BYTES.0, PORTION_BYTES.1)
     }
 
     /// Reads from memory, and demands what is missing. A reader that `goes_on` has the next batches loaded ahead.
@@ -421,6 +434,13 @@ mod tests {
             [followed(10, 9), followed(10, 10), followed(1 << 20, 10)],
             [None, Some(1 << 20), None]
         );
+    }
+
+    #[test]
+    fn a_load_takes_half_a_second_of_a_limit_on_reads() {
+        let portion = |bytes_per_second| Table::new(1 << 30).with_rate(bytes_per_second).portion();
+        assert_eq!([portion(0), portion(1 << 30)], [PORTION_BYTES.1; 2]);
+        assert_eq!([portion(200_000), portion(1)], [100_000, PORTION_BYTES.0]);
     }
 
     #[test]

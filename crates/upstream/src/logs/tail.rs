@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::Logs;
 use super::ranges::Lane;
 use super::responses::{FETCH_VERSIONS, Sent, fetch_request};
+use super::throttling::Read;
 use crate::cluster::{TIMEOUT, Target};
 use crate::{Failure, error_code};
 
@@ -66,7 +67,7 @@ impl Logs {
                     epoch = if session_id == 0 { 0 } else { epoch % i32::MAX + 1 };
                     // A session leaves out the partitions that have not changed, and a throttled response all of them.
                     let confirmed_at = (response.throttle_time_ms == 0).then_some(sent_at);
-                    self.take(broker, &wanted, sent_at, response).await;
+                    self.take(broker, Read::Poll, &wanted, sent_at, response).await;
                     self.note_polled(&wanted, broker, confirmed_at);
                     is_stuck = request.min_bytes > 0 && self.has_left_out(&wanted);
                     in_session = wanted;
@@ -111,7 +112,7 @@ impl Logs {
         match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
             Ok(response) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
-                self.take(broker, &sent, sent_at, response).await;
+                self.take(broker, Read::Poll, &sent, sent_at, response).await;
             }
             Err(failure) => all.iter().for_each(|sent| self.failed(sent, &failure)),
         }
