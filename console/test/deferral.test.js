@@ -26,7 +26,7 @@ test("only a deferral with keepers can be cancelled", () => {
 
 test("each lag has a tile, which says if the keepers fall behind or are missing", () => {
   assert.deepEqual(lagTiles(running), [["New records", "7", "1 keeper"], ["Backlog", "12,000", "before the boundary"]]);
-  assert.equal(lagTiles({ ...running, needs_keepers: true })[0][2], "1 keeper, falling behind");
+  assert.equal(lagTiles({ ...running, needs_keepers: true })[0][2], "falling behind");
   assert.equal(lagTiles({ ...running, members: [{ member: "a", role: "both" }] })[0][2], "no keeper");
 });
 

@@ -45,7 +45,7 @@ export function lagTiles(deferral) {
   const keepers = keeperIds({ deferral }).length;
   const readers = keepers === 0 ? "no keeper" : plural(keepers, "keeper");
   return [
-    ["New records", count(deferral.new_records), deferral.needs_keepers ? `${readers}, falling behind` : readers],
+    ["New records", count(deferral.new_records), deferral.needs_keepers ? "falling behind" : readers],
     ["Backlog", count(deferral.backlog), "before the boundary"],
   ];
 }

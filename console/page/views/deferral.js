@@ -2,7 +2,7 @@
 
 import { Refused, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { startResult } from "../lib/deferral.js";
+import { hasKeepers, startResult } from "../lib/deferral.js";
 import { askToken, formDialog } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
@@ -35,7 +35,7 @@ export function deferDialog(group, present) {
   const request = () => ({ keepers: wholeNumberOf(keepers), min_lag: wholeNumberOf(minLag) });
   let latest = 0;
   formDialog({
-    title: present ? `Change the keepers of ${group}` : `Read new records of ${group} first`,
+    title: hasKeepers(present) ? `Change the keepers of ${group}` : `Read new records of ${group} first`,
     content: [
       h("p", { class: "quiet" }, PURPOSE),
       h("div", { class: "fields" }, field("Keepers", keepers), present ? null : field("Least lag of a partition", minLag)),
@@ -44,7 +44,7 @@ export function deferDialog(group, present) {
       h("label", {}, agreed, "The application can bear that a key's new records overtake its old ones"),
       waiting,
     ],
-    verb: present ? "Change" : "Defer",
+    verb: hasKeepers(present) ? "Change" : "Defer",
     confirmed: () => agreed.checked,
     command: () => cli.defer(group, request()),
     async submit() {

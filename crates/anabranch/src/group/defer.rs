@@ -171,7 +171,7 @@ fn print_running(deferral: &Deferral, format: Format) -> Outcome {
     print_deferral(deferral)?;
     print_lines(&[format!(
         "It ends by itself when the backlog is gone. `anabranch group explain {id}` shows both lags, and \
-         `anabranch group defer --cancel {id}` ends it sooner."
+         `anabranch group defer --cancel --execute {id}` cancels it."
     )])
 }
 

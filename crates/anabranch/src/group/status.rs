@@ -25,10 +25,10 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
     mark.into_iter().chain(gain).collect()
 }
 
-/// Returns a line for the roles in a deferral and one for its advice, as far as it has them.
+/// Returns a line for the advice on a deferral and one for its roles, as far as it has them.
 pub(super) fn deferral_lines(deferral: &Deferral) -> impl Iterator<Item = String> {
     let roles = Some(deferral.roles.clone()).filter(|roles| !roles.is_empty());
-    roles.into_iter().chain(deferral.advice.clone())
+    deferral.advice.clone().into_iter().chain(roles)
 }
 
 /// Returns whether a reason only repeats the group's mark.

@@ -16,6 +16,8 @@ mod care;
 mod container;
 mod defaults;
 #[cfg(test)]
+mod deferral;
+#[cfg(test)]
 mod demo;
 #[cfg(test)]
 mod disk;

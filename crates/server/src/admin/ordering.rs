@@ -121,6 +121,10 @@ pub(super) fn state(node: &Node, visible: &Visibility, group: &str) -> Ordering 
     } else {
         pending_text(&ordering.pending, obstacle)
     };
+    if !ordering.holds && node.groups().is_deferring(group) {
+        ordering.text +=
+            " The change cancels the group's deferral: new records wait until the backlog is gone.";
+    }
     ordering
 }
 

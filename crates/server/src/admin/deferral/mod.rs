@@ -7,7 +7,7 @@ pub(super) mod report;
 
 use std::sync::Arc;
 
-use anabranch_core::group::deferral::{DeferralRequest, NotDeferred};
+use anabranch_core::group::deferral::{DeferralRequest, MIN_LAG_DEFAULT, NotDeferred};
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -18,8 +18,8 @@ use super::durably::{durable, not_held, seen_is_durable, unavailable};
 use super::model::{DeferRequest, Deferral};
 use super::routes::{Live, Rejection, bad_request, refused};
 use super::visibility::Visibility;
-use crate::broker::Broker;
 use crate::broker::backend::{Hold, NotHeld};
+use crate::broker::{Broker, progress};
 
 /// The group of a request, and what its sender may see.
 struct Target<'a> {
@@ -94,7 +94,9 @@ impl<'a> Target<'a> {
             );
             return Err(refused(StatusCode::CONFLICT, "deferring", &text).into());
         }
-        // Only Kafka has the offsets of a group without members.
+        self.require_offsets(request.min_lag.unwrap_or(MIN_LAG_DEFAULT))
+            .await?;
+        // A node changes the cursors of a group without members only while it holds that.
         let topic = topic_if_empty(broker, self.group).await?;
         let _held_while_empty = self.hold(topic.as_deref()).await?;
         let plan = self.plan(checked).await?;
@@ -115,6 +117,26 @@ impl<'a> Target<'a> {
         Ok(report::current(broker, self.visible, self.group))
     }
 
+    /// Fails if a start would leave out a lagging partition because a node has no cursor for it, and only Kafka has its offset.
+    async fn require_offsets(&self, min_lag: u64) -> Result<(), Rejection> {
+        let in_kafka = self.broker.backend.stored_offsets(self.group).await;
+        let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+        let is_missing = self.broker.with(|core| {
+            let node = core.node();
+            let read = node.groups().topics_read(self.group);
+            let mut partitions = progress::in_kafka(node, &in_kafka);
+            !node.groups().is_deferring(self.group)
+                && partitions
+                    .any(|partition| read.contains(&partition.topic.name) && partition.lag() >= min_lag)
+        });
+        if !is_missing {
+            return Ok(());
+        }
+        let why = "only Kafka has its offset in a lagging partition; start its members at the node, and repeat this once \
+                   they have committed";
+        Err(self.rejection(&NotDeferred::Unfit(why.to_owned())))
+    }
+
     /// Has a node take the group from Kafka, for as long as the result lives.
     async fn hold(&self, topic: Option<&'a str>) -> Result<Option<Hold<'a>>, Rejection> {
         let Some(topic) = topic else { return Ok(None) };
@@ -130,7 +152,7 @@ impl<'a> Target<'a> {
         }
         let plan = broker.plan_deferral(self.group, request);
         let plan = plan.map_err(|why| self.rejection(&why))?;
-        Ok(report::of_plan(broker, self.visible, self.group, &plan))
+        Ok(report::of_plan(broker, self.visible, self.group, plan))
     }
 
     /// Cancels the deferral. Without `execute` it only checks that there is one.

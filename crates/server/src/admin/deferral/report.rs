@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::group::Brakes;
 use anabranch_core::group::deferral::{DeferralPhase, DeferralReport, DeferralRole};
 use anabranch_core::ids::Now;
 use anabranch_core::node::Node;
@@ -14,6 +15,13 @@ use crate::broker::Broker;
 const WARNING: &str = "Each key stays in order within the backlog and within the new records, but not across them, and two \
     members can work on one key at once. For example, the backlog has \"order 7 is paid\", and \"order 7 is shipped\" arrives \
     now. The application gets \"shipped\" first, so a plain upsert ends with \"paid\".";
+
+/// Whether a sentence says what is, or what a request would do.
+#[derive(Clone, Copy)]
+enum Mood {
+    Fact,
+    Plan,
+}
 
 /// Returns the deferral of a group, in the phase `none` if it has none.
 pub(in crate::admin) fn current(broker: &Broker, visible: &Visibility, group: &str) -> Deferral {
@@ -38,11 +46,27 @@ pub(in crate::admin) fn current(broker: &Broker, visible: &Visibility, group: &s
     })
 }
 
-pub(super) fn of_plan(broker: &Broker, visible: &Visibility, group: &str, plan: &DeferralReport) -> Deferral {
+pub(super) fn of_plan(broker: &Broker, visible: &Visibility, group: &str, plan: DeferralReport) -> Deferral {
     broker.with(|core| {
         let now = core.group_clock.now(broker.clock.now());
-        document(core.node(), now, visible, group, plan)
+        let node = core.node();
+        // The lag has grown with the present keepers, not with those of the plan.
+        let plan = DeferralReport {
+            needs_keepers: false,
+            ..plan
+        };
+        Deferral {
+            roles: roles(&plan, &client_ids(node, now, group), Mood::Plan),
+            ..document(node, now, visible, group, &plan)
+        }
     })
+}
+
+fn client_ids(node: &Node, now: Now, group: &str) -> BTreeMap<String, String> {
+    let members = node.groups().members(now, group).into_iter();
+    members
+        .map(|member| (member.member_id, member.client_id))
+        .collect()
 }
 
 fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: &DeferralReport) -> Deferral {
@@ -60,8 +84,6 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
     let sum = |lag: fn(&DeferralPartition) -> u64| partitions.iter().map(lag).fold(0, u64::saturating_add);
     let backlog = sum(|partition| partition.backlog);
     let new_records = sum(|partition| partition.new_records);
-    let members = node.groups().members(now, group).into_iter();
-    let client_ids = BTreeMap::from_iter(members.map(|member| (member.member_id, member.client_id)));
     let mut waits_for = deferral.waits_for.clone();
     if let Some(text) = &mut waits_for {
         visible.redact(node, group, text);
@@ -79,8 +101,8 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
         })),
         partitions,
         summary: summary(group, deferral.phase, backlog, new_records),
-        roles: roles(deferral, &client_ids),
-        advice: advice(deferral, node.groups().brakes(group).is_suspended),
+        roles: roles(deferral, &client_ids(node, now, group), Mood::Fact),
+        advice: advice(deferral, node.groups().brakes(group)),
         warning: WARNING.to_owned(),
         waits_for,
         failure: None,
@@ -113,26 +135,34 @@ fn summary(group: &str, phase: DeferralPhase, backlog: u64, new_records: u64) ->
     )
 }
 
-fn roles(deferral: &DeferralReport, client_ids: &BTreeMap<String, String>) -> String {
+fn roles(deferral: &DeferralReport, client_ids: &BTreeMap<String, String>, mood: Mood) -> String {
     if deferral.members.is_empty() {
         return match deferral.keepers {
             0 => String::new(),
             keepers => format!(
-                "It has no members. Of those that start, {} will read new records.",
+                "It has no members. Once it has enough, {} will read the new records.",
                 plural(keepers.into(), "keeper")
             ),
         };
     }
+    let (go, goes) = match mood {
+        Mood::Fact => ("go", "goes"),
+        Mood::Plan => ("would go", "would go"),
+    };
     let sentences = [
-        (DeferralRole::Keeper, "New records are for", "keeper"),
-        (DeferralRole::Backlog, "The backlog is for", "member"),
-        (DeferralRole::Both, "Both are read in log order, by", "member"),
-        (DeferralRole::Idle, "No slice is left for", "member"),
+        (DeferralRole::Keeper, format!("New records {go}"), "keeper"),
+        (DeferralRole::Backlog, format!("The backlog {goes}"), "member"),
+        (
+            DeferralRole::Both,
+            format!("Old and new records {go}, in log order,"),
+            "member",
+        ),
+        (DeferralRole::Idle, "No slice is assigned".to_owned(), "member"),
     ];
     let sentences = sentences.into_iter().filter_map(|(role, start, noun)| {
         let ids = members_in(deferral, role);
         let count = plural(ids.len() as u64, noun);
-        (!ids.is_empty()).then(|| format!("{start} {count} ({}).", member_names(&ids, client_ids)))
+        (!ids.is_empty()).then(|| format!("{start} to {count} ({}).", member_names(&ids, client_ids)))
     });
     Vec::from_iter(sentences).join(" ")
 }
@@ -143,9 +173,9 @@ fn members_in(deferral: &DeferralReport, role: DeferralRole) -> Vec<String> {
 }
 
 /// Returns what helps if new records wait although the group defers.
-fn advice(deferral: &DeferralReport, is_suspended: bool) -> Option<String> {
+fn advice(deferral: &DeferralReport, brakes: Brakes) -> Option<String> {
     let members = deferral.members.len();
-    if is_suspended || deferral.keepers == 0 {
+    if brakes.is_suspended || deferral.keepers == 0 {
         return None;
     }
     if members == 1 {
@@ -156,16 +186,20 @@ fn advice(deferral: &DeferralReport, is_suspended: bool) -> Option<String> {
     }
     let keepers = members_in(deferral, DeferralRole::Keeper).len();
     let more = keepers.max(deferral.keepers.into()) + 1;
-    let command = format!("`anabranch group defer --keepers {more}`");
-    Some(if keepers < deferral.keepers.into() {
+    let command = format!("repeat `anabranch group defer` with `--keepers {more}`");
+    let remedy = if keepers < deferral.keepers.into() {
         format!(
             "New records fall behind, and the group has too few members for {}: add members.",
             plural(deferral.keepers.into(), "keeper")
         )
     } else if more < members {
-        format!("New records fall behind: raise the keepers with {command}.")
+        format!("New records fall behind: {command}.")
     } else {
-        format!("New records fall behind: add members, and then raise the keepers with {command}.")
+        format!("New records fall behind: add members, and then {command}.")
+    };
+    Some(match brakes.records_per_second() {
+        Some(_) => format!("{remedy} That helps only if fewer records arrive than its rate limit allows."),
+        None => remedy,
     })
 }
 
@@ -196,13 +230,13 @@ mod tests {
             (
                 1,
                 &[Keeper, Backlog, Backlog][..],
-                "behind: raise the keepers with `anabranch group defer --keepers 2`",
+                "behind: repeat `anabranch group defer` with `--keepers 2`",
             ),
-            (1, &[Keeper, Backlog], "add members, and then raise"),
+            (1, &[Keeper, Backlog], "add members, and then repeat"),
             (3, &[Keeper, Backlog], "too few members for 3 keepers"),
             (1, &[Both], "a second member"),
         ] {
-            let text = advice(&deferral(keepers, roles), false).unwrap();
+            let text = advice(&deferral(keepers, roles), Brakes::default()).unwrap();
             assert!(text.contains(expected), "{text}");
         }
     }
@@ -211,18 +245,20 @@ mod tests {
     fn a_group_that_keeps_up_or_was_stopped_or_cancelled_gets_no_advice() {
         let mut keeping_up = deferral(1, &[Keeper, Backlog]);
         keeping_up.needs_keepers = false;
-        assert_eq!(advice(&keeping_up, false), None);
-        assert_eq!(advice(&deferral(1, &[Idle, Idle]), true), None);
-        assert_eq!(advice(&deferral(1, &[]), false), None);
-        assert_eq!(advice(&deferral(0, &[Both, Both]), false), None);
+        assert_eq!(advice(&keeping_up, Brakes::default()), None);
+        let mut suspended = Brakes::default();
+        suspended.is_suspended = true;
+        assert_eq!(advice(&deferral(1, &[Idle, Idle]), suspended), None);
+        assert_eq!(advice(&deferral(1, &[]), Brakes::default()), None);
+        assert_eq!(advice(&deferral(0, &[Both, Both]), Brakes::default()), None);
     }
 
     #[test]
     fn each_role_that_members_have_gets_a_sentence() {
         let client_ids = BTreeMap::from([("m0".to_owned(), "app".to_owned())]);
         assert_eq!(
-            roles(&deferral(1, &[Keeper, Backlog, Backlog]), &client_ids),
-            "New records are for 1 keeper (app). The backlog is for 2 members (m1, m2)."
+            roles(&deferral(1, &[Keeper, Backlog, Backlog]), &client_ids, Mood::Fact),
+            "New records go to 1 keeper (app). The backlog goes to 2 members (m1, m2)."
         );
     }
 }

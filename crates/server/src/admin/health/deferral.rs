@@ -37,7 +37,11 @@ pub(super) fn diagnose(health: &mut Health, deferral: &Deferral, speed_up: &str)
 }
 
 /// Adds the deferral. If another condition outranks it, its lags follow that one's sentence.
-pub(super) fn describe(health: &mut Health, deferral: Deferral) {
+pub(super) fn describe(health: &mut Health, mut deferral: Deferral) {
+    // More keepers do not help one that is stalled.
+    if deferral.needs_keepers && health.condition == "stalled" {
+        deferral.advice = None;
+    }
     if health.condition != CONDITION {
         let lags = match deferral.phase.as_str() {
             "cancelled" => "Its deferral was cancelled",

@@ -6,6 +6,7 @@ mod brakes;
 pub(crate) mod clocks;
 mod crash_loops;
 mod data_format;
+mod defer_route;
 mod empty_groups;
 mod fitness;
 mod groups;

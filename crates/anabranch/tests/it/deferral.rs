@@ -1,0 +1,381 @@
+//! `anabranch group defer` and its routes, and what the other commands say of a group that defers.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use anabranch_peer::{Member, Told};
+use anabranch_testkit::Wait;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::elastic::Fake;
+use crate::support::{Process, Run, observed, run_with, serve};
+
+const BACKLOG: usize = 2_000;
+
+const IDS: [&str; 3] = ["one", "two", "three"];
+
+/// A group `g` of three members with a backlog in `jobs`. The members read only when the test lets them.
+struct Incident {
+    /// Where the members and the commands connect.
+    broker: String,
+    /// Where the records are written.
+    kafka: String,
+    http: String,
+    members: Vec<Member>,
+    /// The offsets and values that each member has fetched, and not processed.
+    fetched: [Vec<(i64, usize)>; 3],
+    /// Whether members fetch also while they process nothing. Otherwise the broker takes them to have paused.
+    prefetches: bool,
+    /// The values that the members have processed, in that order.
+    processed: Vec<usize>,
+    _brokers: Vec<Process>,
+    _data: TempDir,
+}
+
+fn address(started: &Value) -> String {
+    started["kafka"][0]["address"].as_str().unwrap().to_owned()
+}
+
+fn cli(broker: &str, line: &str, input: &str) -> Run {
+    run_with(
+        &Vec::from_iter(line.split(' ').chain(["-b", broker])),
+        input.as_bytes(),
+    )
+}
+
+impl Incident {
+    fn start(at_node: bool) -> Self {
+        let data = TempDir::new().unwrap();
+        let (process, mut started) = serve(&data.path().join("log"), &["--set", "elastic.mode=off"]);
+        let mut brokers = vec![process];
+        let kafka = address(&started);
+        if at_node {
+            let flags = ["--upstream", &kafka, "--set", "elastic.mode=off"];
+            let node = serve(&data.path().join("node"), &flags);
+            brokers.insert(0, node.0);
+            started = node.1;
+        }
+        let broker = address(&started);
+        cli(&kafka, "topic create jobs -p 1", "").expect(0);
+        cli(&kafka, "group reset g --topic jobs --to-earliest --execute", "").expect(0);
+        let members = IDS.map(|id| Member::connect(&broker, "g", "jobs", id).unwrap());
+        let mut incident = Self {
+            broker,
+            kafka,
+            http: started["http"].as_str().unwrap().to_owned(),
+            members: members.into(),
+            fetched: Default::default(),
+            prefetches: false,
+            processed: Vec::new(),
+            _brokers: brokers,
+            _data: data,
+        };
+        incident.produce(0..1);
+        incident.work_until("the first record", |_| true, |incident| incident.processed == [0]);
+        incident.work_until(
+            "three members",
+            |_| false,
+            |incident| incident.get("groups/g")["members"].as_array().map(Vec::len) == Some(3),
+        );
+        incident.produce(1..BACKLOG + 1);
+        incident
+    }
+
+    fn produce(&self, values: Range<usize>) {
+        let lines = String::from_iter(values.map(|value| format!("k{}:{value}\n", value % 100)));
+        cli(&self.kafka, "produce jobs --input kv", &lines).expect(0);
+    }
+
+    /// Runs a command, while the members follow their assignments and read nothing.
+    fn run(&mut self, line: &str) -> Run {
+        let broker = self.broker.clone();
+        scope(|scope| {
+            let command = scope.spawn(|| cli(&broker, line, ""));
+            self.work_until(line, |_| false, |_| command.is_finished());
+            command.join().unwrap()
+        })
+    }
+
+    /// Lets the members follow their assignments until a condition holds. Only those whose id `works` read records.
+    fn work_until(&mut self, what: &str, works: impl Fn(&str) -> bool, is_reached: impl Fn(&Self) -> bool) {
+        let wait = Wait::begin(what).within(Duration::from_secs(300));
+        while !is_reached(self) {
+            wait.check();
+            for ((member, fetched), id) in self.members.iter_mut().zip(&mut self.fetched).zip(IDS) {
+                let must_revoke = member.beat().unwrap() == Told::GiveUp;
+                if !member.has_begun() {
+                    fetched.clear();
+                }
+                if works(id) || self.prefetches {
+                    let read = member.read(1 << 20, Duration::from_millis(10), |offset, record| {
+                        let value = String::from_utf8_lossy(record.value?).parse::<usize>().unwrap();
+                        Some((offset, value))
+                    });
+                    fetched.extend(read.unwrap());
+                }
+                if works(id) && member.has_begun() {
+                    for (offset, value) in fetched.drain(..) {
+                        member.done(offset);
+                        self.processed.push(value);
+                    }
+                }
+                member.commit().unwrap();
+                if must_revoke && member.is_committed() {
+                    member.give_up();
+                }
+            }
+            sleep(Duration::from_millis(50));
+        }
+    }
+
+    fn request(&self, path: &str, body: Option<&str>) -> (u16, String) {
+        let config = ureq::Agent::config_builder()
+            .proxy(None)
+            .http_status_as_error(false);
+        let agent = ureq::Agent::new_with_config(config.build());
+        let url = format!("http://{}/{path}", self.http);
+        let mut response = match body {
+            Some(body) => agent.post(url).content_type("application/json").send(body),
+            None => agent.get(url).call(),
+        }
+        .unwrap();
+        let text = response.body_mut().read_to_string().unwrap();
+        (response.status().as_u16(), observed(path, text))
+    }
+
+    fn get(&self, route: &str) -> Value {
+        serde_json::from_str(&self.request(&format!("api/v1/{route}"), None).1).unwrap()
+    }
+
+    /// Returns the value of a series of the group; `None` if it is absent.
+    fn metric(&self, name: &str) -> Option<f64> {
+        let (_, page) = self.request("metrics", None);
+        let start = format!("{name}{{consumergroup=\"g\"");
+        let line = page.lines().find(|line| line.starts_with(&start))?;
+        line.rsplit(' ').next()?.parse().ok()
+    }
+
+    fn keepers(&self) -> Vec<String> {
+        let deferral = self.get("groups/g/deferral");
+        let members = deferral["members"].as_array().unwrap().iter();
+        let keepers = members.filter(|member| member["role"] == "keeper");
+        keepers
+            .map(|member| member["member"].as_str().unwrap().to_owned())
+            .collect()
+    }
+
+    fn defer(&mut self) {
+        self.run("group enable g").expect(0);
+        let done = self.run("group defer g --keepers 1 --execute").expect(0);
+        has(&done.err, "a plain upsert ends with");
+        has(&done.text(), "Group g reads new records first");
+    }
+
+    /// Lets all members work until the deferral has ended, and checks that each of `count` records came once.
+    fn finish(&mut self, count: usize) {
+        self.work_until(
+            "the end",
+            |_| true,
+            |incident| {
+                incident.processed.len() >= count && incident.get("groups/g/deferral")["phase"] == "none"
+            },
+        );
+        self.processed.sort_unstable();
+        assert_eq!(self.processed, Vec::from_iter(0..count));
+        assert_eq!(self.metric("anabranch_group_deferred_records"), None);
+        assert!(self.get("groups/g/health")["deferral"].is_null());
+    }
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text}");
+}
+
+fn new_records_come_first_and_both_lags_are_shown(at_node: bool) {
+    let mut incident = Incident::start(at_node);
+    incident.defer();
+    let keepers = incident.keepers();
+    assert_eq!(keepers.len(), 1);
+    let before = incident.processed.len();
+    let new = BACKLOG + 1..BACKLOG + 51;
+    incident.produce(new.clone());
+    incident.work_until(
+        "the lag of new records",
+        |_| false,
+        |incident| incident.metric("anabranch_group_new_records") == Some(50.0),
+    );
+    incident.work_until(
+        "the new records",
+        |id| id == keepers[0],
+        |incident| incident.metric("anabranch_group_new_records") == Some(0.0),
+    );
+    assert_eq!(incident.processed[before..], Vec::from_iter(new.clone()));
+
+    let backlog = incident.get("groups/g/deferral")["backlog"].as_f64().unwrap();
+    assert!(backlog > 0.0 && backlog <= BACKLOG as f64, "{backlog}");
+    assert_eq!(incident.metric("anabranch_group_deferred_records"), Some(backlog));
+    assert_eq!(incident.metric("anabranch_group_new_lag_seconds"), Some(0.0));
+    assert!(incident.metric("anabranch_group_desired_members") >= Some(2.0));
+    assert_eq!(incident.get("overview")["group_outlooks"]["g"]["deferring"], true);
+    let explained = incident.run("group explain g").expect(0).text();
+    has(&explained, "its lag is 0 new records, and ");
+    has(&explained, "New records go to 1 keeper");
+    has(&explained, &format!("New records begin at offset {}.", new.start));
+    has(
+        &incident.run("group describe g").expect(0).err,
+        "its lag is 0 new records",
+    );
+    let described = incident.run("group describe g --format json").expect(0).json();
+    assert_eq!(described[0]["deferral"]["partitions"][0]["boundary"], new.start);
+    for line in [
+        "group split g jobs",
+        "group merge g jobs",
+        "group defer g --min-lag 5",
+    ] {
+        has(&incident.run(line).expect(1).err, "keepers");
+    }
+    has(
+        &incident.run("group plan g").expect(0).text(),
+        "defers its backlog",
+    );
+
+    incident.prefetches = true;
+    let raised = incident
+        .run("group defer g --keepers 2 --execute --format json")
+        .expect(0);
+    assert_eq!(raised.json()["keepers"], 2);
+    assert_eq!(incident.keepers().len(), 2);
+    incident.finish(new.end);
+}
+
+#[test]
+fn new_records_come_first_on_the_own_log() {
+    new_records_come_first_and_both_lags_are_shown(false);
+}
+
+#[test]
+fn new_records_come_first_at_a_node() {
+    new_records_come_first_and_both_lags_are_shown(true);
+}
+
+fn plans_and_rejections_change_nothing_and_a_cancel_loses_nothing(at_node: bool) {
+    let mut incident = Incident::start(at_node);
+    has(
+        &incident.run("group defer g --execute").expect(1).err,
+        "`anabranch group enable`",
+    );
+    incident.run("group enable g").expect(0);
+    for (flags, code, reason) in [
+        ("g --keepers 3", 1, "lower --keepers"),
+        ("g --min-lag 5000", 1, "--min-lag"),
+        ("g --cancel", 1, "nothing to cancel"),
+        ("g --keepers 0", 2, "--keepers"),
+        ("g --min-lag -1", 2, "--min-lag"),
+        ("g --cancel --keepers 1", 2, "--cancel"),
+        ("typo", 3, "there is no group"),
+    ] {
+        let rejected = incident
+            .run(&format!("group defer {flags} --execute"))
+            .expect(code);
+        has(&rejected.err, reason);
+    }
+    for (body, reason) in [
+        (r#"{"keepers":0,"execute":true}"#, "keeper"),
+        (r#"{"min_lag":0,"execute":true}"#, "min_lag"),
+        (r#"{"keeper":1,"execute":true}"#, "unknown field"),
+        (r#"{"cancel":true,"keepers":1}"#, "neither"),
+    ] {
+        let (status, text) = incident.request("api/v1/groups/g/defer", Some(body));
+        assert!((400..500).contains(&status), "{body}: {text}");
+        has(&text, reason);
+    }
+    let plan = incident.run("group defer g").expect(0);
+    has(&plan.text(), &format!(" {} ", BACKLOG + 1));
+    has(&plan.text(), "New records would go to 1 keeper");
+    has(&plan.text(), "a plain upsert ends with");
+    has(&plan.err, "nothing was changed");
+    assert_eq!(
+        incident.run("group defer g --format json").expect(0).json()["phase"],
+        "planned"
+    );
+    assert_eq!(incident.get("groups/g/deferral")["phase"], "none");
+
+    incident.defer();
+    incident.produce(BACKLOG + 1..BACKLOG + 51);
+    has(
+        &incident.run("group defer g --cancel").expect(0).err,
+        "nothing was changed",
+    );
+    assert_eq!(incident.get("groups/g/deferral")["phase"], "running");
+    has(
+        &incident.run("group defer g --cancel --execute").expect(0).text(),
+        "Cancelled",
+    );
+    assert_eq!(incident.get("groups/g/deferral")["phase"], "cancelled");
+    incident.finish(BACKLOG + 51);
+    assert_eq!(incident.get("groups/g")["elastic"]["mode"], "slices");
+}
+
+#[test]
+fn a_deferral_is_planned_and_cancelled_on_the_own_log() {
+    plans_and_rejections_change_nothing_and_a_cancel_loses_nothing(false);
+}
+
+#[test]
+fn a_deferral_is_planned_and_cancelled_at_a_node() {
+    plans_and_rejections_change_nothing_and_a_cancel_loses_nothing(true);
+}
+
+fn status(phase: &str) -> Value {
+    json!({
+        "group": "g", "phase": phase, "keepers": 1, "backlog": 900, "new_records": 0, "needs_keepers": false,
+        "members": [], "partitions": [], "summary": "", "roles": "", "warning": "",
+    })
+}
+
+#[test]
+fn a_start_that_does_not_come_about_fails_the_command() {
+    let mut given_up = status("none");
+    given_up["failure"] = json!("member m has not revoked");
+    for (last, reason) in [
+        (given_up, "cannot defer: member m has not revoked"),
+        (status("none"), "interrupted"),
+        (status("cancelled"), "cancelled meanwhile"),
+        (status("assigning"), "the request stays in force"),
+    ] {
+        let broker = Fake::start(move |method, _| match method {
+            "POST" => (200, status("starting")),
+            _ => (200, last.clone()),
+        });
+        let failed = broker.run(&["group", "defer", "g", "--execute", "--wait", "5s"]);
+        has(&failed.expect(1).err, reason);
+    }
+}
+
+#[test]
+fn the_command_outlasts_a_restart_and_names_an_older_release() {
+    let asked = AtomicUsize::new(0);
+    let restarting = Fake::start(move |method, _| match method {
+        "POST" => (200, status("assigning")),
+        _ if asked.fetch_add(1, Ordering::Relaxed) < 3 => (
+            503,
+            json!({"error": {"code": "standby", "message": "this node is a standby"}}),
+        ),
+        _ => (200, status("running")),
+    });
+    restarting.run(&["group", "defer", "g", "--execute"]).expect(0);
+    let older = Fake::start(|_, _| {
+        (
+            404,
+            json!({"error": {"code": "not-found", "message": "not found"}}),
+        )
+    });
+    has(
+        &older.run(&["group", "defer", "g"]).expect(1).err,
+        "older release",
+    );
+}
