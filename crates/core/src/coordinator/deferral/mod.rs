@@ -9,6 +9,7 @@ use super::custody::Uncounted;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::{self, Authority, Goal, Sources, Start, boundaries, stored_keepers};
+use crate::elastic::gate::Revocation;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::history::{Event, EventKind};
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -231,19 +232,28 @@ impl Coordinator {
         };
         self.check_led(step.topics, &start.lagging)?;
         let revocation = sources.revocation(start.lagging.iter().copied());
+        let deferrals = &mut self.inner.parts_mut().1.deferrals;
+        deferrals.begin_pause(group, step.now.mono_ms, Some(start));
+        self.pause_for_operator(step, group, &snapshot, revocation);
+        self.continue_pause(step, group);
+        self.deferral_failure(group).cloned().map_or(Ok(()), Err)
+    }
+
+    fn pause_for_operator(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        snapshot: &Snapshot,
+        revocation: Revocation,
+    ) {
         self.change(step, group, |elastic, group| {
             let revocation = elastic
                 .control
-                .exempt_for_deferral(group.id, &snapshot, revocation);
-            elastic
-                .deferrals
-                .begin_pause(group.id, group.now().mono_ms, Some(start));
+                .exempt_for_deferral(group.id, snapshot, revocation);
             elastic.postponed.forget_group(group.id);
             elastic.control.plan_soon(group);
             elastic.ownership.pause(group, &revocation)
         });
-        self.continue_pause(step, group);
-        self.deferral_failure(group).cloned().map_or(Ok(()), Err)
     }
 
     /// Stores the number of keepers that an operator asks for, and starts the moves. 0 cancels the deferral.

@@ -208,23 +208,27 @@ impl Coordinator {
         });
     }
 
-    /// Sets the boundaries at the present ends of the logs, and gives the members their roles.
+    /// Sets the boundaries at the present ends of the logs, and gives the members their roles. If that needs more topics
+    /// than are paused, the pause goes on with them.
     fn set_boundaries(&mut self, step: &mut Step<'_>, group: &str, asked: &Start) -> Result<(), NotDeferred> {
         let topics = step.topics;
         let snapshot = self.operators_snapshot(step, group);
         let sources = self.sources(topics, group, &snapshot);
         // Members may have left since the request, which only lowers the number of keepers for now.
-        let mut start = sources.plan_start(DeferralRequest {
+        let start = sources.plan_start(DeferralRequest {
             keepers: None,
             min_lag: asked.min_lag,
         })?;
-        start
-            .lagging
-            .retain(|tp| sources.ownership.is_paused(group, tp.0));
         self.check_led(topics, &start.lagging)?;
-        if start.lagging.is_empty() {
-            let why = "its backlog has gone while its members revoked";
-            return Err(NotDeferred::Unfit(why.to_owned()));
+        // A topic may have begun to lag since the request, or have become co-partitioned with one that does.
+        if !start
+            .lagging
+            .iter()
+            .all(|tp| sources.ownership.is_paused(group, tp.0))
+        {
+            let revocation = sources.revocation(start.lagging.iter().copied());
+            self.pause_for_operator(step, group, &snapshot, revocation);
+            return Ok(());
         }
         let ends = BTreeMap::from_iter(start.lagging.iter().map(|tp| (*tp, topics.log_end(tp.0, tp.1))));
         let result = self.inner.with_hooks(step, group, |elastic, group| {

@@ -230,6 +230,8 @@ impl Sources<'_> {
         if boundaries.iter().any(|tp| self.has_to_end(*tp)) {
             return Some("its splits have to end, as at a release".to_owned());
         }
+        // The checks guess more of a group without members, and it processes nothing out of order.
+        self.group.members().next()?;
         match self.check_fit(&boundaries.iter().map(|tp| tp.0).collect()) {
             // The history shows this to users who may not know the topics.
             Err(_) => Some("it could not defer now; `anabranch group defer` says why".to_owned()),

@@ -197,6 +197,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_delivered_backlog_awaits_later_records_after_a_minute_without_a_commit() {
+        let mut deferrals = Deferrals::default();
+        // The second, the backlog if it is all delivered, and the result.
+        let table = [
+            (0, None, false),
+            (100, None, false),
+            (110, Some(40), false),
+            (160, Some(7), false),
+            (219, Some(7), false),
+            (220, Some(7), true),
+            (230, None, false),
+        ];
+        for (second, backlog, expected) in table {
+            assert_eq!(
+                deferrals.awaits_later_records("g", second * 1_000, backlog),
+                expected,
+                "{second}"
+            );
+        }
+    }
+
+    #[test]
     fn only_a_rising_floor_is_a_growing_lag() {
         // Records that arrive and that are processed in a second, with a commit every five seconds.
         for (arriving, processed, is_rising) in [(100, 100, false), (100, 90, true), (90, 100, false)] {

@@ -74,6 +74,7 @@ pub(super) fn choose_receivers<'a>(
         chosen.push(receivers);
     }
     let mut largest_first = Vec::from_iter(lots.iter().zip(&mut chosen));
+    largest_first.retain(|(lot, receivers)| receivers.len() < lot.width);
     largest_first.sort_by_key(|(lot, _)| Reverse(lot.lag));
     for (lot, receivers) in largest_first {
         let others = lot.candidates.iter().filter(|id| !receivers.contains(**id));

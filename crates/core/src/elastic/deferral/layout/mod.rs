@@ -167,9 +167,11 @@ impl Problem<'_> {
         };
         let has_both_roles = is_vacant || !(keepers.is_empty() || others.is_empty());
         if !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
+            // Its backlog would delay the other new records of a keeper.
+            let candidates = if others.is_empty() { keepers } else { others };
             return vec![Lot {
                 keys_of: Some(deferral),
-                ..lot(SlotSet::all(), subscribers, partition.width)
+                ..lot(SlotSet::all(), candidates, partition.width)
             }];
         }
         let proportional = partition.width.saturating_mul(keepers.len()) / subscribers.len();

@@ -36,7 +36,9 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     fn is_keeper(&self) -> bool {
         let tally = self.tally;
-        tally.backlog == 0 && (tally.new > 0 || (tally.whole > 0 && tally.both == 0))
+        // The assignor gives whole partitions to absent members too, which then own nothing.
+        let is_present = self.reader.readiness != Readiness::Absent || !self.reader.may_yield;
+        tally.backlog == 0 && (tally.new > 0 || (tally.whole > 0 && tally.both == 0 && is_present))
     }
 
     fn backlog_slots(&self) -> usize {

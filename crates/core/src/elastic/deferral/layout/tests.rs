@@ -207,6 +207,18 @@ fn partitions_that_have_to_merge_do_so_at_different_members() {
 }
 
 #[test]
+fn a_backlog_that_one_member_must_read_whole_goes_to_no_keeper() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 2, "ab", 1);
+    problem.partitions.get_mut(&(T, 0)).unwrap().width = 1;
+    problem.settle();
+    assert_eq!(
+        [0, 1].map(|number| problem.text((T, number))),
+        ["b:4096", "a:256n b:3840b"]
+    );
+}
+
+#[test]
 fn members_with_other_subscriptions_have_their_own_keepers() {
     let deferral = deferral();
     let mut problem = laid_out(&deferral, 1, "abc", 1);

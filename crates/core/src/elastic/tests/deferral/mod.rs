@@ -192,6 +192,7 @@ fn the_number_of_keepers_changes_and_a_growing_lag_asks_for_that() {
     incident.run(5, 40);
     assert!(!incident.report().unwrap().needs_keepers);
     incident.run(35, 90);
+    assert!(incident.report().unwrap().needs_keepers);
     incident.defer(Some(3)).unwrap();
     assert_eq!(incident.phase(), Some(DeferralPhase::Assigning));
     incident.run(25, 90);
@@ -316,6 +317,24 @@ fn co_partitioned_topics_keep_each_key_with_one_member() {
         assert_eq!(incident.owners(1), incident.with_role("keeper"));
     }
     incident.finish();
+}
+
+#[test]
+fn a_topic_that_appears_during_the_start_gets_a_boundary_with_its_sibling() {
+    let mut incident = Incident::new(&["t", "u"], "range", &[3_000], &["a", "b"]);
+    incident.bench.topics.delete("u");
+    incident.bench.topics_changed();
+    incident.wait(1);
+    incident.defer(Some(1)).unwrap();
+    incident.bench.topics.create("u", 1);
+    let u = incident.bench.topics.id("u");
+    incident.bench.topics.declared.push(u);
+    incident.bench.topics_changed();
+    incident.wait(4);
+    let report = incident.report().unwrap();
+    assert_eq!(report.phase, DeferralPhase::Running);
+    assert!(report.partitions.len() == 2 && report.partitions.iter().all(|it| it.boundary.is_some()));
+    assert_eq!(incident.with_role("keeper").len(), 1);
 }
 
 #[test]
