@@ -100,7 +100,7 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
             role: member.role.name().to_owned(),
         })),
         partitions,
-        summary: summary(group, deferral.phase, backlog, new_records),
+        summary: summary(group, deferral, backlog, new_records),
         roles: roles(deferral, &client_ids(node, now, group), Mood::Fact),
         advice: advice(deferral, node.groups().brakes(group)),
         warning: WARNING.to_owned(),
@@ -109,8 +109,8 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
     }
 }
 
-fn summary(group: &str, phase: DeferralPhase, backlog: u64, new_records: u64) -> String {
-    let state = match phase {
+fn summary(group: &str, deferral: &DeferralReport, backlog: u64, new_records: u64) -> String {
+    let state = match deferral.phase {
         DeferralPhase::Planned => {
             return format!(
                 "Group {group} would defer a backlog of {}.",
@@ -124,6 +124,9 @@ fn summary(group: &str, phase: DeferralPhase, backlog: u64, new_records: u64) ->
             );
         }
         DeferralPhase::Assigning => "defers its backlog, and its keepers are getting their slices",
+        DeferralPhase::Running if members_in(deferral, DeferralRole::Keeper).is_empty() => {
+            "defers its backlog, but has no keeper now"
+        }
         DeferralPhase::Running => "reads new records first",
         DeferralPhase::Cancelled => "no longer reads new records first, since its deferral was cancelled",
         DeferralPhase::Ending => "is ending its deferral",
@@ -251,6 +254,16 @@ mod tests {
         assert_eq!(advice(&deferral(1, &[Idle, Idle]), suspended), None);
         assert_eq!(advice(&deferral(1, &[]), Brakes::default()), None);
         assert_eq!(advice(&deferral(0, &[Both, Both]), Brakes::default()), None);
+    }
+
+    #[test]
+    fn only_a_group_with_a_keeper_is_said_to_read_new_records_first() {
+        let says_so = |roles: &[DeferralRole]| {
+            summary("g", &deferral(1, roles), 9, 1).contains("reads new records first")
+        };
+        assert!(says_so(&[Keeper, Backlog]));
+        assert!(!says_so(&[Both]));
+        assert!(!says_so(&[]));
     }
 
     #[test]
