@@ -26,12 +26,15 @@ MODE, ORDER, STANDING = "elastic.mode", "elastic.order", "elastic.split.standing
 SUSPENDED, RATE, SLICES_MAX = "elastic.suspended", "elastic.rate.records.per.second", "elastic.slices.max"
 RELEASED = "elastic.released"
 # What a command meets, and the commands.
-STATES = ("working", "paused", "suspended")
-COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume", "skip")
+STATES = ("working", "paused", "suspended", "deferring")
+COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume", "skip", "defer")
 MEMBERS = 2
 # Whatever a command has stored holds within this time, also if a member crashes and a server restarts.
 HOLD_SECONDS = 90
 LIMIT = 10
+# Under that limit, a backlog of this size outlasts the command that defers it.
+DEFERRED_LAG = 200
+DEFER = ("defer", "--keepers", "1", "--min-lag", str(DEFERRED_LAG), "--format", "json")
 # Only this client's driver can crash at a record, and commit old offsets.
 TROUBLED_CLIENT = "librdkafka"
 # The stream has its keys in turn, so among this many records each key comes again.
@@ -105,13 +108,16 @@ class Operator:
         if command == "skip" and not self._has_troubles:
             return
         self._crew.context.log(f"--- {command} while {state}")
+        defers = state == "deferring" or (state == "suspended" and self._chance.random() < 0.2)
         # A group that is not split is Kafka's at a node, which is another way to be suspended.
-        if command in ("off", "release", "fewer") or self._chance.random() < 0.3:
+        if defers or command in ("off", "release", "fewer", "defer") or self._chance.random() < 0.3:
             self._split()
         if self._chance.random() < 0.4:
             self._crash(self._chance.choice(sorted(self._crew.members)))
         if command == "skip":
             self._start_crash_loop()
+        if defers:
+            self._start_deferral()
         if state == "paused":
             self._insist("pause")
         elif state == "suspended":
@@ -119,12 +125,16 @@ class Operator:
         getattr(self, f"_{command}")()
         if state == "suspended":
             self._continue()
+        if RATE in self._settings:
+            self._insist("limit", "--records-per-second", "none", sets={RATE: None})
         if command == "skip":
             self._await_skipped()
         self._set_troubles()
         self._await_slices_max()
         if state == "paused":
             self._insist("resume")
+        if defers or command == "defer":
+            self._until("the deferral ends", lambda: self._deferral_phase() == "none")
 
     def finish(self) -> None:
         """Waits until all records are worked on, and checks them."""
@@ -291,6 +301,36 @@ class Operator:
             "the group works again", lambda: any((log.last_commit or 0) > since_us for log in self._crew.logs)
         )
 
+    def _deferral_phase(self) -> str:
+        return str(self._crew.get(f"groups/{self._crew.group}/deferral")["phase"])
+
+    def _start_deferral(self) -> None:
+        """Defers the backlog that a rate limit causes. The command is rejected until that is long enough."""
+        self._insist("limit", "--records-per-second", str(LIMIT), sets={RATE: str(LIMIT)})
+        result = self._insist(*DEFER, "--execute")
+        boundary = json.loads(result.output)["partitions"][0]["boundary"]
+        check(boundary <= len(self._crew.written), f"the boundary is beyond the log: {result.text}")
+        self._crew.boundaries.append((0, boundary))
+
+    def _defer(self) -> None:
+        is_deferring = RATE in self._settings
+        if self._stopped_us:
+            result = self._run(*DEFER, "--execute", "--wait", "5s")
+            check(is_deferring or result.code != 0, "a suspended group has begun to defer")
+            return
+        if not is_deferring:
+            self._start_deferral()
+        _, boundary = self._crew.boundaries[-1]
+        self._until("a new record is worked on", lambda: max(self._crew.done())[1] >= boundary)
+        if self._chance.random() < 0.5:
+            return
+
+        def is_cancelled() -> bool:
+            self._run("defer", "--cancel", "--execute")
+            return self._deferral_phase() in ("cancelled", "ending", "none")
+
+        self._until("the deferral is cancelled", is_cancelled)
+
     def _off(self) -> None:
         self._insist("config", f"{MODE}=off", sets={MODE: "off"})
 
@@ -342,6 +382,7 @@ class Operator:
         self._check_stopped()
         self._judge(offset).check()
         self._start = offset
+        self._crew.boundaries.clear()
         if self._chance.random() < 0.7:
             self._crew.context.log("the members keep committing their offsets from before the reset")
             self._set_troubles(repeat_before_us=now_us())
@@ -359,4 +400,4 @@ class Operator:
             if self._start <= place[1]
             and (place in done or (place[1] < end and place[1] not in self._skipped))
         }
-        return Judge(due, self._crew.logs)
+        return Judge(due, self._crew.logs, boundaries=self._crew.boundaries)

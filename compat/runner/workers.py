@@ -56,6 +56,8 @@ class Workers(Shown):
         self.written = {}
         # [(work log, when its process was stopped, when it went on)]
         self.expelled = []
+        # [(partition, offset)], as `group defer` has set them
+        self.boundaries = []
         # The committed offset that outsiders saw last, by partition.
         self._committed = {}
         # Says whether the group has gone to another node, which is a restart for it.
@@ -164,7 +166,7 @@ class Workers(Shown):
             noticed = next((moment for moment in log.given_up if moment > resumed), FOREVER_US)
             expelled.append((log.member, since, noticed))
         # A copy: a stream may be adding to it.
-        return Judge(dict(self.written), self.logs, expelled)
+        return Judge(dict(self.written), self.logs, expelled, self.boundaries)
 
     def until(self, seconds, what, look):
         """Waits for a condition, looking at the group as outsiders see it meanwhile; if it does not come, says what the broker

@@ -107,10 +107,13 @@ class Judge:
 
     `expelled` are [(member, from, to)]: a member that was expelled while it stood still may go on with what it holds until it
     notices; that work counts for nothing.
+
+    `boundaries` are [(partition, offset)], as `group defer` has set them. A key has no order across one.
     """
 
-    def __init__(self, written, logs, expelled=()):
+    def __init__(self, written, logs, expelled=(), boundaries=()):
         self._written = written
+        self._boundaries = boundaries
         late = lambda one: any(one.member == who and one.ended > since and one.begun < until for who, since, until in expelled)
         self.deliveries = [one for log in logs for one in log.deliveries if not late(one)]
         # Stable: what a member did in one go stays in its order.
@@ -142,6 +145,11 @@ class Judge:
             if one.head != "-" and one.head != head(*known):
                 raise Failure(f"{head(*known)} was written where {one} was read")
 
+    def _sequence(self, one: Delivery, key: str) -> tuple[int, str, int]:
+        """Returns what the records that are ordered with this one share: partition, key, and side of each boundary."""
+        passed = sum(partition == one.partition and offset <= one.offset for partition, offset in self._boundaries)
+        return one.partition, key, passed
+
     def _check_order(self):
         seen, last = set(), {}
         for one in self.deliveries:
@@ -149,10 +157,10 @@ class Judge:
             if key is None or one.place in seen:
                 continue
             seen.add(one.place)
-            before = last.get((one.partition, key))
+            before = last.get(self._sequence(one, key))
             if before and before[0] > seq:
                 raise Failure(f"key {key}: record {seq} ({one}) came after record {before[0]} ({before[1]})")
-            last[(one.partition, key)] = (seq, one)
+            last[self._sequence(one, key)] = (seq, one)
 
     def _check_overlap(self):
         busy = {}
@@ -160,11 +168,11 @@ class Judge:
             key, _ = self._written[one.place]
             if key is None:
                 continue
-            before = busy.get((one.partition, key))
+            before = busy.get(self._sequence(one, key))
             if before and before.member != one.member and before.ended > one.begun:
                 raise Failure(f"two members at key {key} at a time: {before}, and {one}")
             if not before or one.ended >= before.ended:
-                busy[(one.partition, key)] = one
+                busy[self._sequence(one, key)] = one
 
     def _check_commits(self):
         committed = [one for one in self.deliveries if one.committed is not None]

@@ -25,7 +25,7 @@ def at(number, offset):
 class Worklogs(unittest.TestCase):
     """Each fault, and nothing where there is none."""
 
-    def judge(self, texts, expelled=(), written=WRITTEN):
+    def judge(self, texts, expelled=(), written=WRITTEN, boundaries=()):
         """The judge of these work logs, by member."""
         logs = []
         with tempfile.TemporaryDirectory() as folder:
@@ -36,7 +36,7 @@ class Worklogs(unittest.TestCase):
                 logs.append(WorkLog(member, path))
                 logs[-1].read()
         self.logs = logs
-        return Judge(written, logs, expelled)
+        return Judge(written, logs, expelled, boundaries)
 
     def test_a_key_changes_owner_only_between_callbacks(self):
         first, second = "R 10 20 0 0 a:0\n", "R 30 40 0 2 a:1\n"
@@ -104,6 +104,14 @@ class Worklogs(unittest.TestCase):
 
     def test_half_a_line_counts_for_nothing(self):
         self.fails("came to nobody", {"one": GOOD[: GOOD.index("R 30 40 0 3") + 8]})
+
+    def test_a_key_has_no_order_and_two_owners_only_across_a_boundary(self) -> None:
+        overtaken = {"one": "R 30 40 0 0 a:0\nR 30 40 0 1 b:0\n", "two": "R 10 20 0 2 a:1\nR 10 20 0 3 -\n"}
+        overlapping = {**overtaken, "two": "R 35 45 0 2 a:1\nR 35 45 0 3 -\n"}
+        for word, texts in (("came after", overtaken), ("two members", overlapping)):
+            self.judge(texts, boundaries=[(0, 2)]).check()
+            for elsewhere in ((0, 0), (0, 3), (1, 2)):
+                self.fails(word, texts, boundaries=[elsewhere])
 
     def test_the_order_of_a_key_holds_over_members(self):
         self.fails("came after", {"one": "R 30 40 0 0 a:0\nR 30 40 0 1 b:0\n", "two": "R 10 20 0 2 a:1\nR 10 20 0 3 -\n"})
