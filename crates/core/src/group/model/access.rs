@@ -249,7 +249,8 @@ impl<'s> GroupEdit<'_, 's> {
         operations: impl FnOnce(&mut cursor::Step<'_>) -> T,
     ) -> Option<(T, bool)> {
         self.model.capture(self.id);
-        let cursor = self.model.groups.get_mut(self.id)?.cursors.get_mut(&tp)?;
+        let state = self.model.groups.get_mut(self.id)?;
+        let cursor = state.cursors.get_mut(&tp)?;
         let ids = self.model.slice_ids.entry(tp).or_default();
         let mut former = None;
         let mut edit = cursor::Step::new(cursor, live, ids, world);
@@ -258,6 +259,10 @@ impl<'s> GroupEdit<'_, 's> {
         let is_replaced = edit.is_replaced();
         let changes = edit.finish();
         let replacement = is_replaced.then(|| cursor.clone());
+        if is_replaced {
+            // The replay of a whole cursor does this too.
+            state.starts.committed(tp, cursor);
+        }
         if ids.is_unused() {
             self.model.slice_ids.remove(&tp);
         }
