@@ -355,8 +355,9 @@ impl HandedOut {
     /// A reader has found nothing of the slice in `[from, to)`; nothing of it that is not known lies below `floor`.
     pub(super) fn note_searched(&mut self, from: Offset, to: Offset, floor: Offset) {
         let touches = |(start, end): &(Offset, Offset)| *start <= from && from <= *end;
-        let start = self.searched.filter(touches).map_or(from, |(start, _)| start);
-        let end = to.max(from);
+        // The range never shrinks. A Fetch that notes a part of it at each look would otherwise search the rest for ever.
+        let (start, end) = self.searched.filter(touches).unwrap_or((from, from));
+        let end = end.max(to);
         self.searched = Some((start, end));
         if start <= self.known.max(floor) {
             self.known = self.known.max(end);
@@ -460,5 +461,19 @@ impl HandedOut {
             self.records.push_front(*record);
         }
         self.is_known = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn noting_deleted_records_again_keeps_what_was_searched_after_them() {
+        let mut slice = HandedOut::new(60);
+        slice.note_searched(60, 258, 60);
+        slice.note_searched(200, 269, 60);
+        slice.note_searched(60, 258, 60);
+        assert_eq!(slice.unsearched(200), 269);
     }
 }
