@@ -214,6 +214,11 @@ impl<H: Hooks> GroupCoordinator<H> {
     ) -> Option<StaleOffset> {
         let group = self.model.view(&request.group_id);
         let member_id = &request.member_id;
+        // A member that was rewound to deleted records has come to the log start by its reset policy.
+        let passes_only_deleted = || {
+            let committed = group.cursor(tp).map(|cursor| cursor.outside_view(None).offset);
+            committed < Some(offset) && offset <= step.topics.log_start(tp.0, tp.1)
+        };
         let stale = if self.reset_fences.blocks(group, member_id, tp, offset) {
             let was_committed = self.kept_offsets.was_committed(group.id, tp, offset);
             let is_new = !was_committed && self.kept_offsets.note_late(group, tp, offset);
@@ -223,7 +228,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Some(state) if state.member.is_classic() && !is_new => StaleOffset::Repeated,
                 _ => StaleOffset::Late,
             }
-        } else if repeats.contains(&(tp, offset)) {
+        } else if repeats.contains(&(tp, offset)) && !passes_only_deleted() {
             StaleOffset::Repeated
         } else {
             if let Some(from) = self.kept_offsets.unproven_from(group, member_id, tp, offset) {

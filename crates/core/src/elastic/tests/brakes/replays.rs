@@ -227,3 +227,12 @@ fn a_node_needs_a_topic_until_its_replay_has_ended() {
         assert_eq!(needed.contains(&topic), is_needed);
     }
 }
+
+#[test]
+fn the_old_offset_is_stored_once_all_records_before_it_are_deleted() {
+    let mut world = rewound_to([Some(100), None]);
+    world.bench.topics.start = END - 1;
+    assert_eq!(world.commit_map([END, END]), [100, END]);
+    world.bench.topics.start = END;
+    assert_eq!(world.commit_map([END, END]), [END, END]);
+}
