@@ -8,6 +8,7 @@ use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
 use anabranch_sim::broker::brakes::Braking;
+use anabranch_sim::broker::deferring::Deferring;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
@@ -46,6 +47,9 @@ struct Args {
     /// Runs only seeds in which an operator suspends and limits groups, so many of them.
     #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
     braked: bool,
+    /// Runs only seeds in which an operator defers backlogs, so many of them.
+    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
+    deferred: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
@@ -221,7 +225,7 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let has_all_kinds = args.focus.is_none() && !args.declared && !args.braked;
+    let has_all_kinds = args.focus.is_none() && !args.declared && !args.braked && !args.deferred;
     let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
     } else {
@@ -284,6 +288,7 @@ fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> a
     let seeds = (args.first..u64::MAX).filter(|seed| args.focus.is_none() || Focus::of(*seed) == args.focus);
     let seeds = seeds.filter(|seed| !args.declared || Declaration::is_in(*seed, args.backend()));
     let seeds = seeds.filter(|seed| !args.braked || Braking::is_in(*seed, args.backend()));
+    let seeds = seeds.filter(|seed| !args.deferred || Deferring::is_in(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {

@@ -243,7 +243,11 @@ fn can_break(fault: GuaranteeFault, plan: &Plan) -> bool {
         }
         GuaranteeFault::SiblingsSplitInStream | GuaranteeFault::SiblingsMergeInStream => is_protected,
         GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => joins,
-        GuaranteeFault::UnequalPairsFreed | GuaranteeFault::DeferralEndsAtBoundary => false,
+        GuaranteeFault::UnequalPairsFreed
+        | GuaranteeFault::DeferralEndsAtBoundary
+        | GuaranteeFault::SidesMixed
+        | GuaranteeFault::BoundaryStays
+        | GuaranteeFault::KeeperNotAwaited => plan.broker.deferring.is_some(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
+mod deferral;
 mod elastic;
 
 use crate::broker::brakes::Braking;
@@ -196,14 +197,16 @@ impl Plan {
         if let Some(focus) = focus {
             focus.arrange_faults(&mut faults, &mut chaos_ms);
         }
-        Self {
+        let mut plan = Self {
             broker,
             clients,
             groups,
             faults,
             chaos_ms,
             compacts_output,
-        }
+        };
+        plan.draw_deferrals(rng);
+        plan
     }
 }
 
@@ -329,6 +332,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         compacts: false,
         operator_ms_max: None,
         braking: Braking::Never,
+        deferring: None,
         intrusion: None,
         focus: None,
         fault: None,

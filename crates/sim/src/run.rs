@@ -7,12 +7,12 @@
 //! Every event of the queue is one step; after each, the oracles are asked whether they have seen a violation.
 
 mod ctx;
+mod drain;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anabranch_core::cursor::Fault;
-use anabranch_core::log::Log;
 use anabranch_core::node::Node;
 
 pub use ctx::Ctx;
@@ -23,9 +23,8 @@ use crate::calm::{NEVER_MIXING_MS, Patience};
 use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
-use crate::oracle::commits::Key;
 use crate::oracle::exemptions::{Exemption, Exemptions};
-use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
+use crate::oracle::{Oracles, Violation, delivery};
 use crate::plan::{Backend, Group, Layout, Plan};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
@@ -139,6 +138,8 @@ impl Run {
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         oracle.removals.modern_session_ms = plan.broker.session_ms;
         oracle.strangers.is_order_declared = plan.broker.is_declared();
+        let one_slice = ("elastic.slices.max", "1".to_owned());
+        oracle.deferrals.allows_one_slice_by_default = plan.broker.elastic.contains(&one_slice);
         oracle.replay.ignore_keys(plan.broker.ignores_keys());
         oracle.batches.may_be_cut = plan.broker.is_elastic() || plan.broker.braking != Braking::Never;
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
@@ -187,6 +188,9 @@ impl Run {
         }
         if requests > 0 {
             self.sights.note(Sight::RequestLost);
+        }
+        for sight in &self.oracle.deferrals.sights {
+            self.sights.note(*sight);
         }
         Outcome {
             seed: self.seed,
@@ -325,6 +329,7 @@ impl Run {
             Stage::Chaos if now_ms < self.chaos_ms => {
                 let mut faults = std::mem::take(&mut self.faults);
                 let mut paused = std::mem::take(&mut self.paused);
+                self.oracle.deferrals.fault();
                 let pause_ms =
                     self.with(|ctx, broker, clients| faults.strike(ctx, broker, clients, &mut paused));
                 (self.faults, self.paused) = (faults, paused);
@@ -401,97 +406,6 @@ impl Run {
 
     fn patience(&self, now_ms: u64) -> Patience {
         Patience::from(now_ms).beside_withholding(if self.never_mixes { NEVER_MIXING_MS } else { 0 })
-    }
-
-    /// Why the queues of a topic are not yet as they are to stay.
-    fn unsettled_queues(&self, node: &Node) -> Option<String> {
-        let bounds = self.broker.queue_bounds()?;
-        let mut topics = node.state().queues().keys();
-        let what = topics.find_map(|topic| queues::unsettled(node, *topic, bounds))?;
-        Some(format!("{}: {what}", queues::SETTLED))
-    }
-
-    /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
-    fn check_drained(&mut self) -> Verdict {
-        let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest(&self.oracle));
-        let found = at_rest.and_then(|broker| broker.with_node(&self.oracle, |node| self.backlog(node)));
-        let down = "the broker is down, or has entries that are not committed";
-        match found.unwrap_or_else(|| Some((None, down.to_owned()))) {
-            Some((about, what)) => Err(Violation {
-                about,
-                ..Violation::new(delivery::DRAINED, what)
-            }),
-            None => self.oracle.check_replays().and_then(|()| {
-                self.broker
-                    .with_node(&self.oracle, |node| self.check_outputs(node))
-                    .unwrap_or(Ok(()))
-            }),
-        }
-    }
-
-    /// Checks that the groups that use transactions have committed an output for each record.
-    fn check_outputs(&self, node: &Node) -> Verdict {
-        let transacts = |name: &str| {
-            self.groups
-                .iter()
-                .any(|group| group.transacts && group.name == name)
-        };
-        let logs = self.read_logs(node);
-        let transactions = &self.oracle.replay.transactions;
-        logs.filter(|(key, _)| transacts(&key.0))
-            .try_for_each(|(key, log)| transactions.check_outputs(&key, log.start(), log.high_watermark()))
-    }
-
-    /// What is still to be done, if anything, and where.
-    fn backlog(&self, node: &Node) -> Option<(Option<Key>, String)> {
-        for (key, log) in self.read_logs(node) {
-            let (start, end) = (log.start(), log.high_watermark());
-            if let Some(offset) = self.oracle.delivery.gap(&key, start, end) {
-                let what = format!("group {key:?} has not processed offset {offset}");
-                return Some((Some(key), what));
-            }
-            let position = self.committed(node, &key);
-            let is_last = position == Some(end - 1)
-                && node.groups().cursor_of(&key.0, key.1).is_none()
-                && self.oracle.outside.last_offset_groups.contains(&key.0);
-            if position != Some(end) && !is_last && !self.oracle.has_committed_last_offsets(&key, start, end)
-            {
-                let what = format!("group {key:?} has committed {position:?}, the log is {start} to {end}");
-                return Some((Some(key), what));
-            }
-        }
-        self.unsettled_queues(node).map(|what| (None, what))
-    }
-
-    /// How many records are still to be processed, and how many to be committed, in sum.
-    fn left(&self, node: &Node) -> u64 {
-        let left = self.read_logs(node).map(|(key, log)| {
-            let (start, end) = (log.start(), log.high_watermark());
-            let position = self.committed(node, &key).unwrap_or(start);
-            let uncommitted = end.saturating_sub(position.max(start));
-            self.oracle.delivery.missing(&key, start, end) + u64::try_from(uncommitted).unwrap_or(0)
-        });
-        left.sum()
-    }
-
-    /// Returns a group's committed offset. In upstream mode a partition without a cursor has Kafka's.
-    fn committed(&self, node: &Node, key: &Key) -> Option<i64> {
-        match &self.broker.cluster {
-            Some(cluster) => cluster.shown_offset(node, key),
-            None => node.groups().committed(&key.0, key.1),
-        }
-    }
-
-    /// The logs that groups with members read and that have records, and for which group.
-    fn read_logs<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (Key, &'a Log)> {
-        self.groups.iter().flat_map(move |group| {
-            let logs = node.logs().filter(|log| {
-                let topic = node.topic_by_id(log.topic());
-                topic.is_some_and(|topic| group.topics.contains(&topic.name))
-            });
-            logs.filter(|log| log.high_watermark() > log.start())
-                .map(|log| ((group.name.clone(), (log.topic(), log.partition())), log))
-        })
     }
 }
 

@@ -150,6 +150,16 @@ sights! {
     UnsplitSuspended: "an operator suspended a group without a split",
     RateLimited: "an operator limited the records a second of a group",
     SplitCapped: "an operator lowered `elastic.slices.max` of a split group",
+    // Each of these counts once in a run, as does DeferringGroupMoved.
+    DeferralStarted: "in a run, a deferral began",
+    NewRecordFirst: "in a run, a new record overtook the backlog of its slot",
+    KeepersChanged: "in a run, an operator repeated the command during a deferral",
+    DeferralCancelled: "in a run, an operator cancelled a deferral",
+    MemberLostWhileDeferring: "in a run, a member left or was removed during a deferral",
+    RestartWhileDeferring: "in a run, the broker was started again or a node took over during a deferral",
+    DeferralEndedAfterFault: "in a run, a deferral came to its end after faults",
+    DeferralEnded: "in a run, a deferral came to its end before the next fault",
+    BoundaryDropped: "in a run, a boundary went with its split, as for a reset or a seek",
     RefusedPaused: "nothing was divided, since an operator had paused the group",
     RefusedBeyondMax: "a share was not divided, since as many members have one as may",
     RefusedWithoutCommits: "a share was not divided, since its owner takes records and does not commit",
@@ -222,6 +232,7 @@ sights! {
     SpreadWhileSplit: "the nodes created their directory while a partition was split",
     SplitGroupMoved: "a running node sent a split group to another by the directory",
     SplitGroupEvacuated: "a standby sent the split group of a node that was gone to another",
+    DeferringGroupMoved: "in a run, a group went to another node during a deferral",
     MovedWhileSlotsMove: "a running node sent a group away while slots were between members",
     MovedAheadOfJournal: "a group left a node with changes that its journal did not have yet",
     ChangedAfterCopy: "an engine changed a group whose state it had copied for a move",
@@ -243,6 +254,10 @@ impl Sight {
                 | Self::SplitSuspended
                 | Self::RateLimited
                 | Self::SplitCapped
+                | Self::DeferralStarted
+                | Self::NewRecordFirst
+                | Self::RestartWhileDeferring
+                | Self::DeferralEndedAfterFault
                 | Self::FenceOpened
                 | Self::PlainAgain
                 | Self::RecordsDeleted

@@ -62,6 +62,8 @@ pub enum Chore {
     Operate,
     /// An operator's brakes.
     Brake,
+    /// An operator's `group defer`.
+    Defer,
 }
 
 /// The shared part of a run.

@@ -229,5 +229,10 @@ impl GuaranteeFault {
         Self::SiblingsMergeInStream,
         Self::UncommittedSiblingIgnored,
         Self::SiblingModeIgnored,
+        Self::UnequalPairsFreed,
+        Self::DeferralEndsAtBoundary,
+        Self::SidesMixed,
+        Self::BoundaryStays,
+        Self::KeeperNotAwaited,
     ];
 }

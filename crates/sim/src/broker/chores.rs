@@ -53,6 +53,10 @@ impl Process {
             Chore::Plan => self.plan(ctx, life),
             Chore::Queues => self.count_queues(ctx, life),
             Chore::Brake => self.brake(ctx, life, settings.braking),
+            Chore::Defer => match settings.deferring {
+                Some(operator) => self.defer(ctx, life, operator),
+                None => return false,
+            },
             Chore::Operate => match settings.operator_ms_max {
                 Some(pause_ms_max) => self.operate(ctx, life, pause_ms_max),
                 None => return false,

@@ -222,6 +222,9 @@ impl Broker {
             ctx.world.after_ms(ms, Event::Broker(self.life, chore));
         }
         self.settings.braking.schedule(ctx, self.life);
+        if let Some(operator) = self.settings.deferring {
+            operator.schedule(ctx, self.life);
+        }
         process.resume(ctx);
         if self.settings.compacts {
             process.start_cleaning(ctx, self.life);
@@ -390,6 +393,7 @@ pub(super) fn see_restart(ctx: &mut Ctx<'_>) {
             .flat_map(|group| group.shared.values());
         yielding |= shared.flatten().any(|(_, sharing)| *sharing == Sharing::Yields);
     }
+    ctx.oracle.deferrals.meets(None, Sight::RestartWhileDeferring);
     let queues = ctx.oracle.replay.node().state().queues();
     let counting = queues.values().any(|queues| queues.phase != Phase::Idle);
     for (is_so, sight) in [

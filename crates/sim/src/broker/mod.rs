@@ -12,6 +12,7 @@
 pub mod brakes;
 mod chores;
 mod cleaning;
+pub mod deferring;
 mod fetch;
 mod group_time;
 mod groups;
@@ -83,6 +84,8 @@ pub struct Settings {
     pub operator_ms_max: Option<u64>,
     /// Whether an operator sets brakes.
     pub braking: brakes::Braking,
+    /// An operator who defers backlogs.
+    pub deferring: Option<deferring::Deferring>,
     /// Whether ACLs are on, and a principal without rights on groups repeats the requests of others.
     pub intrusion: Option<Intrusion>,
     /// What the run is arranged for.
@@ -250,9 +253,11 @@ impl Broker {
     pub fn leave_alone(&mut self) {
         self.settings.operator_ms_max = None;
         self.settings.braking.calm();
+        self.settings.deferring = None;
         if let Some(cluster) = &mut self.cluster {
             (cluster.is_calm, cluster.settings.operator_ms_max) = (true, None);
             cluster.settings.braking.calm();
+            cluster.settings.deferring = None;
         }
     }
 

@@ -41,6 +41,8 @@ pub trait Client {
     fn allowed_declaration(&self) -> Declaration {
         Declaration::Switched
     }
+    /// Makes a member take at least so many microseconds for a record, until faults have healed.
+    fn slow_down(&mut self, _work_us: u64) {}
     /// Its group, while it is a member.
     fn group(&self) -> Option<&str> {
         None

@@ -7,6 +7,8 @@
 //! group is not waited for.
 //!
 //! Where topics are co-partitioned, a slot also has one owner across all of them, with either handover.
+//!
+//! Under a boundary a slot has one owner on each side.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +16,7 @@ use anabranch_core::ids::TopicId;
 use anabranch_wire::slot::Slot;
 use foldhash::HashMap;
 
+use super::boundary::Side;
 use super::commits::Key;
 use super::{Verdict, Violation};
 use crate::sights::Sight;
@@ -46,6 +49,9 @@ enum End {
     Lost,
 }
 
+/// A record's tenure, as an index, and the step at which it was begun.
+type Begun = (usize, u64);
+
 /// The callbacks of all members, and who processed each slot last.
 #[derive(Debug, Default)]
 pub struct Callbacks {
@@ -58,8 +64,8 @@ pub struct Callbacks {
     tenures: Vec<Tenure>,
     /// The open tenure of each client, as an index.
     open: HashMap<Key, BTreeMap<usize, usize>>,
-    /// In which tenure, and at which step, a record of each slot was last begun.
-    last: HashMap<Key, HashMap<Slot, (usize, u64)>>,
+    /// In which tenure, and at which step, a record of each slot was last begun on each side.
+    last: HashMap<Key, HashMap<Slot, [Option<Begun>; 2]>>,
 }
 
 impl Callbacks {
@@ -106,13 +112,14 @@ impl Callbacks {
         &self,
         key: &Key,
         client: usize,
-        slot: Slot,
+        (slot, side): (Slot, Side),
         is_member: impl Fn(&str) -> bool,
     ) -> Verdict {
         let is_sibling = |(group, tp): &Key| *group == key.0 && tp.1 == key.1.1 && tp.0 != key.1.0;
         let siblings = self.last.iter().filter(|(other, _)| is_sibling(other));
         let others = siblings
             .filter_map(|(_, slots)| slots.get(&slot))
+            .flat_map(|sides| sides[side.entries()].iter().flatten())
             .map(|(tenure, _)| &self.tenures[*tenure]);
         let owners = others
             .filter(|other| other.client != client && other.end == End::Open && is_member(&other.member));
@@ -134,7 +141,7 @@ impl Callbacks {
         &mut self,
         key: &Key,
         client: usize,
-        slot: Slot,
+        (slot, side): (Slot, Side),
         step: u64,
         is_member: impl Fn(&str) -> bool,
     ) -> Result<Option<Sight>, Violation> {
@@ -143,14 +150,27 @@ impl Callbacks {
                 format!("{key:?}: client {client} begins a record of a partition that it does not own");
             return Err(Violation::new(ASSIGNED, detail));
         };
-        let last = self
-            .last
-            .entry(key.clone())
-            .or_default()
-            .insert(slot, (own, step));
-        let Some((before, begun)) = last.filter(|(before, _)| self.tenures[*before].client != client) else {
-            return Ok(None);
-        };
+        let sides = self.last.entry(key.clone()).or_default().entry(slot).or_default();
+        let last = *sides;
+        sides[side.entries()].fill(Some((own, step)));
+        let mut seen = None;
+        for before in last[side.entries()].iter().flatten() {
+            if self.tenures[before.0].client != client {
+                seen = seen.max(self.check_move(key, slot, *before, own, &is_member)?);
+            }
+        }
+        Ok(seen)
+    }
+
+    /// Checks the callbacks between a slot's last record and one in the tenure `own` of another client.
+    fn check_move(
+        &self,
+        key: &Key,
+        slot: Slot,
+        (before, begun): Begun,
+        own: usize,
+        is_member: impl Fn(&str) -> bool,
+    ) -> Result<Option<Sight>, Violation> {
         let (old, new) = (&self.tenures[before], &self.tenures[own]);
         let broken = match old.end {
             End::Open if is_member(&old.member) => Some(REVOKED),
@@ -193,7 +213,7 @@ mod tests {
         client: usize,
         step: u64,
     ) -> Result<Option<Sight>, &'static str> {
-        let verdict = oracle.begins(key, client, Slot::new(7).unwrap(), step, |_| true);
+        let verdict = oracle.begins(key, client, (Slot::new(7).unwrap(), Side::Both), step, |_| true);
         verdict.map_err(|violation| violation.invariant)
     }
 
@@ -224,8 +244,9 @@ mod tests {
     fn a_slot_has_one_owner_in_all_joined_topics() {
         let (key, mut oracle) = shared("seamless");
         let sibling = (key.0.clone(), (TopicId([1; 16]), key.1.1));
-        let check =
-            |oracle: &Callbacks, client| oracle.check_join(&sibling, client, Slot::new(7).unwrap(), |_| true);
+        let check = |oracle: &Callbacks, client| {
+            oracle.check_join(&sibling, client, (Slot::new(7).unwrap(), Side::Both), |_| true)
+        };
         check(&oracle, 1).unwrap();
         assert!(check(&oracle, 2).is_err());
         oracle.revoked(&key, 1, Some(4));

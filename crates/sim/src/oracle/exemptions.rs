@@ -32,7 +32,7 @@ macro_rules! exemptions {
 }
 
 // In brackets: the ceilings on the embedded log and in upstream mode, in per cent of the seeds. Each is what the seeds of
-// `cargo xtask test` used at 0.3.0, plus two standard deviations.
+// `cargo xtask test` used at 0.3.0, or when the exemption was added, plus two standard deviations.
 exemptions! {
     MarkForOwnPosition(2.3, 4.1): "a group was marked: a member had set its own position",
     MarkForUnbrokenRuns(2.0, 2.6): "a group was marked: a member that commits only unbroken runs had stalled in its slice",
@@ -69,6 +69,10 @@ exemptions! {
     RemovedMember(4.9, 5.6): "a record was not checked for its owner: its member had been removed",
     MissedRebalance(0.1, 0.4): "a partition got a second owner: a static member had missed a whole rebalance",
     SeamlessMove(18.0, 20.0): "a slot moved without callbacks: the operator had set `seamless`",
+    OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
+    BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
+    BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers: its group commits the offsets of its last records",
+    IdleWhileDeferring(2.3, 2.0): "a look for idle members was left out: an operator had deferred the backlog",
     UnprotectedJob(2.0, 1.7): "a job's end was not checked: it had asked twice or in a split, or had not stayed a member",
 }
 

@@ -104,6 +104,12 @@ impl Oracles {
             let Some(records) = self.replay.truth().of(key.1).filter(|_| is_read) else {
                 continue;
             };
+            if self.deferrals.has_boundary(&key) {
+                // Keepers wait for new records.
+                self.exemptions.note(Exemption::IdleWhileDeferring);
+                self.idle = Idle::default();
+                continue;
+            }
             let all = records.range(log.decided_start(), log.next_offset());
             let unprocessed = all.filter(|(offset, _)| !self.delivery.has(&key, *offset));
             if self

@@ -146,7 +146,7 @@ impl Oracles {
 
     /// Returns whether, for [`STALL_MS`], a member has had a slice with an uncommitted record and has made no progress.
     fn has_stalled_member(&self, key: &Key, split: &Divided) -> bool {
-        let Some(records) = self.replay.truth().of(key.1) else {
+        let Some(records) = self.replay.truth().in_group(key) else {
             return false;
         };
         let is_long_ago = |ms: u64| ms + STALL_MS <= self.ms_at(self.step);

@@ -4,6 +4,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::Slot;
 
+use super::boundary::Side;
 use super::commits::Key;
 use super::exemptions::Exemption;
 use super::{
@@ -32,6 +33,7 @@ impl Oracles {
         self.callbacks.assigned(&key, client, member, self.step);
         self.steering.assigned(&key, member);
         self.starts.assigned(&key);
+        self.deferrals.assigned(client, &key, self.step);
         let replay = &self.replay;
         // Of a topic that was deleted while the answer was under way there is nothing to own: those who shared a partition of
         // it give it up one by one, as the broker's own state shows (`Ownership::durable`).
@@ -59,6 +61,7 @@ impl Oracles {
         self.steering.revoked(client, tp);
         self.marks.revoked(client, &key);
         self.replays.revoked(client, Some(tp));
+        self.deferrals.revoked(client, Some(tp));
         let is_member = self.replay.is_member(worker.group, worker.member);
         self.callbacks
             .revoked(&key, client, is_member.then_some(self.step));
@@ -71,6 +74,7 @@ impl Oracles {
         self.rising.died(client);
         self.steering.resumed(client, None);
         self.replays.revoked(client, None);
+        self.deferrals.revoked(client, None);
         self.jobs.forget(Some(client));
     }
 
@@ -104,6 +108,7 @@ impl Oracles {
             self.commits.rewinds.stands_at_end(worker.client, &key, None);
         }
         let since = slice_of(offset).and_then(|id| self.slices.since(tp, id));
+        let side = self.slices.side(tp, offset);
         let replay = &self.replay;
         let is_member = |member: &str| replay.is_member(worker.group, member);
         let records = replay.truth().of(tp);
@@ -111,7 +116,12 @@ impl Oracles {
             Some((records, slot)) => self.work.begins(
                 worker,
                 &key,
-                (at, slot, since),
+                work::Delivered {
+                    offset: at,
+                    slot,
+                    since,
+                    side,
+                },
                 is_member,
                 &progress::Facts {
                     records,
@@ -125,7 +135,11 @@ impl Oracles {
             )),
         };
         let counts = is_member(worker.member);
-        self.judge(verdict.map_err(|violation| violation.about(&key)));
+        if verdict == Ok(true) {
+            self.exemptions.note(Exemption::OrderAcrossBoundary);
+            self.deferrals.sights.insert(Sight::NewRecordFirst);
+        }
+        self.judge(verdict.map(drop).map_err(|violation| violation.about(&key)));
         if counts {
             self.delivery.processed(&key, at, at + 1);
             self.replays.delivered(&key, at);
@@ -137,7 +151,7 @@ impl Oracles {
                 Err(violation) => self.judge(Err(violation.about(&key))),
             }
             if let Some((_, slot)) = slot {
-                let verdict = self.check_owner(worker, &key, slot, offset);
+                let verdict = self.check_owner(worker, &key, (slot, side), offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
         } else {
@@ -146,7 +160,13 @@ impl Oracles {
     }
 
     /// Checks how the slot of a record came to the member that begins it.
-    fn check_owner(&mut self, worker: &work::Worker<'_>, key: &Key, slot: Slot, offset: i64) -> Verdict {
+    fn check_owner(
+        &mut self,
+        worker: &work::Worker<'_>,
+        key: &Key,
+        (slot, side): (Slot, Side),
+        offset: i64,
+    ) -> Verdict {
         let replay = &self.replay;
         // The others go on without a record that was deleted after its delivery.
         if log_offset(offset) < watch::start_of(replay.node(), &self.log_start, key.1) {
@@ -155,16 +175,20 @@ impl Oracles {
         let is_member = |member: &str| replay.is_member(worker.group, member);
         // Whole partitions move one by one in the consumer protocol, as on Kafka.
         if self.callbacks.topics_are_joined && slice_of(offset).is_some() {
-            self.callbacks.check_join(key, worker.client, slot, is_member)?;
+            self.callbacks
+                .check_join(key, worker.client, (slot, side), is_member)?;
             self.sights.push(Sight::JoinedInSplit);
         }
         let seen = self
             .callbacks
-            .begins(key, worker.client, slot, self.step, is_member)?;
+            .begins(key, worker.client, (slot, side), self.step, is_member)?;
         if seen == Some(Sight::MovedSeamlessly) {
             self.exemptions.note(Exemption::SeamlessMove);
         }
         self.sights.extend(seen);
+        if let Some(exemption) = self.deferrals.begins(worker.client, key, side)? {
+            self.exemptions.note(exemption);
+        }
         Ok(())
     }
 
@@ -246,7 +270,7 @@ impl Oracles {
         if !is_slice && !was_divided {
             verdict = self.commits.read(key, offset, began);
         } else if !is_slice {
-            let records = self.replay.truth().of(key.1);
+            let records = self.replay.truth().in_group(key);
             let facts = records.map(|records| self.facts(records, key.1));
             let read = self
                 .outside

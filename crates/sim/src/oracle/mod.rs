@@ -45,6 +45,7 @@
 //! | `marks` | a group is marked only for what its members did |
 //! | `replays` | a seek to a time is not cut short |
 //! | `jobs` | a job does not stop before the end offset that it has noted |
+//! | `deferrals`, `boundary` | `group defer` loses and repeats nothing, keeps the sides apart, and ends |
 //! | `chains` | a chain keeps no empty slices, and its position does not slip |
 //! | `strangers` | who cannot live with shares stays out of it |
 //! | `scripts` | a reader that looks like a member gets all records, and changes no group |
@@ -53,12 +54,14 @@
 
 pub mod agreement;
 pub mod batches;
+pub mod boundary;
 mod by_offset;
 pub mod callbacks;
 pub mod ceiling;
 pub mod chains;
 pub mod commits;
 pub mod compaction;
+pub mod deferrals;
 pub mod delivery;
 pub mod durability;
 pub mod epochs;
@@ -209,6 +212,7 @@ pub struct Oracles {
     pub metadata: metadata::Metadata,
     pub reach: partition_end::Reach,
     pub chains: chains::Chains,
+    pub deferrals: deferrals::Deferrals,
     /// The step of the run.
     pub step: u64,
     /// The time of each step, in milliseconds since the start of the run.
@@ -277,6 +281,7 @@ impl Oracles {
             metadata: metadata::Metadata::default(),
             reach: partition_end::Reach::default(),
             chains: chains::Chains::default(),
+            deferrals: deferrals::Deferrals::default(),
             moves: moves::Moves::default(),
             deleted_in_kafka: [].into(),
             step: 0,

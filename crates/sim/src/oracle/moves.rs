@@ -225,7 +225,7 @@ impl Oracles {
     }
 
     fn first_uncommitted(&self, key: &Key, end: i64) -> Option<i64> {
-        let facts = self.facts(self.replay.truth().of(key.1)?, key.1);
+        let facts = self.facts(self.replay.truth().in_group(key)?, key.1);
         let found = self.progress.first_uncommitted(key, end, &facts);
         found.filter(|_| !self.outside.may_have_reached(key, end))
     }

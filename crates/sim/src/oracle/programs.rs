@@ -83,7 +83,7 @@ impl Oracles {
         let group = group.filter(|_| self.outside.last_offset_groups.contains(&key.0));
         match (
             group.and_then(|group| group.cursors.get(&key.1)),
-            self.replay.truth().of(key.1),
+            self.replay.truth().in_group(key),
         ) {
             (Some(Cursor::Plain(plain)), _) => plain.offset == end - 1,
             (Some(Cursor::Divided(split)), Some(records)) => {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_core::cursor::{Cursor, CursorChange, Edit, Live, Pieces};
+use anabranch_core::cursor::{Cursor, CursorChange, Divided, Edit, Live, Pieces};
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::Slot;
 
@@ -198,6 +198,12 @@ impl Progress {
         };
         self.places.insert(key.clone(), after);
         Ok(steered)
+    }
+
+    /// Notes that a split cursor was stored whole. `deferrals` has checked it.
+    pub(super) fn replaced(&mut self, key: &Key, split: &Divided) {
+        let resume = split.resume(&Live::default());
+        self.places.insert(key.clone(), Place::Divided(resume));
     }
 
     /// A plain cursor was set.

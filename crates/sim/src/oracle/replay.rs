@@ -175,7 +175,7 @@ impl Replay {
             _ => None,
         };
         if let Some(Command::Group(change)) = &command {
-            watch.changing(&self.node, change)?;
+            watch.changing(&self.node, &self.truth, change)?;
         }
         let done = match entry {
             Entry::Batch(log, base_offset, facts, batch) => {
@@ -215,7 +215,7 @@ impl Replay {
                 .decided(&self.node, *id, before, decision, delivery, watch.sights)?;
         }
         if let Some(Command::Group(change)) = command {
-            watch.changed(&self.node, &self.truth, &change)?;
+            watch.changed(&self.node, &mut self.truth, &change)?;
             return self.check_group(&change, watch.epochs, watch.step);
         }
         if matches!(entry, Entry::State(_)) {

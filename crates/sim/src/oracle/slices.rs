@@ -8,8 +8,10 @@ use anabranch_core::cursor::{
 };
 use anabranch_core::group::Coordinator;
 use anabranch_wire::batch::BatchHeader;
+use anabranch_wire::slot::Slot;
 use bytes::Bytes;
 
+use super::boundary::{Boundary, Side};
 use super::commits::Key;
 use super::rested::Rested;
 use super::truth::Records;
@@ -54,10 +56,20 @@ struct Meaning {
     group: String,
     member: String,
     pieces: Pieces,
+    /// The boundary under which it was granted.
+    boundary: Option<Boundary>,
     /// Of the chain.
     name: SliceId,
     /// The step at which it was durable.
     step: u64,
+}
+
+impl Meaning {
+    /// Returns whether the slice has the record at `offset`, whose ordinary slot is `slot`.
+    fn has(&self, slot: Slot, offset: i64) -> bool {
+        let slot = Boundary::slot(self.boundary.as_ref(), slot, offset);
+        self.pieces.from_of(slot).is_some_and(|from| from <= offset)
+    }
 }
 
 /// All ids there ever were.
@@ -79,12 +91,18 @@ fn wrong(sentence: &'static str, detail: String) -> Verdict {
 }
 
 impl Slices {
-    /// Edits of a divided cursor are durable.
-    pub fn edited(&mut self, key: &Key, edits: &[CursorChange], step: u64) -> Verdict {
+    /// Edits of a divided cursor are durable. It has `boundary` after them.
+    pub fn edited(
+        &mut self,
+        key: &Key,
+        edits: &[CursorChange],
+        boundary: Option<&Boundary>,
+        step: u64,
+    ) -> Verdict {
         for change in edits {
             match &change.edit {
                 Edit::Grant { member, slice, .. } => {
-                    self.name(key, slice.id, (member, &slice.pieces, slice.id), step)?;
+                    self.name(key, slice.id, (member, &slice.pieces, slice.id), boundary, step)?;
                     self.moved((key.1, slice.id), step, (slice.id, slice.start));
                 }
                 Edit::Advance {
@@ -100,7 +118,7 @@ impl Slices {
                         let detail = format!("{key:?}: slice {} comes after {newest:?}", slice.id.get());
                         return wrong(SENTENCE, detail);
                     }
-                    self.name(key, slice.id, (&member, &slice.pieces, *chain), step)?;
+                    self.name(key, slice.id, (&member, &slice.pieces, *chain), boundary, step)?;
                 }
                 _ => {}
             }
@@ -118,12 +136,14 @@ impl Slices {
         key: &Key,
         id: SliceId,
         (member, pieces, name): (&str, &Pieces, SliceId),
+        boundary: Option<&Boundary>,
         step: u64,
     ) -> Verdict {
         let meaning = Meaning {
             group: key.0.clone(),
             member: member.to_owned(),
             pieces: pieces.clone(),
+            boundary: boundary.cloned(),
             name,
             step,
         };
@@ -177,11 +197,17 @@ impl Slices {
         Ok(meaning)
     }
 
-    /// Whether a record is in a slice.
-    pub fn has(&self, tp: Tp, id: SliceId, slot: anabranch_wire::slot::Slot, offset: i64) -> bool {
+    /// Returns whether a record is in a slice. `slot` is its ordinary slot.
+    pub fn has(&self, tp: Tp, id: SliceId, slot: Slot, offset: i64) -> bool {
         let meaning = self.meanings.get(&(tp, id));
-        let from = meaning.and_then(|meaning| meaning.pieces.from_of(slot));
-        from.is_some_and(|from| from <= offset)
+        meaning.is_some_and(|meaning| meaning.has(slot, offset))
+    }
+
+    /// Returns the side of a record, given the offset at which a member has got it.
+    pub(super) fn side(&self, tp: Tp, offset: i64) -> Side {
+        let meaning = super::slice_of(offset).and_then(|id| self.meanings.get(&(tp, id)));
+        let boundary = meaning.and_then(|meaning| meaning.boundary.as_ref());
+        Side::of(boundary, super::log_offset(offset))
     }
 
     /// A member has got these batches for a position in a slice.
@@ -233,7 +259,7 @@ impl Slices {
                 return Err(of(format!("a record at {at}, where nothing is durable")));
             };
             // A removed member on a new connection is a reader outside the group, and gets all keys as on Kafka.
-            let is_its = !reader.is_member || meaning.pieces.from_of(slot).is_some_and(|from| from <= at);
+            let is_its = !reader.is_member || meaning.has(slot, at);
             if there != *number || at <= last || !is_its {
                 return Err(of(format!(
                     "record {number} at {at}, of slot {}, behind {last}; the log has record {there}, the slice {:?}",

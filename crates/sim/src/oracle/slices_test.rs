@@ -46,8 +46,11 @@ fn answer(id: u32, batch: &Bytes) -> Got {
 fn an_id_means_one_thing_for_ever_and_grows_along_a_chain() {
     let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
     let all = SlotSet::all();
-    oracle.edited(&key, &[granted(5, &all)], 1).unwrap();
-    assert!(oracle.edited(&key, &[granted(5, &all)], 2).is_err(), "twice");
+    oracle.edited(&key, &[granted(5, &all)], None, 1).unwrap();
+    assert!(
+        oracle.edited(&key, &[granted(5, &all)], None, 2).is_err(),
+        "twice"
+    );
     let next = |id| CursorChange {
         version: 2,
         edit: Edit::Succeed {
@@ -57,14 +60,16 @@ fn an_id_means_one_thing_for_ever_and_grows_along_a_chain() {
             transit: Pieces::new(),
         },
     };
-    oracle.edited(&key, &[next(7)], 3).unwrap();
-    assert!(oracle.edited(&key, &[next(6)], 4).is_err(), "smaller");
+    oracle.edited(&key, &[next(7)], None, 3).unwrap();
+    assert!(oracle.edited(&key, &[next(6)], None, 4).is_err(), "smaller");
 }
 
 #[test]
 fn a_position_that_was_passed_before_it_was_asked_for_is_not_told() {
     let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
-    oracle.edited(&key, &[granted(5, &SlotSet::all())], 10).unwrap();
+    oracle
+        .edited(&key, &[granted(5, &SlotSet::all())], None, 10)
+        .unwrap();
     let id = SliceId::new(5).unwrap();
     let advanced = |pos| CursorChange {
         version: 2,
@@ -77,8 +82,8 @@ fn a_position_that_was_passed_before_it_was_asked_for_is_not_told() {
             note: None,
         },
     };
-    oracle.edited(&key, &[advanced(4)], 20).unwrap();
-    oracle.edited(&key, &[advanced(9)], 30).unwrap();
+    oracle.edited(&key, &[advanced(4)], None, 20).unwrap();
+    oracle.edited(&key, &[advanced(9)], None, 30).unwrap();
     let groups = Coordinator::default();
     let reader = Reader {
         who: "a member",
@@ -107,9 +112,9 @@ fn what_is_read_must_be_the_slices_own_and_its_id_durable() {
     truth.add(key.1, 0, &[1]);
     let records = truth.of(key.1).unwrap();
     let own: SlotSet = std::iter::once(records.at(0).unwrap().1).collect();
-    oracle.edited(&key, &[granted(5, &own)], 1).unwrap();
+    oracle.edited(&key, &[granted(5, &own)], None, 1).unwrap();
     let others = SlotSet::all().difference(&own);
-    oracle.edited(&key, &[granted(6, &others)], 1).unwrap();
+    oracle.edited(&key, &[granted(6, &others)], None, 1).unwrap();
     let reader = |member| Reader {
         who: "a member",
         group: "g",

@@ -1,6 +1,6 @@
 //! What concerned each group's partition, in the order in which it happened: of a run that is known to fail, told again.
 
-use anabranch_core::cursor::{Edit, Pieces, Slice};
+use anabranch_core::cursor::{Divided, Edit, Live, Pieces, Slice};
 use anabranch_core::group::GroupChange;
 
 use super::commits::Key;
@@ -107,6 +107,15 @@ pub fn edit(edit: &Edit) -> String {
         }
         Edit::Plain { plain } => format!("the cursor is plain at {}", plain.offset),
     }
+}
+
+/// A split cursor that was stored whole, in a few words.
+pub fn replaced(split: &Divided) -> String {
+    let deferral = split
+        .deferral()
+        .map(|deferral| (deferral.boundary(), deferral.keepers()));
+    let resume = pieces(&split.resume(&Live::default()));
+    format!("the cursor's boundary and keepers are {deferral:?}, with {resume}")
 }
 
 fn words(slice: &Slice) -> String {

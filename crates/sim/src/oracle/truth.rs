@@ -3,7 +3,9 @@
 use anabranch_wire::slot::{Slot, SlotRule};
 use foldhash::HashMap;
 
+use super::boundary::Boundary;
 use super::by_offset::ByOffset;
+use super::commits::Key;
 use crate::message::Tp;
 use crate::record::{self, RecordId};
 
@@ -18,6 +20,8 @@ pub struct Records {
 #[derive(Debug, Default)]
 pub struct Truth {
     logs: HashMap<Tp, Records>,
+    /// The partitions that have a boundary in a group, each with the slots that its records have there.
+    deferred: HashMap<Key, (Boundary, Records)>,
     /// The run has `elastic.order=none`.
     pub ignores_keys: bool,
 }
@@ -32,6 +36,14 @@ impl Records {
     pub fn range(&self, from: i64, upto: i64) -> impl Iterator<Item = (i64, Slot)> + '_ {
         let range = self.by_offset.range(from, upto);
         range.map(|(offset, (_, slot))| (offset, slot))
+    }
+
+    fn add(&mut self, offset: i64, id: RecordId, slot: Slot) {
+        *self.by_offset.place(offset) = Some((id, slot));
+        let offsets = self.by_slot.entry(slot).or_default();
+        if offsets.last().is_none_or(|last| *last < offset) {
+            offsets.push(offset);
+        }
     }
 
     /// All offsets of a slot, ascending.
@@ -52,15 +64,41 @@ impl Truth {
             } else {
                 SlotRule::CURRENT.slot(key, base_offset, offset)
             };
-            *log.by_offset.place(offset) = Some((*id, slot));
-            let offsets = log.by_slot.entry(slot).or_default();
-            if offsets.last().is_none_or(|last| *last < offset) {
-                offsets.push(offset);
+            log.add(offset, *id, slot);
+            for (_, (boundary, records)) in self.deferred.iter_mut().filter(|(key, _)| key.1 == tp) {
+                records.add(offset, *id, Boundary::slot(Some(boundary), slot, offset));
             }
         }
     }
 
-    /// A partition's records.
+    /// Notes the durable boundary of a group's partition, or that it has none.
+    pub(super) fn set_boundary(&mut self, key: &Key, boundary: Option<Boundary>) {
+        let Some(boundary) = boundary else {
+            self.deferred.remove(key);
+            return;
+        };
+        if self
+            .deferred
+            .get(key)
+            .is_some_and(|(known, _)| *known == boundary)
+        {
+            return;
+        }
+        let mut records = Records::default();
+        let ordinary = self.of(key.1).into_iter();
+        for (offset, (id, slot)) in ordinary.flat_map(|log| log.by_offset.range(0, i64::MAX)) {
+            records.add(offset, id, Boundary::slot(Some(&boundary), slot, offset));
+        }
+        self.deferred.insert(key.clone(), (boundary, records));
+    }
+
+    /// Returns a partition's records with the slots that they have in a group's durable cursor.
+    pub fn in_group(&self, key: &Key) -> Option<&Records> {
+        let deferred = self.deferred.get(key);
+        deferred.map(|(_, records)| records).or_else(|| self.of(key.1))
+    }
+
+    /// Returns a partition's records with their ordinary slots.
     pub fn of(&self, tp: Tp) -> Option<&Records> {
         self.logs.get(&tp)
     }

@@ -7,9 +7,11 @@ use anabranch_core::group::GroupChange;
 use anabranch_core::node::Node;
 
 use super::batches::Batches;
+use super::boundary::Boundary;
 use super::callbacks::Callbacks;
 use super::chains::Chains;
 use super::commits::{Commits, FORWARD, Key};
+use super::deferrals::{self, Deferrals};
 use super::delivery::Delivery;
 use super::epochs::Epochs;
 use super::exemptions::{Exemption, Exemptions};
@@ -30,6 +32,7 @@ use super::story::{self, Story};
 use super::strangers::Strangers;
 use super::truth::{Records, Truth};
 use super::{Oracles, Verdict, Violation, slots};
+use crate::declaration::ORDER;
 use crate::message::Tp;
 use crate::sights::Sight;
 
@@ -57,6 +60,7 @@ pub struct Watch<'a> {
     pub steering: &'a mut Steering,
     pub commits: &'a mut Commits,
     pub chains: &'a mut Chains,
+    pub deferrals: &'a mut Deferrals,
     pub removals: &'a mut Removals,
     pub marks: &'a mut Marks,
     pub metadata: &'a mut Metadata,
@@ -89,6 +93,7 @@ impl Oracles {
             steering: &mut self.steering,
             commits: &mut self.commits,
             chains: &mut self.chains,
+            deferrals: &mut self.deferrals,
             marks: &mut self.marks,
             metadata: &mut self.metadata,
             exemptions: &mut self.exemptions,
@@ -108,8 +113,8 @@ impl Oracles {
 }
 
 impl Watch<'_> {
-    /// Checks the offsets that a durable change stores in unsplit partitions. `node` is the state before the change.
-    pub(super) fn changing(&mut self, node: &Node, change: &GroupChange) -> Verdict {
+    /// Checks the offsets that a durable change stores as whole cursors. `node` is the state before the change.
+    pub(super) fn changing(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
         let GroupChange::Cursors { group, cursors } = change else {
             return Ok(());
         };
@@ -118,6 +123,19 @@ impl Watch<'_> {
             let key = (group.clone(), (*topic, *partition));
             let offset = cursor.outside_view(None).offset;
             let before = found.and_then(|group| group.cursors.get(&key.1));
+            self.deferrals.check_command(node, &key, cursor)?;
+            if let (Cursor::Divided(_), Some(before)) = (cursor, before) {
+                let none = Records::default();
+                let facts = Facts {
+                    records: truth.of(key.1).unwrap_or(&none),
+                    delivery: self.delivery,
+                    start: start_of(node, self.log_start, key.1),
+                };
+                deferrals::check_unchanged(&key, before, cursor, &facts)?;
+                if before.outside_view(None).offset <= offset {
+                    continue;
+                }
+            }
             let before = before.map(|cursor| cursor.outside_view(None).offset);
             if before <= Some(offset) {
                 if (offset <= start_of(node, self.log_start, key.1)
@@ -138,10 +156,11 @@ impl Watch<'_> {
     }
 
     /// A change of a group is durable and made.
-    pub(super) fn changed(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
+    pub(super) fn changed(&mut self, node: &Node, truth: &mut Truth, change: &GroupChange) -> Verdict {
         self.story.group_changed(self.step, change);
         self.starts.changed(node, change);
         self.metadata.changed(node, change, self.step);
+        self.observe_deferral(node, change);
         match change {
             GroupChange::CursorEdits {
                 group,
@@ -151,13 +170,24 @@ impl Watch<'_> {
             } => {
                 let key = (group.clone(), (*topic, *partition));
                 let verdict = self.edited(node, truth, &key, changes);
+                if let Some(cursor) = node.groups().cursor_of(group, key.1) {
+                    self.deferrals.stored(&key, cursor, self.step, false);
+                    truth.set_boundary(&key, Boundary::of(cursor));
+                }
                 verdict.map_err(|violation| violation.about(&key))
             }
             GroupChange::Cursors { group, cursors } => {
                 for (topic, partition, cursor) in cursors {
                     let key = (group.clone(), (*topic, *partition));
                     let offset = cursor.outside_view(None).offset;
-                    if self.progress.was_divided(&key) {
+                    self.deferrals.stored(&key, cursor, self.step, true);
+                    truth.set_boundary(&key, Boundary::of(cursor));
+                    if let Cursor::Divided(split) = cursor {
+                        self.story.add(self.step, Some(&key), || story::replaced(split));
+                        slots::check(&key, split)?;
+                        self.progress.replaced(&key, split);
+                        self.outside.durable(&key, Some(cursor), self.step, false);
+                    } else if self.progress.was_divided(&key) {
                         self.progress.set(&key, offset);
                         self.outside.durable(&key, Some(cursor), self.step, false);
                     } else {
@@ -259,10 +289,11 @@ impl Watch<'_> {
                 self.sights.push(Sight::ChainOfMany);
             }
         }
-        self.slices.edited(key, edits, self.step)?;
+        self.slices
+            .edited(key, edits, Boundary::of(cursor).as_ref(), self.step)?;
         let none = Records::default();
         let facts = Facts {
-            records: truth.of(key.1).unwrap_or(&none),
+            records: truth.in_group(key).unwrap_or(&none),
             delivery: self.delivery,
             start: start_of(node, self.log_start, key.1),
         };
@@ -300,6 +331,34 @@ impl Watch<'_> {
             self.sights.extend(seen(edit, is_reset));
         }
         Ok(())
+    }
+
+    /// Shows the oracle of deferrals what a durable change means for a group that an operator has asked to defer.
+    fn observe_deferral(&mut self, node: &Node, change: &GroupChange) {
+        let id = change.group();
+        let Some(group) = node
+            .groups()
+            .groups()
+            .get(id)
+            .filter(|_| self.deferrals.watches(id))
+        else {
+            return;
+        };
+        if matches!(change, GroupChange::MemberGone { .. }) {
+            self.deferrals.meets(Some(id), Sight::MemberLostWhileDeferring);
+        }
+        let mut keys = group.cursors.keys().map(|tp| (id.to_owned(), *tp));
+        let must_merge = keys
+            .any(|key| self.why_split_must_end(node, &key).is_some() || Self::is_switched_off(node, &key));
+        let is_disabled = group.cursors.keys().any(|tp| {
+            let order = node.topic_by_id(tp.0).and_then(|topic| topic.configs.get(ORDER));
+            order.is_some_and(|order| order == "auto")
+        });
+        // A member that commits its last offset reaches the boundary only with a later record.
+        if must_merge || is_disabled || self.outside.last_offset_groups.contains(id) {
+            self.deferrals.cancelled(id);
+        }
+        self.deferrals.observe(node, id, must_merge, self.step);
     }
 
     /// Returns why a split must end even if that repeats records, or `None` if it need not.

@@ -2,15 +2,18 @@
 //!
 //! Only members count, in the durable sense: whoever was expelled may not know it yet, works on for nothing, and is the
 //! exception that invariant 3 names. A record that was begun before may be begun again, by anybody.
+//!
+//! Slots are the ordinary ones here. In a slice that was granted under a boundary, all this holds for each side by itself.
 
 use std::collections::BTreeMap;
 
 use anabranch_wire::slot::Slot;
 use foldhash::HashMap;
 
+use super::Violation;
+use super::boundary::Side;
 use super::commits::Key;
 use super::progress::Facts;
-use super::{Verdict, Violation};
 
 /// The sentence about order.
 pub const ORDER: &str = "the records of a slot are first delivered in the order of the log, without a hole";
@@ -30,10 +33,24 @@ pub struct Worker<'a> {
     pub member: &'a str,
 }
 
+/// A record as a member has got it.
+#[derive(Clone, Copy, Debug)]
+pub struct Delivered {
+    /// Its log offset.
+    pub offset: i64,
+    /// Its ordinary slot.
+    pub slot: Slot,
+    /// The step from which on the slice was there in which the member got it, if it got it in one.
+    pub since: Option<u64>,
+    /// Its side of that slice's boundary.
+    pub side: Side,
+}
+
 #[derive(Clone, Debug)]
 struct InHand {
     key: Key,
     slot: Slot,
+    side: Side,
     offset: i64,
     member: String,
 }
@@ -44,7 +61,8 @@ struct Way {
     /// So many of its records are known to be delivered or deleted.
     passed: usize,
     /// The step from which on the newest slice was there in which one of its records was begun, and whose slice that was.
-    newest: Option<(u64, String)>,
+    /// There is one for each side.
+    newest: [Option<(u64, String)>; 2],
 }
 
 /// What everybody has in hand, and how far each slot was delivered.
@@ -56,20 +74,26 @@ pub struct Works {
 }
 
 impl Works {
-    /// A member takes a record in hand. `since` is the step from which on the slice was there in which it got it, if it got
-    /// it in one. `is_member` tells who is one at present, durably.
+    /// A member takes a record in hand. `is_member` tells who is one at present, durably. Returns whether the record
+    /// overtakes one of the backlog.
     pub fn begins(
         &mut self,
         worker: &Worker<'_>,
         key: &Key,
-        (offset, slot, since): (i64, Slot, Option<u64>),
+        record: Delivered,
         is_member: impl Fn(&str) -> bool,
         facts: &Facts<'_>,
-    ) -> Verdict {
+    ) -> Result<bool, Violation> {
+        let Delivered {
+            offset,
+            slot,
+            since,
+            side,
+        } = record;
         self.dropped(worker.client);
         // What was deleted since it was handed out counts for nobody any more: the others go on without it.
         if !is_member(worker.member) || offset < facts.start {
-            return Ok(());
+            return Ok(false);
         }
         let wrong = |sentence, what: &str| {
             let detail = format!(
@@ -83,7 +107,7 @@ impl Works {
             .in_hand
             .iter()
             .filter(|(_, other)| other.slot == slot && other.key == *key)
-            .filter(|(_, other)| other.offset >= facts.start);
+            .filter(|(_, other)| other.offset >= facts.start && !other.side.is_across(side));
         let other = others.into_iter().find(|(_, other)| is_member(&other.member));
         if let Some((client, other)) = other {
             let what = format!("while client {client} has the one at {} in hand", other.offset);
@@ -94,29 +118,36 @@ impl Works {
             InHand {
                 key: key.clone(),
                 slot,
+                side,
                 offset,
                 member: worker.member.to_owned(),
             },
         );
         let way = self.ways.entry(key.clone()).or_default().entry(slot).or_default();
-        match (&way.newest, since) {
-            (Some((newest, member)), Some(since)) if *newest > since => {
-                if member != worker.member {
-                    return wrong(LEFT, &format!("which {member} has gone on with in a newer slice"));
+        for entry in &mut way.newest[side.entries()] {
+            match (&*entry, since) {
+                (Some((newest, member)), Some(since)) if *newest > since => {
+                    if member != worker.member {
+                        return wrong(LEFT, &format!("which {member} has gone on with in a newer slice"));
+                    }
                 }
+                (Some((newest, member)), Some(since)) if *newest == since && member == worker.member => {}
+                (_, Some(since)) => *entry = Some((since, worker.member.to_owned())),
+                (_, None) => {}
             }
-            (Some((newest, member)), Some(since)) if *newest == since && member == worker.member => {}
-            (_, Some(since)) => way.newest = Some((since, worker.member.to_owned())),
-            (_, None) => {}
         }
-        let of_slot = facts.records.of_slot(slot);
-        while let Some(earlier) = of_slot.get(way.passed).filter(|earlier| **earlier < offset) {
-            if *earlier >= facts.start && !facts.delivery.has(key, *earlier) {
+        let mut overtakes = false;
+        let unchecked = facts.records.of_slot(slot).iter().skip(way.passed);
+        for earlier in unchecked.take_while(|earlier| **earlier < offset) {
+            if *earlier < facts.start || facts.delivery.has(key, *earlier) {
+                way.passed += usize::from(!overtakes);
+            } else if matches!(side, Side::New(boundary) if *earlier < boundary) {
+                overtakes = true;
+            } else {
                 return wrong(ORDER, &format!("and nobody was given the one at {earlier}"));
             }
-            way.passed += 1;
         }
-        Ok(())
+        Ok(overtakes)
     }
 
     /// A client has nothing in hand any more: it is done, or thrown away.
@@ -144,7 +175,12 @@ mod tests {
             start: 0,
         };
         let slot = records.at(0).unwrap().1;
-        let at = |offset| (offset, slot, None);
+        let at = |offset| Delivered {
+            offset,
+            slot,
+            since: None,
+            side: Side::Both,
+        };
         let who = |client, member| Worker {
             group: "g",
             client,
@@ -168,6 +204,46 @@ mod tests {
     }
 
     #[test]
+    fn a_boundary_excuses_only_what_lies_across_it() {
+        let key = ("g".to_owned(), Tp::default());
+        let mut truth = Truth::default();
+        truth.add(key.1, 0, &[1, 1, 1, 1]);
+        let facts = Facts {
+            records: truth.of(key.1).unwrap(),
+            delivery: &Delivery::default(),
+            start: 0,
+        };
+        let slot = facts.records.at(0).unwrap().1;
+        let check = |records: &[(i64, Side)]| {
+            let mut works = Works::default();
+            records
+                .iter()
+                .enumerate()
+                .try_for_each(|(client, &(offset, side))| {
+                    let worker = Worker {
+                        group: "g",
+                        client,
+                        member: "m",
+                    };
+                    let record = Delivered {
+                        offset,
+                        slot,
+                        since: None,
+                        side,
+                    };
+                    let verdict = works.begins(&worker, &key, record, |_| true, &facts);
+                    verdict.map(drop).map_err(|violation| violation.invariant)
+                })
+        };
+        assert_eq!(check(&[(2, Side::New(2)), (0, Side::Backlog)]), Ok(()));
+        assert_eq!(check(&[(2, Side::Both)]), Err(ORDER));
+        assert_eq!(check(&[(3, Side::New(2))]), Err(ORDER));
+        assert_eq!(check(&[(1, Side::Backlog)]), Err(ORDER));
+        assert_eq!(check(&[(2, Side::New(2)), (2, Side::New(2))]), Err(ALONE));
+        assert_eq!(check(&[(2, Side::New(2)), (0, Side::Both)]), Err(ALONE));
+    }
+
+    #[test]
     fn whoever_goes_on_in_an_old_slice_of_a_slot_that_has_moved_is_noticed() {
         let key = ("g".to_owned(), Tp::default());
         let (mut truth, mut delivery) = (Truth::default(), Delivery::default());
@@ -187,7 +263,13 @@ mod tests {
                 client,
                 member,
             };
-            let verdict = works.begins(&worker, &key, (offset, slot, Some(since)), |_| true, &facts);
+            let record = Delivered {
+                offset,
+                slot,
+                since: Some(since),
+                side: Side::Both,
+            };
+            let verdict = works.begins(&worker, &key, record, |_| true, &facts);
             works.dropped(client);
             verdict
         };

@@ -33,6 +33,7 @@ impl Deployment {
         let mut settings = Plan::draw(&mut world.rng, Backend::Upstream(layout)).broker;
         (settings.operator_ms_max, settings.intrusion) = (None, None);
         settings.braking = crate::broker::brakes::Braking::Never;
+        settings.deferring = None;
         if let Some(upstream) = &mut settings.upstream {
             upstream.visitors = 0..0;
             arrange(upstream);

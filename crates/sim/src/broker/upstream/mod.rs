@@ -407,6 +407,9 @@ impl Cluster {
             taken_over(ctx, &format!("node {node} has taken over"));
         }
         self.settings.braking.schedule(ctx, self.lives);
+        if let Some(operator) = self.settings.deferring {
+            operator.schedule(ctx, self.lives);
+        }
         if let Some(ms) = self.settings.operator_ms_max {
             ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));
         }

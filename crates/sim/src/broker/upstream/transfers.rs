@@ -82,6 +82,9 @@ impl Cluster {
             "** {topics:?} and {groups:?} leave journal {from} for {to}"
         ));
         let is_running = self.with_table(|table| table.shards.contains_key(&from)) == Some(true);
+        for id in groups {
+            ctx.oracle.deferrals.meets(Some(id), Sight::DeferringGroupMoved);
+        }
         let state = ctx.oracle.replay.groups().groups();
         let cursors = groups.iter().filter_map(|id| state.get(id));
         let (mut is_split, mut has_transits) = (false, false);

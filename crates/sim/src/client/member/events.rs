@@ -116,6 +116,12 @@ impl Client for Member {
         Declaration::allowed_by(&self.habits)
     }
 
+    fn slow_down(&mut self, work_us: u64) {
+        self.habits.work_us = self.habits.work_us.max(work_us);
+        // A larger batch would outlast the rebalance timeout.
+        self.habits.batch_max = self.habits.batch_max.min(20);
+    }
+
     fn seat(&self) -> &Seat {
         &self.seat
     }

@@ -1,0 +1,104 @@
+//! What a run has left to do once its faults have healed.
+
+use anabranch_core::log::Log;
+use anabranch_core::node::Node;
+
+use super::Run;
+use crate::oracle::commits::Key;
+use crate::oracle::{Verdict, Violation, delivery, queues};
+
+impl Run {
+    /// Why the queues of a topic are not yet as they are to stay.
+    fn unsettled_queues(&self, node: &Node) -> Option<String> {
+        let bounds = self.broker.queue_bounds()?;
+        let mut topics = node.state().queues().keys();
+        let what = topics.find_map(|topic| queues::unsettled(node, *topic, bounds))?;
+        Some(format!("{}: {what}", queues::SETTLED))
+    }
+
+    /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
+    pub(super) fn check_drained(&mut self) -> Verdict {
+        let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest(&self.oracle));
+        let found = at_rest.and_then(|broker| broker.with_node(&self.oracle, |node| self.backlog(node)));
+        let down = "the broker is down, or has entries that are not committed";
+        match found.unwrap_or_else(|| Some((None, down.to_owned()))) {
+            Some((about, what)) => Err(Violation {
+                about,
+                ..Violation::new(delivery::DRAINED, what)
+            }),
+            None => {
+                self.oracle.check_replays()?;
+                let outputs = self
+                    .broker
+                    .with_node(&self.oracle, |node| self.check_outputs(node));
+                outputs.unwrap_or(Ok(()))?;
+                self.oracle.check_boundaries_gone()
+            }
+        }
+    }
+
+    /// Checks that the groups that use transactions have committed an output for each record.
+    fn check_outputs(&self, node: &Node) -> Verdict {
+        let transacts = |name: &str| {
+            self.groups
+                .iter()
+                .any(|group| group.transacts && group.name == name)
+        };
+        let logs = self.read_logs(node);
+        let transactions = &self.oracle.replay.transactions;
+        logs.filter(|(key, _)| transacts(&key.0))
+            .try_for_each(|(key, log)| transactions.check_outputs(&key, log.start(), log.high_watermark()))
+    }
+
+    /// What is still to be done, if anything, and where.
+    fn backlog(&self, node: &Node) -> Option<(Option<Key>, String)> {
+        for (key, log) in self.read_logs(node) {
+            let (start, end) = (log.start(), log.high_watermark());
+            if let Some(offset) = self.oracle.delivery.gap(&key, start, end) {
+                let what = format!("group {key:?} has not processed offset {offset}");
+                return Some((Some(key), what));
+            }
+            let position = self.committed(node, &key);
+            let is_last = position == Some(end - 1)
+                && node.groups().cursor_of(&key.0, key.1).is_none()
+                && self.oracle.outside.last_offset_groups.contains(&key.0);
+            if position != Some(end) && !is_last && !self.oracle.has_committed_last_offsets(&key, start, end)
+            {
+                let what = format!("group {key:?} has committed {position:?}, the log is {start} to {end}");
+                return Some((Some(key), what));
+            }
+        }
+        self.unsettled_queues(node).map(|what| (None, what))
+    }
+
+    /// How many records are still to be processed, and how many to be committed, in sum.
+    pub(super) fn left(&self, node: &Node) -> u64 {
+        let left = self.read_logs(node).map(|(key, log)| {
+            let (start, end) = (log.start(), log.high_watermark());
+            let position = self.committed(node, &key).unwrap_or(start);
+            let uncommitted = end.saturating_sub(position.max(start));
+            self.oracle.delivery.missing(&key, start, end) + u64::try_from(uncommitted).unwrap_or(0)
+        });
+        left.sum()
+    }
+
+    /// Returns a group's committed offset. In upstream mode a partition without a cursor has Kafka's.
+    fn committed(&self, node: &Node, key: &Key) -> Option<i64> {
+        match &self.broker.cluster {
+            Some(cluster) => cluster.shown_offset(node, key),
+            None => node.groups().committed(&key.0, key.1),
+        }
+    }
+
+    /// The logs that groups with members read and that have records, and for which group.
+    fn read_logs<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (Key, &'a Log)> {
+        self.groups.iter().flat_map(move |group| {
+            let logs = node.logs().filter(|log| {
+                let topic = node.topic_by_id(log.topic());
+                topic.is_some_and(|topic| group.topics.contains(&topic.name))
+            });
+            logs.filter(|log| log.high_watermark() > log.start())
+                .map(|log| ((group.name.clone(), (log.topic(), log.partition())), log))
+        })
+    }
+}
