@@ -138,9 +138,12 @@ impl Ownership {
     /// Lifts a pause in which the slots have changed, so that nothing is promised to any member. Sharers of split
     /// partitions stay listed for now, since some clients would have to prove their revocation again.
     pub(crate) fn lift_pause_for_new_slots(&mut self, group: &mut GroupEdit<'_, '_>) {
+        // Also of partitions without sharers: a suspension drops those, and leaves their pending grants.
+        if let Some(layout) = self.layouts.get(group.id) {
+            self.grants.cancel_topics(group.id, &layout.paused);
+        }
         let shared = super::sharers::shared(group.view()).map(|(tp, _)| *tp);
         for tp in Vec::from_iter(shared.filter(|tp| self.is_paused(group.id, tp.0))) {
-            self.grants.cancel_partition(group.id, tp);
             if !group.view().is_split(tp) {
                 group.set_sharers(tp, [].into());
             }

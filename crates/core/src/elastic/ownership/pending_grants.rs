@@ -10,6 +10,7 @@ use super::sharers::shared;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
+use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
 /// The slots that each member is to get. Within a partition the sets are disjoint, and none is empty.
@@ -117,6 +118,10 @@ impl PendingGrants {
 
     pub(super) fn cancel_partition(&mut self, group: &str, tp: TopicPartition) {
         self.partitions.remove(group, tp);
+    }
+
+    pub(super) fn cancel_topics(&mut self, group: &str, topics: &BTreeSet<TopicId>) {
+        self.partitions.retain(group, |tp, _| !topics.contains(&tp.0));
     }
 
     pub(super) fn cancel_member(&mut self, group: &str, member_id: &str) {

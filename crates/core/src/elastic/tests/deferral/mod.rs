@@ -264,6 +264,18 @@ fn a_suspension_keeps_the_boundaries_and_stops_a_start() {
 }
 
 #[test]
+fn a_start_directly_after_a_suspension_deals_the_slots_that_an_earlier_pause_had_promised() {
+    let mut incident = Incident::new(&["t"], "range", &[3_000, 1_500], &["a", "b", "c"]);
+    incident.defer(Some(1)).unwrap();
+    incident.bench.set_suspended(true);
+    incident.wait(2);
+    incident.bench.set_suspended(false);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
+    incident.finish();
+}
+
+#[test]
 fn a_restart_moves_nothing() {
     let mut incident = Incident::new(&["t"], "range", &[3_000, 0, 0], &["a", "b", "c"]);
     incident.defer(Some(1)).unwrap();
