@@ -110,6 +110,9 @@ impl Process {
     fn set_brake(&mut self, ctx: &mut Ctx<'_>, group: &str, name: &str, value: Option<String>) {
         ctx.world
             .trace(format_args!("operator: {name}={value:?} of {group}"));
+        if name == Brakes::SLICES_MAX && value.as_deref() == Some("1") {
+            ctx.oracle.deferrals.limited(group);
+        }
         let op = value.as_ref().map_or(AlterOp::Delete, |_| AlterOp::Set);
         let change = AlterConfig {
             name: name.to_owned(),

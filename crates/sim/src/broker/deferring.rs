@@ -82,9 +82,14 @@ impl Process {
         if result.is_ok() && was_deferring {
             ctx.oracle.deferrals.meets(Some(group), Sight::KeepersChanged);
         } else if result.is_ok() {
-            let logs = self.node().logs();
-            let ends = logs.map(|log| ((log.topic(), log.partition()), log.last_stable_offset()));
-            ctx.oracle.deferrals.commanded(group, ends.collect());
+            // A node has a placeholder for an end that Kafka has not told it yet, also in an empty log.
+            let truth = ctx.oracle.replay.truth();
+            let ends = self.node().logs().map(|log| {
+                let tp = (log.topic(), log.partition());
+                (tp, truth.of(tp).map_or(0, |_| log.last_stable_offset()))
+            });
+            let ends = ends.collect();
+            ctx.oracle.deferrals.commanded(group, ends);
         }
     }
 

@@ -60,6 +60,9 @@ pub struct Deferrals {
     commands: BTreeMap<String, Vec<BTreeMap<Tp, i64>>>,
     /// The groups that may be without keepers, for what an operator or a client has done.
     cancelled: BTreeSet<String>,
+    /// The groups that an operator has ever given `elastic.slices.max=1`. The durable history of several nodes lacks
+    /// the settings of groups.
+    limited: BTreeSet<String>,
     running: BTreeMap<Key, Running>,
     assignments: BTreeMap<(usize, Key), Assignment>,
     /// The latest step until which each group had a reason to give one member both sides; `u64::MAX` while it has one.
@@ -77,6 +80,11 @@ impl Deferrals {
     /// Notes that an operator has cancelled a deferral, or that a group has done something else that ends its keepers.
     pub fn cancelled(&mut self, group: &str) {
         self.cancelled.insert(group.to_owned());
+    }
+
+    /// Notes that an operator allows each partition of a group only one member.
+    pub fn limited(&mut self, group: &str) {
+        self.limited.insert(group.to_owned());
     }
 
     /// Notes a fault.
@@ -165,7 +173,8 @@ impl Deferrals {
         let readers = members.filter(|state| !state.member.topics.is_empty());
         let is_cancelled = self.cancelled.contains(id) && group.cursors.values().any(has_no_keepers);
         let slices_max = node.groups().brakes(id).slices_max;
-        let allows_one_slice = slices_max.map_or(self.allows_one_slice_by_default, |most| most == 1);
+        let may_be_one = self.allows_one_slice_by_default || self.limited.contains(id);
+        let allows_one_slice = slices_max.map_or(may_be_one, |most| most == 1);
         let has_one_reader = readers.count() < 2 || allows_one_slice;
         let until = self.mixed_until.entry(id.to_owned()).or_default();
         *until = if must_merge || is_cancelled || has_one_reader || has_unlike_siblings(node, group) {

@@ -372,6 +372,7 @@ async fn commit_without_epoch(
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: one.partition,
                 committed_offset: one.offset,
+                committed_metadata: one.metadata.clone(),
                 ..Default::default()
             }],
             ..Default::default()
