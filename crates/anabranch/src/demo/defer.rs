@@ -146,7 +146,7 @@ impl Incident<'_> {
             place.title(),
             place.address(),
             place.group,
-            grouped(self.backlog.into()),
+            grouped(self.backlog),
             place.topic
         ))?;
         let writer = backlog::Writer::open(place, self.workload)?;
@@ -331,7 +331,7 @@ impl Report {
              new records {}, of which {} did not wait for the end of the backlog\n\
              their wait  {} ms in the median; at most {} ms, with the start of the members\n{}",
             self.verdict.counts(),
-            grouped(self.backlog.into()),
+            grouped(self.backlog),
             self.backlog_ms as f64 / 1e3,
             grouped(self.new_records as u64),
             grouped(self.ahead_of_backlog as u64),
