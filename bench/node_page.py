@@ -54,6 +54,17 @@ PARTS = {
         "how busy the group kept the database's one core. Each final table was the expected one.",
         "incidents/database.py",
     ),
+    "I4": Part(
+        "New records beside a backlog",
+        "[The method](README.md#new-records-beside-a-backlog). No record was lost. With `group defer` "
+        "and with a second group, each key was in order within the backlog and within the new records.",
+        "incidents/new_records.py",
+    ),
+    "I5": Part(
+        "A store that slows down under contention",
+        "[The method](README.md#a-store-that-slows-down-under-contention). A cell has records a second.",
+        "incidents/contention.py",
+    ),
     "N1": Part(
         "Catching up through a node",
         "[The method](README.md#upstream-mode). Of two rates, the second is of Kafka itself.",

@@ -4,11 +4,22 @@ import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** Java consumers with default settings; see members.py, which takes the same arguments and input. */
+/**
+ * Java consumers with default settings; see members.py, which takes the same arguments and input.
+ *
+ * <p>System properties: {@code group} names another group than the topic. With {@code drop.from} the members pass over the
+ * records from that number on. With {@code contention} they share a store that bears one call at a time: with n calls, each
+ * takes n to that power times as long.
+ */
 public final class Members {
+    private static final long DROP_FROM = Long.getLong("drop.from", Long.MAX_VALUE);
+    private static final double CONTENTION = Double.parseDouble(System.getProperty("contention", "0"));
+    private static final AtomicInteger CALLS = new AtomicInteger();
+
     private Members() {}
 
     public static void main(String[] arguments) {
@@ -23,15 +34,21 @@ public final class Members {
     }
 
     private static void consume(String bootstrap, String topic, long workMs, String name, String protocol) {
+        String group = System.getProperty("group", topic);
         Map<String, Object> settings =
-                Map.of("bootstrap.servers", bootstrap, "group.id", topic, "client.id", name, "group.protocol", protocol);
+                Map.of("bootstrap.servers", bootstrap, "group.id", group, "client.id", name, "group.protocol", protocol);
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic));
             while (true) {
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
                     long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
                     String[] parts = record.value().split("@");
-                    Thread.sleep(parts.length == 1 ? workMs : Math.round(workMs * Double.parseDouble(parts[1])));
+                    if (DROP_FROM < Long.MAX_VALUE && Long.parseLong(parts[0]) >= DROP_FROM) {
+                        continue;
+                    }
+                    double cost = parts.length == 1 ? 1 : Double.parseDouble(parts[1]);
+                    Thread.sleep(Math.round(workMs * cost * Math.pow(CALLS.incrementAndGet(), CONTENTION)));
+                    CALLS.decrementAndGet();
                     System.out.println(record.value() + " " + begun);
                 }
             }
