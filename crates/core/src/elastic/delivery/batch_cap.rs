@@ -89,7 +89,11 @@ impl BatchCap {
             None if fitting.abs_diff(records) <= records / 4 => records / 2,
             Some(false) | None => fitting,
         };
-        self.records = Some(next.clamp(RECORDS_MIN, records.saturating_mul(2)));
+        // The smallest cap cannot shrink, so only a larger batch can show a timer. It must fit the interval either way.
+        let may_try_more =
+            records == RECORDS_MIN && measured.ms / RECORDS_MIN * (RECORDS_MIN + 1) < self.interval_ms;
+        let least = RECORDS_MIN + u64::from(may_try_more);
+        self.records = Some(next.clamp(least, records.saturating_mul(2)));
     }
 
     /// Finds out whether the time of a commit follows its records. A tenth more time is a change, and so are a quarter more records.
@@ -174,6 +178,39 @@ mod tests {
         for timer_ms in [5_000, 70_000, 75_000, 80_000, 120_000, 280_000] {
             let sizes = batches(&mut cap_after(0), |_| timer_ms);
             assert!(sizes[11] > 50_000, "every {timer_ms} ms: {sizes:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_commits_by_a_timer_gets_beyond_the_smallest_cap() {
+        let limit = BatchLimit {
+            interval_ms: INTERVAL_MS,
+            earlier_timeouts: 0,
+        };
+        // The first commit of a timer comes after a part of its period. Some applications leave out their last record.
+        for (first_ms, left_out) in [(120_000, 0), (90_000, 0), (120_000, 1), (90_000, 1)] {
+            let mut cap = BatchCap::new(limit, SliceId::new(1).unwrap(), None);
+            for ms in [first_ms].into_iter().chain([120_000; 12]) {
+                let records = cap.room(left_out);
+                cap.committed(Period { ms, records });
+            }
+            assert!(cap.room(0) > 1_000, "{first_ms} ms, {left_out} left out: {cap:?}");
+        }
+    }
+
+    #[test]
+    fn batches_of_very_slow_records_stay_within_the_interval() {
+        for record_ms in [40_000, 99_000, 101_000, 140_000] {
+            let limit = BatchLimit {
+                interval_ms: INTERVAL_MS,
+                earlier_timeouts: 0,
+            };
+            let mut cap = BatchCap::new(limit, SliceId::new(1).unwrap(), None);
+            let sizes = batches(&mut cap, |records| records * record_ms);
+            assert!(
+                sizes.iter().all(|size| size * record_ms < INTERVAL_MS),
+                "{sizes:?}"
+            );
         }
     }
 
