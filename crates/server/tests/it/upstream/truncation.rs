@@ -94,7 +94,8 @@ async fn a_loss_ends_a_split_and_no_later_slice_has_a_lost_record() {
     let deletion = DeleteGroupsRequest {
         groups_names: vec!["g".to_owned()],
     };
-    client(&node).await.call(2, &deletion).await;
+    // A tool must retry while the removed members may join again.
+    until(async || client(&node).await.call(2, &deletion).await.results[0].error_code == 0).await;
     for (mut member, at) in split_backlog(&node, LIBRDKAFKA).await {
         assert!(first_value(&mut member.client, at.to_wire()).await >= NEW);
     }
