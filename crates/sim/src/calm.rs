@@ -11,6 +11,9 @@ const RECORD_MS: u64 = 100;
 /// With `elastic.quiet.wait.ms=0` the broker withholds a slice for so long from a member that it cannot move, milliseconds.
 pub(crate) const NEVER_MIXING_MS: u64 = 120_000;
 
+/// A deferral whose whole backlog is delivered waits for so long for its last commits, milliseconds.
+const UNCOMMITTED_BACKLOG_MS: u64 = 60_000;
+
 /// How long a run waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Patience {
@@ -37,6 +40,11 @@ impl Patience {
     /// Also waits for records that the broker may withhold for so many milliseconds.
     pub(crate) fn beside_withholding(self, withheld_ms: u64) -> Self {
         Self { withheld_ms, ..self }
+    }
+
+    /// Returns whether the broker has had its time to give up the keepers of a backlog that is processed and uncommitted.
+    pub(crate) fn is_boundary_overdue(&self, now_ms: u64) -> bool {
+        now_ms - self.progress_ms > UNCOMMITTED_BACKLOG_MS + STILL_MS
     }
 
     /// So much is left now, if anybody knows. Says whether that is the end of waiting.

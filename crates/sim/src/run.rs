@@ -23,6 +23,7 @@ use crate::calm::{NEVER_MIXING_MS, Patience};
 use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
+use crate::oracle::deferrals::ENDS;
 use crate::oracle::exemptions::{Exemption, Exemptions};
 use crate::oracle::{Oracles, Violation, delivery};
 use crate::plan::{Backend, Group, Layout, Plan};
@@ -385,10 +386,9 @@ impl Run {
                         };
                     }
                     Err(violation) => {
-                        if patience.is_over(
-                            now_ms,
-                            self.broker.with_node(&self.oracle, |node| self.left(node)),
-                        ) {
+                        let left = self.broker.with_node(&self.oracle, |node| self.left(node));
+                        let is_over = patience.is_over(now_ms, left);
+                        if is_over && (violation.invariant != ENDS || patience.is_boundary_overdue(now_ms)) {
                             self.oracle.judge(Err(violation));
                         }
                         self.stage = Stage::Calm(patience);

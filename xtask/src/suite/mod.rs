@@ -6,6 +6,7 @@
 mod busy;
 mod process;
 mod schedule;
+mod simulations;
 mod slow_waits;
 mod steps;
 

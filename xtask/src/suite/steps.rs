@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use super::simulations;
 use crate::checkout::PRODUCT;
 use crate::programs::{self, BENCH, BROKER, Build, COMMIT_VARIABLE, CRASH, GUIDE, SIMULATOR};
 use crate::results::{Inputs, Reuse};
@@ -21,7 +22,7 @@ pub(super) enum Depth {
 }
 
 impl Depth {
-    fn pick<T>(self, default: T, full: T) -> T {
+    pub(super) fn pick<T>(self, default: T, full: T) -> T {
         match self {
             Depth::Default => default,
             Depth::Full => full,
@@ -160,18 +161,6 @@ const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 
 /// Pathspecs of what the linters may read. They recognise a script by its first line.
 const LINTED: &[&str] = &[":!*.md", ":!*.rs"];
-
-/// Full draws of busy groups in which short responses have delayed a burst.
-const ONCE_DELAYED: [&str; 2] = ["72001288", "72001725"];
-
-/// Basic twin seeds in which the broker has disturbed a healthy group, or made one slower.
-const ONCE_HARMED: [&str; 9] = [
-    "58000110", "58000133", "58000186", "58000259", "58000362", "58000409", "58000451", "58000520",
-    "58000557",
-];
-
-/// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
-const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
 
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
 /// long ones come first.
@@ -354,66 +343,23 @@ pub(super) const STEPS: &[Step] = &[
         .needs(&["tools-build"])
         .after(&["compat"])
         .tools(&[GIT]),
-    step("sim", Background, |depth| {
-        simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
-        simulate(&["--twins", "--case", "all"])?;
-        simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
-        // The seed between them has a short backlog at a contended database, which a split makes slower.
-        for first in ["72000001", "72000022"] {
-            simulate(&["--twins", "--no-harm", "--first", first, "--seeds", "20"])?;
-        }
-        for seed in ONCE_HARMED {
-            simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
-        }
-        for seed in ONCE_DELAYED {
-            simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
-        }
-        simulate(&["--twins", "--advise", "--seeds", "40"])?;
-        simulate(&["--seeds", depth.pick("2000", "10000")])?;
-        simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
-        // The broker stores an offset above 0 for a group that has never committed.
-        simulate(&["--first", "1000000001091", "--seeds", "1"])?;
-        simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
-        simulate(&["--share", "--seeds", depth.pick("300", "10000")])
-    })
-    .runs(&[SIMULATOR])
-    .needs(&["build"])
-    .after(&["tools-build"]),
-    step("sim-upstream", Background, |depth| {
-        simulate(&["--upstream", "--seeds", depth.pick("500", "1000")])?;
-        simulate(&[
-            "--upstream",
-            "--fixed-shards",
-            "--seeds",
-            depth.pick("200", "1000"),
-        ])?;
-        let seeds = depth.pick("60", "2000");
-        simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
-        simulate(&["--share", "--upstream", "--seeds", seeds])?;
-        simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
-        for seed in LATE_HINDRANCES {
-            simulate(&["--placement", "--first", seed, "--seeds", "1"])?;
-        }
-        simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
-    })
-    .runs(&[SIMULATOR])
-    .needs(&["build"])
-    .after(&["sim"]),
+    step("sim", Background, simulations::own_log)
+        .runs(&[SIMULATOR])
+        .needs(&["build"])
+        .after(&["tools-build"]),
+    step("sim-upstream", Background, simulations::upstream)
+        .runs(&[SIMULATOR])
+        .needs(&["build"])
+        .after(&["sim"]),
     step("lint-self-test", Compute, |_| lint::self_test())
         .reads(LINTED)
         .after(&["clients", "lint"])
         .tools(LINTERS)
         .full_only(),
-    step("mutants", Background, |_| {
-        simulate(&["--share", "--mutants"])?;
-        simulate(&["--share", "--upstream", "--mutants"])?;
-        simulate(&["--placement", "--mutants"])?;
-        // The planted faults of the exploration are left to `explore`.
-        simulate(&["--mutants"])
-    })
-    .runs(&[SIMULATOR])
-    .needs(&["build"])
-    .full_only(),
+    step("mutants", Background, |_| simulations::mutants())
+        .runs(&[SIMULATOR])
+        .needs(&["build"])
+        .full_only(),
     step("explore", Background, |_| tasks::explore(&[]).map(drop))
         .reads(&[
             "crates/core",
@@ -443,11 +389,6 @@ pub(super) const STEPS: &[Step] = &[
     .tools(&[GIT, MAKE, CXX, DPKG])
     .full_only(),
 ];
-
-/// Runs the simulator of the test build, so with assertions at either depth.
-fn simulate(args: &[&str]) -> Result<()> {
-    run(&Build::Test.path(SIMULATOR), args)
-}
 
 /// Runs a client matrix, which keeps a result for each row.
 fn matrix(depth: Depth, args: &str) -> Result<()> {

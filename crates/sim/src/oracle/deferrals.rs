@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::cursor::{Cursor, Live, Pieces};
-use anabranch_core::group::state::Group;
+use anabranch_core::group::state::{Group, Member};
 use anabranch_core::log::Log;
 use anabranch_core::node::Node;
 use anabranch_core::slots::SlotSet;
@@ -171,11 +171,20 @@ impl Deferrals {
             .into_iter()
             .flat_map(|group| group.members.values());
         let readers = members.filter(|state| !state.member.topics.is_empty());
+        let readers = Vec::from_iter(readers.map(|state| &state.member));
+        // Consumers that share their memory of offsets may hold no slice, as a restarted one beside its predecessor.
+        let has_twin = |one: &&&Member| {
+            let is_alike = |other: &&&Member| {
+                (&other.client_id, &other.client_host) == (&one.client_id, &one.client_host)
+            };
+            one.recognised().habits().shares_offsets && readers.iter().filter(is_alike).count() > 1
+        };
+        let fit_readers = readers.len() - readers.iter().filter(has_twin).count();
         let is_cancelled = self.cancelled.contains(id) && group.cursors.values().any(has_no_keepers);
         let slices_max = node.groups().brakes(id).slices_max;
         let may_be_one = self.allows_one_slice_by_default || self.limited.contains(id);
         let allows_one_slice = slices_max.map_or(may_be_one, |most| most == 1);
-        let has_one_reader = readers.count() < 2 || allows_one_slice;
+        let has_one_reader = fit_readers < 2 || allows_one_slice;
         let until = self.mixed_until.entry(id.to_owned()).or_default();
         *until = if must_merge || is_cancelled || has_one_reader || has_unlike_siblings(node, group) {
             u64::MAX

@@ -137,6 +137,7 @@ impl Coordinator {
             group: self.model().view(group),
             topics,
             ownership: &self.elastic().ownership,
+            clients: &self.elastic().clients,
             snapshot,
         }
     }

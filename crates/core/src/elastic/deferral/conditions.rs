@@ -205,6 +205,9 @@ impl Sources<'_> {
     }
 
     /// Returns whether the group is marked, or only members that may hold no slice read a topic with a boundary.
+    ///
+    /// A restarted kafkajs member may hold none until its predecessor's session has expired. So the members are judged
+    /// only while all are connected.
     pub(crate) fn has_no_readers(&self, boundaries: &[TopicPartition]) -> bool {
         let members = &self.snapshot.members;
         let has_reader = |topic: &TopicId| {
@@ -212,7 +215,9 @@ impl Sources<'_> {
             all.any(|(id, view)| view.topics.contains(topic) && self.objection(id).is_none())
         };
         let deferred = BTreeSet::from_iter(boundaries.iter().map(|tp| tp.0));
-        self.group.never_split().is_some() || (!members.is_empty() && !deferred.iter().all(has_reader))
+        let is_connected = |id: &MemberId| self.clients.is_connected(self.group.id, id);
+        let is_settled = !members.is_empty() && members.keys().all(is_connected);
+        self.group.never_split().is_some() || (is_settled && !deferred.iter().all(has_reader))
     }
 
     /// Returns whether the split of a partition or of a sibling has to end, as at a release.

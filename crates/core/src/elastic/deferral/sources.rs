@@ -6,6 +6,7 @@ use super::conditions::{deferral_of, partitions_of};
 use super::layout::{Holders, Movable, Partition, Problem, Reader, Readiness};
 use super::report::{MIN_LAG_DEFAULT, NotDeferred};
 use crate::cursor::{ChainState, Divided, GuaranteeFault};
+use crate::elastic::clients::Clients;
 use crate::elastic::gate::Revocation;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
@@ -26,6 +27,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) group: GroupView<'a>,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) ownership: &'a Ownership,
+    pub(crate) clients: &'a Clients,
     /// It has each of co-partitioned topics by itself, and is empty unless the broker can assign the group.
     pub(crate) snapshot: &'a Snapshot,
 }
@@ -80,7 +82,10 @@ pub(super) fn holders(group: GroupView<'_>, ownership: &Ownership, tp: TopicPart
         return Holders::from_iter(whole_owner(group, tp).0.map(|id| (id, SlotSet::all())));
     };
     let mut holders = Holders::from_iter(held_slots(split).map(|(id, slots)| (id.to_owned(), slots)));
-    for (id, pending) in ownership.grants().of_partition(group.id, tp) {
+    // Only a sharer ever takes its grant. A suspension drops the sharers, and leaves their grants.
+    let is_sharer = |id: &String| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(id));
+    let grants = ownership.grants().of_partition(group.id, tp);
+    for (id, pending) in grants.filter(|(id, _)| is_sharer(id)) {
         holders.values_mut().for_each(|slots| slots.remove_all(pending));
         holders.entry(id.clone()).or_default().insert_all(pending);
     }

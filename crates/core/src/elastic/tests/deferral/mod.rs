@@ -276,6 +276,21 @@ fn a_start_directly_after_a_suspension_deals_the_slots_that_an_earlier_pause_had
 }
 
 #[test]
+fn slots_that_no_member_has_taken_before_a_suspension_are_dealt_again_after_it() {
+    let mut incident = Incident::usual();
+    incident.defer(Some(1)).unwrap();
+    incident.beat();
+    incident.round();
+    assert!(incident.view().is_split(incident.tp(0)) && incident.owners(0).is_empty());
+    incident.bench.set_suspended(true);
+    incident.wait(2);
+    incident.bench.set_suspended(false);
+    incident.wait(2);
+    assert_eq!(incident.owners(0).len(), 4);
+    incident.finish();
+}
+
+#[test]
 fn a_restart_moves_nothing() {
     let mut incident = Incident::new(&["t"], "range", &[3_000, 0, 0], &["a", "b", "c"]);
     incident.defer(Some(1)).unwrap();

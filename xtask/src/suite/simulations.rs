@@ -1,0 +1,80 @@
+//! The seeds that the steps of `cargo xtask test` give the simulator.
+
+use anyhow::Result;
+
+use super::steps::Depth;
+use crate::programs::{Build, SIMULATOR};
+use crate::step::run;
+
+/// Full draws of busy groups in which short responses have delayed a burst.
+const ONCE_DELAYED: [&str; 2] = ["72001288", "72001725"];
+
+/// Basic twin seeds in which the broker has disturbed a healthy group, or made one slower.
+const ONCE_HARMED: [&str; 9] = [
+    "58000110", "58000133", "58000186", "58000259", "58000362", "58000409", "58000451", "58000520",
+    "58000557",
+];
+
+/// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
+const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
+
+/// Runs the twins, and brokers on their own log.
+pub(super) fn own_log(depth: Depth) -> Result<()> {
+    simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
+    simulate(&["--twins", "--case", "all"])?;
+    simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
+    // The seed between them has a short backlog at a contended database, which a split makes slower.
+    for first in ["72000001", "72000022"] {
+        simulate(&["--twins", "--no-harm", "--first", first, "--seeds", "20"])?;
+    }
+    for seed in ONCE_HARMED {
+        simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
+    }
+    for seed in ONCE_DELAYED {
+        simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
+    }
+    simulate(&["--twins", "--advise", "--seeds", "40"])?;
+    simulate(&["--seeds", depth.pick("2000", "10000")])?;
+    simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
+    // The broker stores an offset above 0 for a group that has never committed.
+    simulate(&["--first", "1000000001091", "--seeds", "1"])?;
+    // A deferral is suspended before a member has taken its slots.
+    simulate(&["--first", "120314798", "--seeds", "1"])?;
+    simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
+    simulate(&["--share", "--seeds", depth.pick("300", "10000")])
+}
+
+/// Runs nodes in front of the model Kafka.
+pub(super) fn upstream(depth: Depth) -> Result<()> {
+    simulate(&["--upstream", "--seeds", depth.pick("500", "1000")])?;
+    simulate(&[
+        "--upstream",
+        "--fixed-shards",
+        "--seeds",
+        depth.pick("200", "1000"),
+    ])?;
+    let seeds = depth.pick("60", "2000");
+    simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
+    simulate(&["--share", "--upstream", "--seeds", seeds])?;
+    simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
+    // The last member of a deferral is a kafkajs consumer, and restarts.
+    simulate(&["--upstream", "--first", "120403929", "--seeds", "1"])?;
+    for seed in LATE_HINDRANCES {
+        simulate(&["--placement", "--first", seed, "--seeds", "1"])?;
+    }
+    simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
+}
+
+/// Runs the planted faults.
+pub(super) fn mutants() -> Result<()> {
+    simulate(&["--share", "--mutants"])?;
+    simulate(&["--share", "--upstream", "--mutants"])?;
+    simulate(&["--placement", "--mutants"])?;
+    // The planted faults of the exploration are left to `explore`.
+    simulate(&["--mutants"])
+}
+
+/// Runs the simulator of the test build, so with assertions at either depth.
+fn simulate(args: &[&str]) -> Result<()> {
+    run(&Build::Test.path(SIMULATOR), args)
+}
