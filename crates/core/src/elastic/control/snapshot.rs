@@ -118,6 +118,9 @@ impl Control {
             if estimator.is_in_long_call(now.mono_ms, work) {
                 snapshot.memory.in_long_call.insert(id.clone());
             }
+            if let Some(records) = estimator.early_commit_records() {
+                snapshot.memory.early_commits.insert(id.clone(), records);
+            }
             // The size of a backlog is no reason for a split if the broker sets the pace.
             let is_paced = view.brakes().rate.is_some() || estimator.is_held_back(now.mono_ms);
             let unwatched = if is_paced { 0 } else { load.unwatched };

@@ -213,6 +213,10 @@ impl CommitHistory {
         self.latest
     }
 
+    pub(super) fn latest_records(&self) -> u64 {
+        self.records[1]
+    }
+
     pub(super) fn latest_ms(&self) -> Option<u64> {
         self.latest.map(|latest| latest.at_ms)
     }

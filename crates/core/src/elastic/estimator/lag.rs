@@ -381,6 +381,11 @@ impl Lag {
         self.is_overdue = late_ms.min(piling_ms) >= SPLIT_FIRST_WORK_MS && !self.by_fetches.is_working;
     }
 
+    /// Returns whether the speed comes from a commit that may be mostly of a call that has only begun.
+    pub(super) fn rests_on_early_commit(&self) -> bool {
+        self.may_be_ahead && !self.by_commits.is_exact
+    }
+
     pub(super) fn has_lag(&self) -> bool {
         self.has_lag
     }

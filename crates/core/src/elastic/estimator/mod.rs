@@ -246,6 +246,11 @@ impl Estimator {
         work.may_commit_ahead && self.commits.since_missed_tick(now_ms).is_some()
     }
 
+    /// Returns the records of the latest commit, if that may be ahead of the work and no exact measurement precedes it.
+    pub(super) fn early_commit_records(&self) -> Option<u64> {
+        Some(self.commits.latest_records()).filter(|records| *records > 0 && self.lag.rests_on_early_commit())
+    }
+
     /// Returns since when the member has had delivered records of a slice, and committed none.
     pub(super) fn uncommitted_since_ms(&self) -> Option<u64> {
         self.commits.uncommitted_since_ms()

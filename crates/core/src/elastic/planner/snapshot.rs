@@ -73,6 +73,8 @@ pub struct Memory {
     pub(in crate::elastic) held_back: BTreeSet<MemberId>,
     /// The members that seem to be in a long call, which their client's timer has committed in advance.
     pub(in crate::elastic) in_long_call: BTreeSet<MemberId>,
+    /// The records in the latest commit of each member whose speed rests on that, although it may be ahead of the work.
+    pub(in crate::elastic) early_commits: BTreeMap<MemberId, u64>,
     /// The members of a standing split whose backlog has stayed high.
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
     /// The members whose budgets allow no further revocation now.

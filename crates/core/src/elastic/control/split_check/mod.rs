@@ -12,6 +12,7 @@
 //! A needless trial costs a minute or more. So there is none for a short backlog, nor for splits that have once been
 //! clearly faster: a later loss is then that of an outage or of costlier records. Moments are monotonic milliseconds.
 
+mod baseline;
 mod homes;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ mod window;
 
 use crate::elastic::{Decision, DecisionLog, Mode, PartitionView, Reading, Snapshot};
 use crate::group::model::TopicPartition;
+use baseline::Baseline;
 use homes::Homes;
 use window::{Measurement, Window};
 
@@ -53,8 +55,7 @@ pub(super) struct SplitCheck {
     homes: Homes,
     phase: Phase,
     window: Option<Window>,
-    /// The records in a second with whole partitions.
-    whole_per_s: Option<f64>,
+    whole: Baseline,
     /// The result of the window before, if it spoke for a change.
     suspect_per_s: Option<f64>,
     /// Whether the splits of this backlog have proved faster, or are an operator's.
@@ -113,19 +114,6 @@ fn backlogs(snapshot: &Snapshot) -> u64 {
     with_backlog.count() as u64
 }
 
-/// Returns the records in a second of a group whose partitions are whole, if all members that are behind were measured.
-fn estimated_per_s(snapshot: &Snapshot) -> Option<f64> {
-    let each = snapshot.members.values().map(|member| {
-        let progress = &member.progress;
-        if progress.is_behind {
-            progress.record_us.map(|us| 1e6 / us.max(1) as f64)
-        } else {
-            Some(progress.steady_per_min as f64 / 60.0)
-        }
-    });
-    each.sum()
-}
-
 /// Returns whether a trial would overrule the operator, or measure a pace that the broker sets.
 fn is_ruled_out(snapshot: &Snapshot) -> bool {
     let has_own_thresholds = |tp: TopicPartition| {
@@ -180,11 +168,12 @@ impl SplitCheck {
             Phase::Splitting { .. } if self.behind.is_none() => {}
             Phase::Splitting { trial_from_ms } if has_shared => {
                 let may_begin = may_merge && now_ms >= trial_from_ms && !is_ruled_out(snapshot);
+                self.whole.settle(snapshot);
                 self.judge_splits(snapshot, may_begin);
             }
             Phase::Splitting { .. } if is_whole && is_behind => {
                 self.enter(self.phase);
-                self.whole_per_s = estimated_per_s(snapshot).or(self.whole_per_s);
+                self.whole.estimate(snapshot);
             }
             Phase::Splitting { .. } => {}
             Phase::Merging(trial) if is_whole => {
@@ -209,15 +198,13 @@ impl SplitCheck {
             return;
         };
         self.window = None;
-        if self
-            .whole_per_s
-            .is_some_and(|whole| measured.per_s >= whole * GAIN_MIN)
-        {
+        let whole_per_s = self.whole.per_s();
+        if whole_per_s.is_some_and(|whole| measured.per_s >= whole * GAIN_MIN) {
             self.is_settled = true;
             self.is_confirmed = false;
             self.trials = 0;
         }
-        let is_no_faster = !self.is_settled && self.whole_per_s.is_none_or(|whole| measured.per_s < whole);
+        let is_no_faster = !self.is_settled && whole_per_s.is_none_or(|whole| measured.per_s < whole);
         let previous = std::mem::replace(&mut self.suspect_per_s, is_no_faster.then_some(measured.per_s));
         if let Some(previous) = previous
             && is_no_faster
@@ -240,7 +227,7 @@ impl SplitCheck {
         let streams = snapshot.traffic.values();
         let arrivals_per_s: f64 = streams.map(|it| it.steady_per_min as f64 / 60.0).sum();
         let left_ms = remaining * 1e3 / (measured.per_s - arrivals_per_s).max(measured.per_s / 3.0);
-        let windows = WINDOWS_MIN * if self.whole_per_s.is_some() { 1 } else { 2 };
+        let windows = WINDOWS_MIN * if self.whole.per_s().is_some() { 1 } else { 2 };
         left_ms >= (windows * measured.ms.min(4 * WINDOW_MS)) as f64
     }
 
@@ -256,7 +243,7 @@ impl SplitCheck {
             return;
         }
         self.window = None;
-        self.whole_per_s = Some(measured.per_s);
+        self.whole.measured(measured.per_s);
         let level = trial.split_per_s * AS_FAST;
         let is_slower = measured.per_s < level;
         self.is_confirmed = !is_slower;

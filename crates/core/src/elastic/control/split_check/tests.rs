@@ -159,6 +159,27 @@ fn only_slower_splits_of_a_long_backlog_get_a_trial() {
 }
 
 #[test]
+fn a_first_commit_counts_as_far_as_the_time_until_the_revocation_bears_it_out() {
+    // The owner commits 300 records after 5 s, and revokes 9 s later. The split then does 40 records a second.
+    for (later_per_s, has_trial) in [(0, false), (60, true)] {
+        let mut group = Group::new();
+        group.whole(0, "a", LONG);
+        group.snapshot.memory.early_commits.insert("a".into(), 300);
+        group.run(5, &["a"], 60);
+        group.snapshot.now.mono_ms += 9_000;
+        if later_per_s > 0 {
+            let owner = group.snapshot.members.get_mut("a").unwrap();
+            owner.progress.committed_records += 9 * later_per_s;
+            owner.commits.last_ms = Some(group.snapshot.now.mono_ms);
+        }
+        group.split(0, LONG);
+        group.check.observe(&group.snapshot, true);
+        group.run(65, &MEMBERS, 10);
+        assert_eq!(group.targets().len(), usize::from(has_trial), "{later_per_s}");
+    }
+}
+
+#[test]
 fn a_standing_split_needs_twice_the_backlog_and_its_backlogs_go_to_different_members() {
     for (each, targets) in [(8_000, 0), (12_000, 2)] {
         let mut group = Group::new();
