@@ -38,6 +38,8 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
     // The broker stores an offset above 0 for a group that has never committed.
     simulate(&["--first", "1000000001091", "--seeds", "1"])?;
+    // A group without a commit is suspended over a restart, and then commits in some of its queues.
+    simulate(&["--first", "121100377", "--seeds", "1"])?;
     // A deferral is suspended before a member has taken its slots.
     simulate(&["--first", "120314798", "--seeds", "1"])?;
     simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
@@ -57,6 +59,8 @@ pub(super) fn upstream(depth: Depth) -> Result<()> {
     simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
     simulate(&["--share", "--upstream", "--seeds", seeds])?;
     simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
+    // A member commits the offset of a time after another one has ended the split at a later offset.
+    simulate(&["--upstream", "--first", "121200019", "--seeds", "1"])?;
     // The last member of a deferral is a kafkajs consumer, and restarts.
     simulate(&["--upstream", "--first", "120403929", "--seeds", "1"])?;
     for seed in LATE_HINDRANCES {

@@ -167,8 +167,13 @@ impl<H: Hooks> GroupCoordinator<H> {
                     return self.has_members(group);
                 }
                 if reader.began_at_end(view, topic) {
-                    let ends = reader.unread.iter().map(|(queue, old)| (*queue, old.end));
-                    self.store_missing(step, group, topic, ends);
+                    // A restart forgets the reader, and keeps the start at which a queue's next owner begins.
+                    let kept = |queue| view.state?.starts.offsets.get(&(topic, queue)).copied();
+                    let ends = reader.unread.iter().map(|(queue, old)| {
+                        (*queue, kept(*queue).map_or(old.end, |start| start.min(old.end)))
+                    });
+                    let ends = Vec::from_iter(ends);
+                    self.store_missing(step, group, topic, ends.into_iter());
                 }
                 let starts = (0..reader.written).map(|queue| (queue, topics.log_start(topic, queue)));
                 self.store_missing(step, group, topic, starts);

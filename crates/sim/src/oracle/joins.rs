@@ -97,7 +97,10 @@ pub fn is_switched_off(node: &Node) -> bool {
 impl Joins {
     /// Looks at the group before a planning round.
     pub fn observe(&mut self, node: &Node, now_ms: u64) {
-        let Some(topics) = topics(node) else { return };
+        let Some(topics) = topics(node) else {
+            // A power cut has lost the creation of a topic, so the other one has no sibling.
+            return self.partitions.clear();
+        };
         self.was_declared |= topics
             .iter()
             .any(|topic| topic.configs.contains_key(HANDOVER) || topic.configs.contains_key(ORDER));

@@ -169,13 +169,17 @@ impl Steering {
         offset: Offset,
     ) -> LogCommit {
         let (view, member_id, is_repeated) = (group.view(), by.member_id(), before == Some(offset));
+        let waits_at_time = self.waits_at_time(view, member_id, tp, offset);
+        // Another member may have ended the split first, at a later offset.
+        let is_passed = waits_at_time && Some(offset) < ownership.positions(view).lowest(tp);
         if self.repeats_own_offset(view, member_id, tp, offset) {
             LogCommit::OwnStart
-        } else if !is_repeated && self.asks_for_replay(view, ownership, member_id, tp, offset) {
+        } else if !is_repeated && (is_passed || self.asks_for_replay(view, ownership, member_id, tp, offset))
+        {
             LogCommit::Seek
         } else if self.is_undone(group, ownership, by, tp, offset)
             || is_repeated
-            || self.waits_at_time(view, member_id, tp, offset)
+            || waits_at_time
             || self.is_late(group, member_id, tp, before, offset)
         {
             LogCommit::Ignored
