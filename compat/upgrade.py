@@ -209,7 +209,9 @@ def main() -> int:
     """Runs the upgrade, and prints the verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--old", required=True, help="the binary of release 0.5.0 or a later one")
-    parser.add_argument("--old-format", type=int, choices=(7, 8), default=7, help="its data format; 8 from 0.5.1 on")
+    parser.add_argument(
+        "--old-format", type=int, choices=(7, 8), default=7, help="its data format; 8 from 0.5.1 on"
+    )
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")

@@ -2,8 +2,8 @@
 
     python3 make_format_9.py BINARY ARCHIVE
 
-The archive is laid out like that of make_data.py. Both groups are in the middle of a deferral of the topic `rows`,
-with one keeper and one member for the backlog, and commits on both sides:
+The archive is laid out like that of make_data.py. Both groups are in the middle of a deferral of the topic
+`rows`, with one keeper and one member for the backlog, and commits on both sides:
 
     analytics   ordered by key, with the cursor in a snapshot
     reports     ordered by a header, with the cursor and a later boundary only in the log
@@ -21,7 +21,7 @@ NEW = 300
 
 
 def produce(scenario: Scenario, numbers: range) -> None:
-    """Appends records whose header `id` follows from their key, so that both groups keep the order of keys."""
+    """Appends records whose header `id` follows from their key, so that both groups keep key order."""
     rows = [
         {"key": f"key-{n % 97}", "value": f"rows 0 {n}", "headers": [{"key": "id", "value": str(n % 97)}]}
         for n in numbers

@@ -10,12 +10,13 @@ use crate::elastic::clients::Clients;
 use crate::elastic::gate::Revocation;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
-use crate::elastic::{MemberId, MemberState, Snapshot};
+use crate::elastic::{MemberId, MemberState, MemberView, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::TopicId;
 use crate::limits::STANDING_SLICES_MAX;
+use crate::ordering::Deferral;
 use crate::slots::SlotSet;
 
 /// Free slots wait for so long for a receiver that is away or may have paused, in milliseconds.
@@ -252,7 +253,7 @@ impl<'a> Sources<'a> {
         let deferral = deferral_of(group, tp);
         let holders = self.holders_at_work(tp);
         let lag = siblings.iter().map(|tp| self.lags(*tp).total()).sum();
-        let freed = |tp: &TopicPartition| deferral_of(group, *tp).map(|it| it.freed());
+        let freed = |tp: &TopicPartition| deferral_of(group, *tp).map(Deferral::freed);
         let are_alike = siblings
             .iter()
             .all(|sibling| goal.deferred.contains(sibling) && freed(sibling) == freed(&tp));
@@ -297,7 +298,7 @@ impl<'a> Sources<'a> {
         let is_late =
             since_ms.is_some_and(|ms| snapshot.now.mono_ms.saturating_sub(ms) >= ABSENT_RECEIVER_MS);
         holders.retain(|id, slots| {
-            let takes = snapshot.members.get(id).is_some_and(|view| view.takes());
+            let takes = snapshot.members.get(id).is_some_and(MemberView::takes);
             if is_late && (!takes || is_unresponsive(snapshot, id)) {
                 slots.remove_all(&split.grantable(live).slots());
             }

@@ -11,6 +11,7 @@ use crate::elastic::ownership::Ownership;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
+use crate::ordering::Deferral;
 use crate::slots::SlotSet;
 
 /// Which sides a member holds slots of.
@@ -124,7 +125,7 @@ fn partitions(group: GroupView<'_>, topics: &dyn Topics, ownership: &Ownership) 
         let left = lags(group, topics, ownership, key);
         DeferralPartition {
             key,
-            boundary: deferral_of(group, key).map(|deferral| deferral.boundary()),
+            boundary: deferral_of(group, key).map(Deferral::boundary),
             backlog: left.backlog,
             new_records: left.new,
         }
