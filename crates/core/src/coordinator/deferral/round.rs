@@ -44,10 +44,10 @@ impl Coordinator {
             return false;
         }
         let goal = Goal::during(&boundaries, stored_keepers(sources.group, &boundaries));
-        let authority = match sources.exceeds_limit() {
-            true => Authority::Limit,
-            false => Authority::Broker,
-        };
+        let exceeds_limit = sources
+            .group
+            .split_cursors()
+            .any(|(tp, _)| sources.exceeds_limit(tp));
         let has_to_end = sources
             .group
             .split_cursors()
@@ -56,7 +56,9 @@ impl Coordinator {
         elastic
             .control
             .set_planner_aside(group, &mut elastic.delivery, &boundaries);
-        if !self.lay_out(step, group, snapshot, &goal, authority) && has_to_end {
+        let has_moved = (exceeds_limit && self.lay_out(step, group, snapshot, &goal, Authority::Limit))
+            || self.lay_out(step, group, snapshot, &goal, Authority::Broker);
+        if !has_moved && has_to_end {
             self.end_merged_splits(step, group, snapshot);
         }
         true

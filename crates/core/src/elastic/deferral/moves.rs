@@ -36,6 +36,7 @@ impl Sources<'_> {
         let roles = problem.roles();
         let moves_to = |extent| {
             let all = problem.lay_out(&roles, extent).into_iter();
+            let all = all.filter(|(tp, _)| authority != Authority::Limit || self.exceeds_limit(*tp));
             Vec::from_iter(all.flat_map(|(tp, wanted)| self.moves(tp, wanted)))
         };
         let necessary = moves_to(match authority {

@@ -40,7 +40,7 @@ pub(crate) enum Authority {
     Broker,
     /// All but those that are away.
     Operator,
-    /// All: more members share a partition than may.
+    /// All, in the partitions that more members share than may.
     Limit,
 }
 
@@ -205,11 +205,8 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns whether more members share a partition than a limit or the end of its split allows.
-    pub(crate) fn exceeds_limit(&self) -> bool {
-        self.group.split_cursors().any(|(tp, _)| {
-            let most = self.slices_allowed(tp);
-            holders(self.group, self.ownership, tp).len() > most
-        })
+    pub(crate) fn exceeds_limit(&self, tp: TopicPartition) -> bool {
+        holders(self.group, self.ownership, tp).len() > self.slices_allowed(tp)
     }
 
     pub(super) fn slices_allowed(&self, tp: TopicPartition) -> usize {
