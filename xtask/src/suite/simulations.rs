@@ -40,6 +40,8 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--first", "1000000001091", "--seeds", "1"])?;
     // A group without a commit is suspended over a restart, and then commits in some of its queues.
     simulate(&["--first", "121100377", "--seeds", "1"])?;
+    // A member of a deferring group has paused when an operator lifts a limit.
+    simulate(&["--first", "123100324", "--seeds", "1"])?;
     // A deferral is suspended before a member has taken its slots.
     simulate(&["--first", "120314798", "--seeds", "1"])?;
     simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;

@@ -7,6 +7,7 @@ use anabranch_core::elastic::Entry;
 use anabranch_core::group::state::Sharing;
 
 use super::Process;
+use crate::oracle::boundary::Boundary;
 use crate::oracle::commits::Key;
 use crate::oracle::exemptions::Exemption;
 use crate::oracle::steering::{EVIDENT_MS, PAUSE};
@@ -29,7 +30,17 @@ impl Process {
         let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
         // While responses are held back no member can fetch, so a pause does not show.
         let can_show = self.time.stood_at_ms + EVIDENT_MS < ctx.world.now().mono_ms;
-        pauses.retain(|(key, member)| can_show && self.keeps(key, member));
+        // The start of a deferral is an operator's request, which the following rounds carry out.
+        let is_starting = |id: &str| {
+            let groups = self.node().groups();
+            let mut cursors = groups
+                .groups()
+                .get(id)
+                .into_iter()
+                .flat_map(|group| group.cursors.values());
+            groups.is_deferring(id) && cursors.all(|cursor| Boundary::of(cursor).is_none())
+        };
+        pauses.retain(|(key, member)| can_show && self.keeps(key, member) && !is_starting(&key.0));
         let mut last_entry = None;
         if self.watches_joins(ctx) {
             ctx.oracle.joins.observe(self.node(), ctx.world.elapsed_ms());

@@ -132,9 +132,11 @@ impl Coordinator {
         boundaries: &[TopicPartition],
     ) -> bool {
         let sources = self.sources(step.topics, group, snapshot);
-        let is_due = boundaries
-            .iter()
-            .all(|tp| sources.has_reached(*tp) && !sources.has_to_end(*tp))
+        // The end raises the committed offset, and a node may not do that while Kafka has a group without members.
+        let is_due = self.has_members(group)
+            && boundaries
+                .iter()
+                .all(|tp| sources.has_reached(*tp) && !sources.has_to_end(*tp))
             && self.elastic().deferrals.may_try_end(group, step.now.mono_ms)
             && !sources
                 .ownership

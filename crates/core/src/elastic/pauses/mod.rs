@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use postponed::Postponed;
 
+use super::deferral::boundaries;
 use super::inference::{Inference, split_mode};
 use super::ownership::Ownership;
 use super::planner::{MAY_HAVE_PAUSED, PAUSED_OTHER, is_unresponsive};
@@ -71,7 +72,9 @@ impl<'a> PauseGuard<'a> {
                 self.mark_paused(state, snapshot);
             }
         }
-        if snapshot.dealt_by_number && !may_move_slots(snapshot) {
+        // The layout of a deferral moves slots whatever the planner would do.
+        let defers = !boundaries(self.group).is_empty();
+        if snapshot.dealt_by_number && !defers && !may_move_slots(snapshot) {
             return;
         }
         let unowned = with_unowned_slots(snapshot);

@@ -291,6 +291,21 @@ fn slots_that_no_member_has_taken_before_a_suspension_are_dealt_again_after_it()
 }
 
 #[test]
+fn a_group_without_members_keeps_its_boundaries_until_the_next_ones_come() {
+    let mut incident = Incident::new(&["t"], "uniform", &[3_000], &["a", "b"]);
+    incident.defer(None).unwrap();
+    incident.wait(2);
+    incident.leave("a");
+    incident.leave("b");
+    incident.bench.topics.start = FIRST + 3_000;
+    incident.wait(4);
+    assert!(incident.phase().is_some());
+    incident.join("c");
+    incident.wait(6);
+    assert_eq!(incident.phase(), None);
+}
+
+#[test]
 fn a_restart_moves_nothing() {
     let mut incident = Incident::new(&["t"], "range", &[3_000, 0, 0], &["a", "b", "c"]);
     incident.defer(Some(1)).unwrap();
