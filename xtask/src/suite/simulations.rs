@@ -23,9 +23,9 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
     simulate(&["--twins", "--case", "all"])?;
     simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
-    // The seed between them has a short backlog at a contended database, which a split makes slower.
-    for first in ["72000001", "72000022"] {
-        simulate(&["--twins", "--no-harm", "--first", first, "--seeds", "20"])?;
+    // The two seeds between these ranges have a database that slows down under contention, and come to harm.
+    for (first, seeds) in [("72000001", "17"), ("72000019", "2"), ("72000022", "21")] {
+        simulate(&["--twins", "--no-harm", "--first", first, "--seeds", seeds])?;
     }
     for seed in ONCE_HARMED {
         simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
