@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 
 pub(crate) use postponed::Postponed;
 
-use super::deferral::boundaries;
 use super::inference::{Inference, split_mode};
 use super::ownership::Ownership;
 use super::planner::{MAY_HAVE_PAUSED, PAUSED_OTHER, is_unresponsive};
@@ -73,7 +72,10 @@ impl<'a> PauseGuard<'a> {
             }
         }
         // The layout of a deferral moves slots whatever the planner would do.
-        let defers = !boundaries(self.group).is_empty();
+        let defers = self
+            .group
+            .split_cursors()
+            .any(|(_, split)| split.deferral().is_some());
         if snapshot.dealt_by_number && !defers && !may_move_slots(snapshot) {
             return;
         }
