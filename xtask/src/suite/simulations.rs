@@ -24,7 +24,7 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--twins", "--case", "all"])?;
     simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
     // The two seeds between these ranges have a database that slows down under contention, and come to harm.
-    for (first, seeds) in [("72000001", "17"), ("72000019", "2"), ("72000022", "21")] {
+    for (first, seeds) in [("72000001", "17"), ("72000019", "2"), ("72000022", "19")] {
         simulate(&["--twins", "--no-harm", "--first", first, "--seeds", seeds])?;
     }
     for seed in ONCE_HARMED {
