@@ -159,7 +159,7 @@ faults! {
         GrantWithoutCallback,
         /// The planner takes members that hold nothing for busy.
         IdleMembersIgnored,
-        /// The planner takes members that have read all they hold for busy.
+        /// The planner takes members that have read all they hold for paused.
         DrainedMembersIgnored,
         /// Co-partitioned topics are split each by itself.
         SiblingsIgnored,

@@ -12,16 +12,21 @@ pub(super) fn falsify(snapshot: &mut Snapshot, ownership: &Ownership) {
         }
     }
     let ignored = [
-        (Fault::IdleMembersIgnored, MemberState::Idle),
-        (Fault::DrainedMembersIgnored, MemberState::Drained),
+        (Fault::IdleMembersIgnored, MemberState::Idle, MemberState::Busy),
+        // A busy member without a backlog would still be given work.
+        (
+            Fault::DrainedMembersIgnored,
+            MemberState::Drained,
+            MemberState::Paused,
+        ),
     ];
-    for (fault, state) in ignored {
+    for (fault, state, shown) in ignored {
         if ownership.is_planted(fault) {
             let members = snapshot
                 .members
                 .values_mut()
                 .filter(|member| member.state == state);
-            members.for_each(|member| member.state = MemberState::Busy);
+            members.for_each(|member| member.state = shown);
         }
     }
 }
