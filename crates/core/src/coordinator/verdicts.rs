@@ -200,10 +200,15 @@ impl Coordinator {
             && !matches!(verdict.limiter, Some(Limiter::Position | Limiter::SlowStart));
         let steering = &mut self.inner.parts_mut().1.steering;
         steering.restricted(caller.connection, verdict.request.key, verdict.restriction());
-        if verdict.fills_queue
-            && let Some((ramp, _)) = steering.ramp(caller.connection, verdict.request.key)
+        if (verdict.fills_queue || verdict.is_repeated)
+            && let Some((ramp, part)) = steering.ramp(caller.connection, verdict.request.key)
         {
-            ramp.paced_by_queue();
+            if verdict.fills_queue {
+                ramp.paced_by_queue();
+            }
+            if verdict.is_repeated {
+                ramp.repeated(part);
+            }
         }
         if is_waiting && verdict.request.offset < SliceOffset::OFFSET_END {
             steering.held_back(caller.connection, verdict.request.key);

@@ -168,12 +168,12 @@ fn extra_ms(state: &MemberState, estimator: Option<&Estimator>) -> f64 {
     poll_cost_ms.saturating_mul(POLLS_AHEAD) as f64 - UNFETCHED_MS
 }
 
-/// Returns the group, the member and the demand of a verdict that reads a slice.
+/// Returns the group, the member and the demand of a verdict that reads a slice. Notes in it whether that is a repeat.
 fn demand_of<'a>(
     model: &'a Model,
     topics: &dyn Topics,
     ownership: &Ownership,
-    verdict: &FetchVerdict,
+    verdict: &mut FetchVerdict,
 ) -> Option<(GroupView<'a>, &'a MemberState, SliceDemand)> {
     let Some(SliceFetch::Read(read)) = &verdict.slice else {
         return None;
@@ -185,7 +185,8 @@ fn demand_of<'a>(
     let state = group.member(chain.member())?;
     // A client that goes back has dropped what it had of the slice.
     let uncommitted = ownership.positions(group).with_live(tp, |live| {
-        if split.is_repeated(live, &read.plan) {
+        verdict.is_repeated = split.is_repeated(live, &read.plan);
+        if verdict.is_repeated {
             0
         } else {
             split.outstanding(live, read.plan.chain)

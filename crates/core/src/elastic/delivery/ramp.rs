@@ -63,12 +63,17 @@ struct Response {
     /// The partitions that were limited, and the limit of each if it was a trial.
     limited: u64,
     trial: Option<u64>,
+    /// Whether the client may drop it, or has not counted it in its next Fetch.
+    is_uncertain: bool,
 }
 
 /// What a connection has last fetched of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct RampPart {
     at: Option<SliceOffset>,
+    /// When that request arrived, and whether the one before it had the same position.
+    arrived_ms: u64,
+    has_stayed: bool,
     /// The most records that it got, and [`Ramp::looks`] then.
     records_max: u64,
     look: u64,
@@ -114,7 +119,8 @@ impl Ramp {
         fetch: Fetch,
         now_ms: u64,
     ) -> (Option<u64>, Option<Timed>) {
-        let before = part.at.replace(fetch.at).filter(|before| *before != fetch.at);
+        let is_same = part.at == Some(fetch.at);
+        let before = part.at.replace(fetch.at).filter(|_| !is_same);
         let is_again = part.look == self.looks;
         let is_new = fetch.arrived_ms != self.arrived_ms || (is_again && before.is_some());
         let has_moved = before.is_some_and(|before| before.slice() != fetch.at.slice() || before > fetch.at);
@@ -122,6 +128,8 @@ impl Ramp {
             // The time since the last Fetch went into an assignment or a seek.
             self.in_work.records = 0;
         }
+        part.has_stayed = is_same && (part.arrived_ms != fetch.arrived_ms || part.has_stayed);
+        part.arrived_ms = fetch.arrived_ms;
         let timed = is_new.then(|| self.begin_request(fetch)).flatten();
         if is_new || is_again {
             (self.looks, self.next) = (self.looks + 1, Response::default());
@@ -145,9 +153,21 @@ impl Ramp {
     }
 
     /// Notes that the limit on the member's queue has delayed or shortened a response. The next fetches of a client that
-    /// sends them in its polls then show that limit, and not how fast the application is.
+    /// sends them in its polls may show that limit, so they do not count for the member's speed.
     pub(crate) fn paced_by_queue(&mut self) {
         self.paced_requests = RESPONSES_AHEAD;
+    }
+
+    /// Notes that the latest request asks for records of a partition again. Java's KIP-848 consumer at times sends two
+    /// with the same position. It works on the first response and drops the second, so neither is timed. A replay after
+    /// a seek or a reconnection moves on, and is timed as usual.
+    pub(crate) fn repeated(&mut self, part: &RampPart) {
+        if !part.has_stayed {
+            return;
+        }
+        self.in_work.is_uncertain = true;
+        self.next.is_uncertain = true;
+        self.timer.restart_measurement();
     }
 
     /// Times the response before the last. Most clients fetch one ahead, so a Fetch shows only that this one is processed.
@@ -164,19 +184,23 @@ impl Ramp {
             Stage::Known(_) => self.short_responses.saturating_add(1),
             Stage::Unknown | Stage::OneSize(_) => self.short_responses,
         };
-        let Gap { ms, was_busy } = self.end_gap(fetch);
+        let is_paced = self.paced_requests > 0 && fetch.is_in_poll;
+        self.paced_requests = self.paced_requests.saturating_sub(1);
+        let Gap { ms, was_busy } = self.end_gap(fetch, is_paced);
         let mut poll = Period {
             records: done.records,
             ms,
         };
-        // The first two sizes are always timed. Otherwise a short queue would keep the responses at them for good.
-        let is_paced = self.paced_requests > 0 && fetch.is_in_poll && !matches!(done.trial, Some(1..=3));
-        self.paced_requests = self.paced_requests.saturating_sub(1);
         let earlier = self.gap.take().filter(|_| done.trial.is_none());
-        if is_paced && done.limited > 0 {
-            self.timer.count_untimed();
+        let is_known = poll.records > 0 && !done.is_uncertain;
+        // The first two sizes are always timed. Otherwise a short queue would keep the responses at them for good.
+        if is_paced && !matches!(done.trial, Some(1..=3)) {
+            if done.limited > 0 {
+                self.timer.time_paced((is_known && was_busy).then_some(poll));
+            }
+            return None;
         }
-        if poll.records == 0 || is_paced {
+        if !is_known {
             return None;
         }
         self.has_waited = !was_busy;
@@ -206,12 +230,13 @@ impl Ramp {
     }
 
     /// Notes the arrival of a request. Returns the time in which the client has worked on the response before the last.
-    fn end_gap(&mut self, fetch: Fetch) -> Gap {
+    fn end_gap(&mut self, fetch: Fetch, is_paced: bool) -> Gap {
         let before_ms = std::mem::replace(&mut self.arrived_ms, fetch.arrived_ms);
         let ms = fetch.arrived_ms.saturating_sub(before_ms).max(1);
+        let busy_ms_min = if is_paced { ms / 2 } else { ms / 8 };
         let gap = Gap {
             ms,
-            was_busy: fetch.arrived_ms.saturating_sub(self.answered_ms) >= ms / 8,
+            was_busy: fetch.arrived_ms.saturating_sub(self.answered_ms) >= busy_ms_min,
         };
         if fetch.is_ahead {
             gap

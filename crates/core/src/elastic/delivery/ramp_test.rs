@@ -217,7 +217,7 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
             is_exempt: false,
         };
         let (records, timed) = ramp.limit(&mut part, fetch, fetch.arrived_ms);
-        offset += records.unwrap() as i64;
+        offset += records.unwrap_or(100_000) as i64;
         if second == 5 {
             ramp.paced_by_queue();
         }
@@ -269,6 +269,108 @@ fn a_rough_measurement_is_repeated_although_the_queue_limit_paces_all_fetches() 
         let polls = paced_polls(slow_poll);
         assert!(polls[20..].iter().sum::<u64>() >= 200, "{polls:?}");
     }
+}
+
+/// A Java consumer with a slice beside a quiet partition. Its records take 50 ms each, and its polls are free.
+#[derive(Default)]
+struct BesideQuiet {
+    ramp: Ramp,
+    part: RampPart,
+    now_ms: u64,
+    offset: i64,
+    /// The records of the latest response.
+    in_work: u64,
+}
+
+impl BesideQuiet {
+    /// Looks at a Fetch that has arrived so many milliseconds ago. Returns its limit.
+    fn look(&mut self, offset: i64, waited_ms: u64) -> u64 {
+        let fetch = Fetch {
+            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+            arrived_ms: self.now_ms - waited_ms,
+            wait_ms: 500,
+            available: 100_000,
+            readers: 1,
+            delivered: None,
+            is_in_poll: true,
+            is_ahead: true,
+            holds_quiet_partition: true,
+            has_rate_limit: false,
+            is_exempt: false,
+        };
+        self.ramp.limit(&mut self.part, fetch, self.now_ms).0.unwrap()
+    }
+
+    /// Fetches ahead, and works on the response before for `extra_ms` longer than usual. Returns the limit.
+    fn poll(&mut self, extra_ms: u64) -> u64 {
+        self.now_ms += 1;
+        let records = self.look(self.offset, 0);
+        self.offset += records as i64;
+        self.now_ms += std::mem::replace(&mut self.in_work, records) * 50 + extra_ms;
+        records
+    }
+}
+
+#[test]
+fn responses_that_are_too_large_shrink_although_the_queue_limit_paces_all_fetches() {
+    let mut client = BesideQuiet::default();
+    let polls = Vec::from_iter((0..60).map(|nth| {
+        // For a while it seems that a poll has a cost.
+        let records = client.poll(if nth < 8 { 300 } else { 0 });
+        if nth >= 5 {
+            client.ramp.paced_by_queue();
+        }
+        records
+    }));
+    assert!(polls[..10].iter().any(|records| *records > 40), "{polls:?}");
+    assert!(polls[30..].iter().all(|records| *records <= 14), "{polls:?}");
+}
+
+#[test]
+fn the_time_for_which_the_queue_limit_holds_a_fetch_is_no_cost_of_a_poll() {
+    let mut client = BesideQuiet::default();
+    for _ in 0..10 {
+        client.now_ms += 1;
+        client.look(client.offset, 0);
+        client.ramp.paced_by_queue();
+        client.now_ms += 250;
+        let records = client.look(client.offset, 250);
+        assert!(records <= 14, "{records}");
+        client.offset += records as i64;
+        client.now_ms += 50;
+    }
+}
+
+#[test]
+fn a_repeated_fetch_does_not_make_records_seem_faster() {
+    for repeated in 4..40 {
+        let mut client = BesideQuiet::default();
+        for _ in 0..repeated {
+            client.poll(0);
+        }
+        // It fetches ahead from the old position, and drops that response after its work.
+        let records = std::mem::take(&mut client.in_work);
+        client.now_ms += 1;
+        client.look(client.offset - records as i64, 0);
+        client.ramp.repeated(&client.part);
+        client.now_ms += records * 50;
+        let polls = Vec::from_iter((0..20).map(|_| client.poll(0)));
+        assert!(
+            polls.iter().all(|records| *records <= 14),
+            "after {repeated} polls: {polls:?}"
+        );
+    }
+}
+
+#[test]
+fn a_replay_on_a_new_connection_gets_responses_of_the_usual_size() {
+    let mut client = BesideQuiet::default();
+    let polls = Vec::from_iter((0..12).map(|_| {
+        let records = client.poll(0);
+        client.ramp.repeated(&client.part);
+        records
+    }));
+    assert_eq!(polls[11], 13, "{polls:?}");
 }
 
 /// Runs a Java consumer on a slice. Returns the records of each poll, and what its fetches have shown.

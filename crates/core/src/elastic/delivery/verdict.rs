@@ -177,6 +177,8 @@ pub struct FetchVerdict {
     pub retry_ms: Option<u64>,
     /// Whether the room in the member's queue has lowered it.
     pub(crate) fills_queue: bool,
+    /// Whether it reads records of a slice that were delivered before.
+    pub(crate) is_repeated: bool,
     /// Is applied last, since a later partition of the request can tighten it.
     pub(crate) search: SearchLimit,
 }
@@ -193,6 +195,7 @@ impl FetchVerdict {
             limiter: None,
             retry_ms: None,
             fills_queue: false,
+            is_repeated: false,
             search: SearchLimit::All,
         }
     }

@@ -232,17 +232,26 @@ impl PollTimer {
         };
     }
 
-    /// Notes a short response whose time the broker has set. Costs from a few records are measured again all the same,
-    /// since their error may be why the responses are short.
-    pub(in crate::elastic) fn count_untimed(&mut self) {
-        match self.stage {
-            _ if self.most_records > AVAILABLE_MIN => {}
-            Stage::Known(0) => {
+    /// Notes a short response whose time the broker may have set, with that time if the client was busy for most of it.
+    /// The costs are measured again all the same, since their error may be why the broker paces the fetches.
+    pub(in crate::elastic) fn time_paced(&mut self, poll: Option<Period>) {
+        let is_rough = self.most_records <= AVAILABLE_MIN;
+        match (self.stage, poll) {
+            // The few polls so far may have a slow record, which would mislead the next measurement too.
+            (Stage::Known(0), _) if is_rough => {
                 self.recent.clear();
                 self.stage = Stage::Unknown;
             }
-            Stage::Known(left) => self.stage = Stage::Known(left - 1),
-            Stage::Unknown | Stage::OneSize(_) => {}
+            (Stage::Known(left), _) if is_rough => self.stage = Stage::Known(left - 1),
+            (_, Some(poll)) => self.time(poll, true),
+            (_, None) => {}
+        }
+    }
+
+    /// Begins a measurement again that is under way, since its responses cannot be timed.
+    pub(in crate::elastic) fn restart_measurement(&mut self) {
+        if let Stage::OneSize(_) = self.stage {
+            self.stage = Stage::Unknown;
         }
     }
 
