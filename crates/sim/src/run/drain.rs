@@ -53,7 +53,8 @@ impl Run {
     /// What is still to be done, if anything, and where.
     fn backlog(&self, node: &Node) -> Option<(Option<Key>, String)> {
         for (key, log) in self.read_logs(node) {
-            let (start, end) = (log.start(), log.high_watermark());
+            let start = log.start();
+            let end = log.high_watermark();
             if let Some(offset) = self.oracle.delivery.gap(&key, start, end) {
                 let what = format!("group {key:?} has not processed offset {offset}");
                 return Some((Some(key), what));
@@ -74,7 +75,8 @@ impl Run {
     /// How many records are still to be processed, and how many to be committed, in sum.
     pub(super) fn left(&self, node: &Node) -> u64 {
         let left = self.read_logs(node).map(|(key, log)| {
-            let (start, end) = (log.start(), log.high_watermark());
+            let start = log.start();
+            let end = log.high_watermark();
             let position = self.committed(node, &key).unwrap_or(start);
             let uncommitted = end.saturating_sub(position.max(start));
             self.oracle.delivery.missing(&key, start, end) + u64::try_from(uncommitted).unwrap_or(0)

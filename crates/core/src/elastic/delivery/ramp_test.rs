@@ -226,6 +226,23 @@ fn fetches_that_the_queue_limit_has_paced_show_no_speed() {
     assert_eq!(timed[4..9], [true, false, false, false, true]);
 }
 
+/// Returns a Java consumer's Fetch of a slice, when it also holds a quiet partition.
+fn beside_quiet(offset: i64, arrived_ms: u64) -> Fetch {
+    Fetch {
+        at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
+        arrived_ms,
+        wait_ms: 500,
+        available: 100_000,
+        readers: 1,
+        delivered: None,
+        is_in_poll: true,
+        is_ahead: true,
+        holds_quiet_partition: true,
+        has_rate_limit: false,
+        is_exempt: false,
+    }
+}
+
 /// Runs a batch listener on a slice, whose queue is full whenever it gets one record. Returns the records of each poll.
 fn paced_polls(slow_poll: usize) -> Vec<u64> {
     let mut ramp = Ramp::default();
@@ -235,19 +252,7 @@ fn paced_polls(slow_poll: usize) -> Vec<u64> {
     let mut offset = 0;
     let mut polls = Vec::new();
     while polls.len() < 30 {
-        let fetch = Fetch {
-            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
-            arrived_ms: now_ms,
-            wait_ms: 500,
-            available: 100_000,
-            readers: 1,
-            delivered: None,
-            is_in_poll: true,
-            is_ahead: true,
-            holds_quiet_partition: true,
-            has_rate_limit: false,
-            is_exempt: false,
-        };
+        let fetch = beside_quiet(offset, now_ms);
         let records = ramp.limit(&mut part, fetch, now_ms).0.unwrap();
         offset += records as i64;
         if records == 1 {
@@ -285,19 +290,7 @@ struct BesideQuiet {
 impl BesideQuiet {
     /// Looks at a Fetch that has arrived so many milliseconds ago. Returns its limit.
     fn look(&mut self, offset: i64, waited_ms: u64) -> u64 {
-        let fetch = Fetch {
-            at: SliceOffset::new(SliceId::new(1), offset).unwrap(),
-            arrived_ms: self.now_ms - waited_ms,
-            wait_ms: 500,
-            available: 100_000,
-            readers: 1,
-            delivered: None,
-            is_in_poll: true,
-            is_ahead: true,
-            holds_quiet_partition: true,
-            has_rate_limit: false,
-            is_exempt: false,
-        };
+        let fetch = beside_quiet(offset, self.now_ms - waited_ms);
         self.ramp.limit(&mut self.part, fetch, self.now_ms).0.unwrap()
     }
 

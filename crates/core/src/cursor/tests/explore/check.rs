@@ -144,7 +144,8 @@ impl Scene {
     }
 
     pub(super) fn process(&mut self, setting: &Setting, at: usize, offset: Offset) -> Result<(), String> {
-        let (slot, name) = (self.slot_at(setting, offset), NAMES[at]);
+        let slot = self.slot_at(setting, offset);
+        let name = NAMES[at];
         let known = self.processed | self.excused;
         let mut before = (0..offset).filter(|before| self.slot_at(setting, *before) == slot);
         if let Some(before) = before.find(|before| known & (1 << before) == 0) {
