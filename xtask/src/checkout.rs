@@ -14,7 +14,6 @@ pub(crate) const PRODUCT: &[&str] = &[
     "rust-toolchain.toml",
     "console/page",
     "crates",
-    ":!crates/api-check",
     ":!crates/sim",
     ":!crates/testkit",
     ":(exclude,glob)crates/*/tests/**",

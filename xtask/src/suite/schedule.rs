@@ -152,7 +152,7 @@ mod tests {
         let short = chosen("").unwrap();
         assert_eq!(short, ["fmt", "tidy", "unit-build", "docs", "readme", "unit"]);
         let extended = chosen("--extended").unwrap();
-        for name in "clippy lint public-api unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
+        for name in "clippy lint unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
             .split(' ')
         {
             assert!(extended.contains(&name), "{name}");

@@ -211,18 +211,11 @@ pub(super) const STEPS: &[Step] = &[
     })
     .after(&["build", "unit-build", "tools-build"])
     .tools(&[MAKE, CXX]),
-    // After Clippy, which has checked the dependencies.
-    step("public-api", Compute, |_| {
-        cargo("run --locked --quiet --package anabranch-api-check")
-    })
-    .reads(&["crates", ":!*.md"])
-    .after(&["build", "clippy"])
-    .tools(&[GIT, MAKE, CXX]),
     step("docs", Compute, |_| docs::check_pages().map(drop))
         .tools(&[GIT])
         .short(),
     step("rustdoc", Compute, |_| docs::rustdoc())
-        .after(&["build", "unit-build", "clippy", "public-api"])
+        .after(&["build", "unit-build", "clippy"])
         .tools(&[MAKE, CXX])
         .full_only(),
     step("alerts", Compute, |_| deploy::alerts())

@@ -12,15 +12,7 @@ use crate::results::{Inputs, Results};
 use crate::step::finish;
 
 /// The packages that are not part of the product. Each has a binary of its own name, except [`FUZZ`].
-const TOOLS: [&str; 7] = [
-    BENCH,
-    CRASH,
-    GUIDE,
-    SIMULATOR,
-    FUZZ,
-    "anabranch-api-check",
-    "xtask",
-];
+const TOOLS: [&str; 6] = [BENCH, CRASH, GUIDE, SIMULATOR, FUZZ, "xtask"];
 const FUZZ: &str = "anabranch-fuzz";
 
 /// Is in the name of each test that continues a test of the short run with further seeds, cases or states.
