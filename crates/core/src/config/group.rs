@@ -1,7 +1,8 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
-use super::ConfigType::{Boolean, Int, String};
+use super::ConfigType::{Boolean, Int, List, String};
 use super::{Check, ConfigKey, Values, elastic, share};
+use crate::elastic::SignKind;
 use crate::group::Brakes;
 
 /// The setting by which `group release` marks a group.
@@ -31,6 +32,9 @@ pub const KEYS: &[ConfigKey] = &[
         "A member that is silent for so long is removed from its group, in milliseconds. It must lie between \
          group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms.")
         .from(&[("group.consumer.session.timeout.ms", 1)]),
+    ConfigKey::new(SignKind::SETTING, List, Some(""), Check::AnyOf(&SignKind::NAMES),
+        "The signs against a split that the operator has checked and accepts, as `anabranch group enable --accept` sets \
+         them. An enabled group is not split while the broker sees the sign compacted or client, unless it is listed here."),
     elastic::GROUP_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.group,
     ConfigKey::new("elastic.connector", String, Some(""), Check::Any,

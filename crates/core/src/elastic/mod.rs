@@ -51,6 +51,7 @@ pub(crate) mod pauses;
 mod planner;
 pub mod programs;
 mod sibling_view;
+mod sign;
 pub(crate) mod skip;
 pub(crate) mod slot_schemes;
 pub(crate) mod starts;
@@ -61,6 +62,7 @@ mod tests;
 pub use caveats::{UNDETECTABLE_HABITS, keyless_warning, split_warning};
 pub use gain::{DrainTimes, Gain};
 pub use planner::*;
+pub use sign::{Sign, SignKind};
 
 use clients::Clients;
 use control::Control;
