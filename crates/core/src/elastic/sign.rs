@@ -12,8 +12,16 @@ pub enum SignKind {
     Compacted,
     /// The group reads co-partitioned topics, whose records its members may join.
     CoPartitioned,
+    /// One entity can have several keys, since their bytes depend on a schema.
+    KeySchemas,
+    /// The broker has marked the group as not to be split, for what a member has done.
+    Marked,
     /// Records lack their key or ordering key.
     MissingKeys,
+    /// The ordering key separates records that belong together.
+    OrderingKey,
+    /// A member seeks on assignment, and the broker cannot tell it from another.
+    Seeks,
     /// A topic of the group has `elastic.mode=off`, which enabling overrides.
     TopicOff,
     /// No key repeats, so the keys do not name what must stay in order.
@@ -25,11 +33,15 @@ impl SignKind {
     pub const SETTING: &str = "elastic.accept";
 
     /// All kinds, in the order of their names.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 10] = [
         Self::Client,
         Self::CoPartitioned,
         Self::Compacted,
+        Self::KeySchemas,
+        Self::Marked,
         Self::MissingKeys,
+        Self::OrderingKey,
+        Self::Seeks,
         Self::TopicOff,
         Self::UniqueKeys,
     ];
@@ -51,10 +63,19 @@ impl SignKind {
             Self::Client => "client",
             Self::CoPartitioned => "co-partitioned",
             Self::Compacted => "compacted",
+            Self::KeySchemas => "key-schemas",
+            Self::Marked => "marked",
             Self::MissingKeys => "missing-keys",
+            Self::OrderingKey => "ordering-key",
+            Self::Seeks => "seeks",
             Self::TopicOff => "topic-off",
             Self::UniqueKeys => "unique-keys",
         }
+    }
+
+    /// Returns whether the broker does not split even an enabled group while it sees such a sign, unless that is accepted.
+    pub const fn stops_splits(self) -> bool {
+        matches!(self, Self::Client | Self::Compacted)
     }
 
     /// Returns the kind of that name.
