@@ -242,7 +242,7 @@ def runbook(context: Context) -> None:
     crew.until_committed("old", FENCED_SECONDS)
     page.run("doctor")
     # The runner has started the node with these settings.
-    page.take(f"serve --upstream {in_kafka} --listen {node} --set elastic.mode=off")
+    page.take(f"serve --upstream {in_kafka} --listen {node}")
     crew.join("first")
     _await_members(crew, 1, 1)
     page.run("group describe")
