@@ -37,6 +37,14 @@ export async function open(browser, url, theme = "light", size = "wide", prepare
   return { page, faults, close: () => context.close() };
 }
 
+/** Another tab of the same browser, which shares its connections. */
+export async function openTab(page, url) {
+  const tab = await page.context().newPage();
+  if (process.env.PAGE_FROM_FOLDER) await fromFolder(tab);
+  await tab.goto(url);
+  return tab;
+}
+
 /** The CPU time of the longest task that the page runs in the next `ms` milliseconds. Other processes do not add to it. */
 export async function longestTaskMs(browser, page, ms) {
   await browser.startTracing(page, { categories: ["disabled-by-default-devtools.timeline"] });

@@ -1,12 +1,13 @@
 // The page: what is known of the broker, which view shows it, and the keys that lead there.
 
-import { get, session } from "./lib/api.js";
+import { get, nameProblem, session } from "./lib/api.js";
 import { bootstrapOf, target } from "./lib/cli.js";
 import { merge } from "./lib/decisions.js";
+import { leavePage } from "./lib/dialog.js";
 import { attribute, children, h, text as put, visible } from "./lib/dom.js";
 import { parseLink } from "./lib/links.js";
 import { Live } from "./lib/live.js";
-import { toast } from "./lib/parts.js";
+import { problemView, toast } from "./lib/parts.js";
 import { upstream } from "./lib/upstream.js";
 import { brokerView } from "./views/broker.js";
 import { decisionsView } from "./views/decisions.js";
@@ -138,6 +139,7 @@ function draw() {
 function route() {
   const { parts: [kind, known, partition, offset], query } = parseLink(location.hash);
   if (upstream.role === "standby" || (kind === "nodes" && upstream.role)) return nodesView();
+  if (nameProblem(known)) return problemView(known, nameProblem(known));
   if (kind === "groups" && known) return groupView(app, known);
   if (kind === "topics" && known) return offset ? recordView(known, partition, offset) : topicView(app, known, query);
   if (kind === "broker") return brokerView();
@@ -145,6 +147,7 @@ function route() {
 }
 
 function go() {
+  leavePage();
   view?.close?.();
   Object.assign(state, { group: null, gone: false, decisions: [] });
   view = route();
@@ -257,6 +260,11 @@ document.getElementById("top").append(
   theme,
   h("button", { class: "action small", type: "button", "aria-label": "Help", on: { click: () => help() } }, "?"),
 );
+// The fragment of the address is the route, so the link must not change it.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  document.getElementById("main").focus();
+});
 target.admin = location.origin;
 setTheme(currentTheme());
 await Promise.race([readBroker(), new Promise((resolve) => setTimeout(resolve, START_WAIT_MS))]);

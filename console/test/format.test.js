@@ -58,3 +58,19 @@ test("a slice offset keeps its log offset, also where a double would round it", 
     assert.deepEqual(text.offset(typed), { value: 2 ** 46 + 3001, note: "A slice offset: its log offset is 3,001." });
   }
 });
+
+test("a number is read as it is printed, and anything else names its fault", () => {
+  assert.deepEqual(["5131", " 5,131 ", "1,000,000", "007"].map(text.wholeNumber), [5131n, 5131n, 1_000_000n, 7n]);
+  for (const typed of ["", "2,5", "0,500", "5.131", "1e3", "-1", "0-1", "1,0000"]) {
+    assert.equal(text.wholeNumber(typed), null, typed);
+    assert.throws(() => text.offset(typed), /is not an offset/);
+  }
+  assert.throws(() => text.offset(String(2n ** 63n)), /is not an offset/);
+});
+
+test("partitions are listed with ranges", () => {
+  assert.deepEqual(text.partitions("0-1"), [0, 1]);
+  assert.deepEqual(text.partitions(" 7, 2 - 4 3"), [7, 2, 3, 4]);
+  assert.equal(text.partitions(" "), null);
+  for (const typed of ["3-1", "-1", "1-", "a", "1.5", "1,000", ",", "0-999999999"]) assert.throws(() => text.partitions(typed), /partition/, typed);
+});

@@ -2,6 +2,14 @@
 
 const TOKEN = "anabranch-token";
 
+/** A request that has no response after this time is given up, and frees its connection. */
+const TIMEOUT_MS = 30_000;
+
+/** The statuses with which a proxy says that the broker's response has not reached it. */
+const LOST_AT_PROXY = [502, 504];
+
+const UNCONFIRMED = "no response came from the broker. The change may have been made: check that before you repeat it";
+
 export class Refused extends Error {
   constructor(status, code, message, isPending = false) {
     super(message);
@@ -12,8 +20,15 @@ export class Refused extends Error {
   }
 }
 
+/** Returns why a name cannot be part of a path, or null. The request would be one about something else. */
+export function nameProblem(name) {
+  return name === "." || name === ".." ? `a browser drops the name "${name}" from an address; use the anabranch command for it` : null;
+}
+
 /** The path of the API with a query; what is null is left out. */
 export function path(parts, query = {}) {
+  const problem = parts.map(nameProblem).find(Boolean);
+  if (problem) throw new Refused(400, "bad-name", problem);
   const wanted = Object.entries(query).filter(([, value]) => value != null && value !== "");
   const search = new URLSearchParams(wanted.map(([name, value]) => [name, String(value)]));
   const tail = search.size > 0 ? `?${search}` : "";
@@ -48,36 +63,70 @@ function showLogin() {
   location.assign(`/console/login.html${location.hash}`);
 }
 
-/** Gives an order. `askToken` is called if the broker wants a token and this page has none that is right. */
+/**
+ * Asks for a change. If its response is lost, the error has the code `unconfirmed`.
+ * `askToken(problem)` is called if the broker wants a token and this page has none that is right.
+ */
 export async function post(parts, body, askToken) {
-  const order = () => {
+  try {
+    return await ask(parts, body, askToken);
+  } catch (error) {
+    throw error.code === "unreachable" ? new Refused(0, "unconfirmed", UNCONFIRMED) : error;
+  }
+}
+
+/** Sends a POST that changes nothing, such as a search or a dry run. */
+export async function ask(parts, body, askToken) {
+  const send = () => {
     const headers = { "content-type": "application/json" };
     const token = sessionStorage.getItem(TOKEN);
-    if (token) headers.authorization = `Bearer ${token}`;
+    if (isToken(token)) headers.authorization = `Bearer ${token}`;
     return reach(path(parts), { method: "POST", headers, body: JSON.stringify(body ?? {}) });
   };
-  let response = await order();
+  let response = await send();
   while (response.status === 401 && response.headers.has("www-authenticate")) {
-    const token = await askToken?.();
+    const token = await askToken?.(tokenProblem(sessionStorage.getItem(TOKEN)));
+    sessionStorage.removeItem(TOKEN);
     if (!token) break;
     sessionStorage.setItem(TOKEN, token);
-    response = await order();
+    response = await send();
   }
   return answer(response);
 }
 
+function isToken(text) {
+  return /^[!-~]{1,1024}$/.test(text ?? "");
+}
+
+function tokenProblem(rejected) {
+  if (rejected == null) return undefined;
+  if (isToken(rejected)) return "The broker has rejected that token.";
+  return "That is not a token: one has up to 1,024 ASCII letters, digits and punctuation marks, and no spaces or curly quotes.";
+}
+
+/** Returns a response with its whole body. */
 async function reach(url, options) {
   try {
-    return await fetch(url, options);
+    const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    return { ok: response.ok, status: response.status, headers: response.headers, text: await response.text() };
   } catch {
     throw new Refused(0, "unreachable", "the broker does not respond");
   }
 }
 
-async function answer(response) {
-  const body = await response.json().catch(() => null);
+function answer(response) {
+  const body = parsed(response.text);
   if (response.ok && body) return body;
-  const error = body?.error ?? { code: "unknown", message: `the broker responded with status ${response.status}` };
+  const code = LOST_AT_PROXY.includes(response.status) ? "unreachable" : "unknown";
+  const error = body?.error ?? { code, message: `the broker responded with status ${response.status}` };
   if (error.code === "no-session") showLogin();
   throw new Refused(response.status, error.code, error.message, response.headers.has("retry-after"));
+}
+
+function parsed(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return null;
+  }
 }

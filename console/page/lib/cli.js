@@ -38,6 +38,8 @@ const kafka = (command, names = [], options = []) => line(command, names, [...op
 const http = (command, names = [], options = []) => line(command, names, [...options, ["--admin", target.admin]]);
 const both = (command, names, options = []) => http(command, names, [...options, ["-b", target.bootstrap]]);
 const pairs = (flag, values) => Object.entries(values).map(([name, value]) => [flag, `${name}=${value}`]);
+/** A limit that is null is removed, and one that is undefined stays. */
+const limit = (value) => (value === null ? "none" : value);
 
 export const cli = {
   cluster: () => kafka("cluster"),
@@ -47,7 +49,7 @@ export const cli = {
   group: (group) => both("group describe", [group]),
   members: (group) => both("group describe", [group], [["--members", true]]),
   suspension: (group, verb) => http(`group ${verb}`, [group]),
-  limit: (group, limits) => http("group limit", [group], [["--records-per-second", limits.records_per_second ?? "none"], ["--slices-max", limits.slices_max ?? "none"]]),
+  limit: (group, limits) => http("group limit", [group], [["--records-per-second", limit(limits.records_per_second)], ["--slices-max", limit(limits.slices_max)]]),
   defer: (group, request) => http("group defer", [group], [["--keepers", request.keepers], ["--min-lag", request.min_lag], ["--cancel", request.cancel], ["--execute", true]]),
   explain: (group) => http("group explain", [group]),
   enable: (group, choice = {}) => kafka("group enable", [group], [["--strict", choice.strict], ["--order-by", choice.order_by || null], ["--slices-max", choice.slices_max]]),
@@ -69,7 +71,8 @@ export const cli = {
   consume,
 };
 
-function history(group, { topic, partition, offset, key, at_ms }) {
+function history(group, question) {
+  const { topic, partition, offset, key, at_ms } = question;
   const place = partition == null ? topic : `${topic ?? "TOPIC"}:${partition}`;
   const options = [["--offset", offset], ["--key", key], ["--at", at_ms == null ? null : new Date(at_ms).toISOString()]];
   return http("group history", place == null ? [group] : [group, place], options);

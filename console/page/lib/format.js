@@ -129,14 +129,49 @@ export function brief(whole, length = 18) {
 }
 
 /**
- * Reads an offset that was typed. A double cannot hold every slice offset, so a large slice id is replaced by 1.
+ * Reads a whole number as it is typed or as `count` prints it: 5131 or 5,131. Returns null for anything else, such as 2,5.
+ * @param {string} typed
+ * @returns {bigint | null}
+ */
+export function wholeNumber(typed) {
+  const found = /^\s*(\d+|[1-9]\d{0,2}(?:,\d{3})+)\s*$/.exec(typed);
+  return found && BigInt(found[1].replaceAll(",", ""));
+}
+
+/** The highest number of a partition, and the highest offset. */
+export const INT32_MAX = 2 ** 31 - 1;
+export const OFFSET_MAX = 2n ** 63n - 1n;
+
+/**
+ * Reads an offset that was typed; throws if it is none. A double cannot hold every slice offset, so a large slice id is
+ * replaced by 1.
  * @param {string} typed
  * @returns {{ value: number, note: string }} The number for the API, and how a slice offset is understood.
  */
 export function offset(typed) {
   const first = 1n << 46n;
-  const exact = /^\d+$/.test(typed) ? BigInt(typed) : 0n;
-  if (exact < first) return { value: Number(typed), note: "" };
+  const exact = wholeNumber(typed);
+  if (exact == null || exact > OFFSET_MAX) throw new Error(`"${typed}" is not an offset; enter a whole number such as 5131`);
+  if (exact < first) return { value: Number(exact), note: "" };
   const value = Number.isSafeInteger(Number(exact)) ? exact : first + (exact % first);
   return { value: Number(value), note: `A slice offset: its log offset is ${whole.format(exact % first)}.` };
+}
+
+/** The most partitions that one range names. */
+const RANGE_MAX = 100_000;
+
+/**
+ * Reads a list of partitions such as `0-3, 7`; throws if it is none. Returns null for an empty text.
+ * @param {string} typed
+ */
+export function partitions(typed) {
+  const items = typed.replaceAll(/\s*[-–]\s*/g, "-").split(/[\s,]+/).filter(Boolean);
+  const numbers = items.flatMap((item) => {
+    const [, first, last = first] = /^(0|[1-9]\d{0,8})(?:-(0|[1-9]\d{0,8}))?$/.exec(item) ?? [];
+    const length = last - first + 1;
+    if (!(length >= 1 && length <= RANGE_MAX)) throw new Error(`"${item}" is not a partition or a range; enter a list such as 0-3, 7`);
+    return Array.from({ length }, (_, n) => Number(first) + n);
+  });
+  if (numbers.length === 0 && typed.trim() !== "") throw new Error(`"${typed}" names no partition; leave the field empty for all`);
+  return numbers.length > 0 ? [...new Set(numbers)] : null;
 }

@@ -1,6 +1,7 @@
 // The parts that all views are made of: panels, tiles, badges, the button that copies a command.
 
 import { attribute, h, text } from "./dom.js";
+import { INT32_MAX, wholeNumber } from "./format.js";
 
 /** Says something in passing. */
 export function toast(words, tone = "") {
@@ -106,6 +107,11 @@ export function spark(points = 120) {
   };
 }
 
+/** A page that only says why it has nothing to show. */
+export function problemView(title, problem) {
+  return { title, element: [h("h1", {}, title), h("p", { class: "problem", role: "alert" }, problem)], update() {} };
+}
+
 export function badge(words, tone = "") {
   return h("span", { class: `badge ${tone}` }, words);
 }
@@ -118,15 +124,19 @@ export function field(label, input) {
 /**
  * A field for a whole number, which keeps its form from being submitted with anything else. A field of the type
  * `number` would drop a comma, and read 2,5 as 25.
- * @param {{ min?: number, max?: number } & Record<string, unknown>} props
+ * @param {{ min?: number, max?: number | bigint } & Record<string, unknown>} props
  */
-export function wholeNumberInput({ min = 0, max = Infinity, ...props }) {
+export function wholeNumberInput({ min = 0, max = INT32_MAX, ...props }) {
   const input = h("input", { inputmode: "numeric", autocomplete: "off", ...props });
-  const range = max === Infinity ? `${min} or more` : `from ${min} to ${max}`;
-  input.addEventListener("input", () => {
-    const isValid = input.value === "" || (/^\d+$/.test(input.value) && Number(input.value) >= min && Number(input.value) <= max);
-    input.setCustomValidity(isValid ? "" : `Enter a whole number ${range}, without separators.`);
-  });
+  const check = () => {
+    const number = wholeNumber(input.value);
+    const isValid = input.value === "" || (number != null && number >= min && number <= max);
+    const range = max < INT32_MAX || number > max ? `from ${min} to ${max}` : `of ${min} or more`;
+    input.setCustomValidity(isValid ? "" : `"${input.value}" is not a whole number ${range}.`);
+  };
+  // Before the listeners of `props`, which may read the number.
+  input.addEventListener("input", check, { capture: true });
+  check();
   return input;
 }
 
@@ -136,7 +146,7 @@ export function wholeNumberInput({ min = 0, max = Infinity, ...props }) {
  */
 export function wholeNumberOf(input) {
   if (input.validity.customError) throw new Error(input.validationMessage);
-  return input.value === "" ? null : Number(input.value);
+  return input.value === "" ? null : Number(wholeNumber(input.value));
 }
 
 export function select(options, props = {}) {

@@ -1,17 +1,13 @@
 // Admin requests about a group. A split, merge or reset shows a dry run first.
 
-import { get, post } from "../lib/api.js";
+import { ask, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { label, sentence } from "../lib/decisions.js";
-import { askToken, openDialog } from "../lib/dialog.js";
-import { h, text as put } from "../lib/dom.js";
+import { askToken, dryRun, formDialog, prepared } from "../lib/dialog.js";
+import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { say } from "../lib/names.js";
 import { button, field, select, toast } from "../lib/parts.js";
-
-function failed(error) {
-  return h("p", { class: "problem" }, error.message);
-}
 
 /** Tells the planner to leave a group alone, or to go on. */
 export async function setPaused(app, group, paused) {
@@ -29,57 +25,39 @@ export async function setPaused(app, group, paused) {
 /** Splits or merges a partition: what would be decided is shown first. */
 export function orderDialog(app, name, verb, group, owners) {
   const places = group.partitions.map((one) => [JSON.stringify([one.topic, one.partition]), `${one.topic}-${one.partition}`]);
-  const place = select(places, { on: { change: () => rehearse() } });
-  const result = h("div", { class: "result", role: "status" });
-  const command = h("code", { class: "command" });
-  const act = button(verb === "split" ? "Split" : "Merge", () => order(), "main");
-  const { dialog } = openDialog(
-    verb === "split" ? `Split a partition of ${name}` : `Merge the slices of a partition of ${name}`,
-    h("p", { class: "quiet" }, verb === "split" ? "Gives one more member a part of its unread records. A dry run is shown below." : "Gives all its slots to one member. A dry run is shown below."),
-    field("Partition", place),
-    result,
-    command,
-    h("div", { class: "buttons" }, button("Cancel", () => dialog.close()), act),
-  );
-  let asked = 0;
-
-  function body(dryRun) {
-    const [topic, partition] = JSON.parse(place.value);
-    return { topic, partition, dry_run: dryRun };
-  }
-
-  async function rehearse() {
-    const mine = ++asked;
-    act.disabled = true;
-    if (!place.value) return put(result, "The group has no partitions.");
-    const { topic, partition } = body(true);
-    put(command, cli[verb](name, topic, partition, false));
-    result.replaceChildren(h("p", { class: "quiet" }, "Asking the planner…"));
-    try {
-      const plan = await post(["groups", name, verb], body(true), askToken);
-      if (mine !== asked) return;
-      show(result, plan.decisions, owners, verb);
-      act.disabled = !plan.decisions.some((one) => one.outcome === "decided");
-    } catch (error) {
-      if (mine === asked) result.replaceChildren(failed(error));
-    }
-  }
-
-  async function order() {
-    act.disabled = true;
-    try {
-      const done = await post(["groups", name, verb], body(false), askToken);
-      const decided = done.decisions.find((one) => one.outcome === "decided");
-      if (!decided) return show(result, done.decisions, owners, verb);
-      dialog.close();
+  const place = select(places, { on: { input: () => dry.make() } });
+  const dry = dryRun({
+    request() {
+      if (!place.value) throw new Error("The group has no partitions.");
+      const [topic, partition] = JSON.parse(place.value);
+      return { topic, partition };
+    },
+    ask: (request) => ask(["groups", name, verb], { ...request, dry_run: true }, askToken),
+    show: (plan) => outcomes(plan.decisions, owners, verb),
+  });
+  formDialog({
+    title: verb === "split" ? `Split a partition of ${name}` : `Merge the slices of a partition of ${name}`,
+    content: [
+      h("p", { class: "quiet" }, verb === "split" ? "Gives one more member a part of its unread records. A dry run is shown below." : "Gives all its slots to one member. A dry run is shown below."),
+      field("Partition", place),
+      dry.element,
+    ],
+    verb: verb === "split" ? "Split" : "Merge",
+    ready: () => dry.shown()?.plan.decisions.some(isDecided) ?? false,
+    command: () => cli[verb](name, dry.agreed().request.topic, dry.agreed().request.partition, false),
+    async submit() {
+      const { decisions } = await post(["groups", name, verb], dry.agreed().request, askToken);
+      const decided = decisions.find(isDecided);
+      if (!decided) throw new Error(decisions.map((one) => spoken(one, owners)).join("; ") || NOTHING_TO_DO[verb]);
       toast(spoken(decided, owners));
       app.refresh();
-    } catch (error) {
-      result.replaceChildren(failed(error));
-    }
-  }
+    },
+  });
+  dry.make();
+}
 
-  rehearse();
+function isDecided(decision) {
+  return decision.outcome === "decided";
 }
 
 function spoken(one, owners) {
@@ -91,14 +69,14 @@ const NOTHING_TO_DO = {
   merge: "Nothing to merge: this partition is not split.",
 };
 
-function show(result, decisions, owners, verb) {
+function outcomes(decisions, owners, verb) {
   const lines = decisions.map((one) => {
     const tone = one.outcome === "decided" ? "good" : "warn";
     const words = h("span", { title: one.text });
     say(words, spoken(one, owners), [one.group, ...owners.ids().map((id) => owners.name(id))]);
     return h("p", {}, h("span", { class: `badge ${tone}` }, label(one, text)), " ", words);
   });
-  result.replaceChildren(...(lines.length > 0 ? lines : [h("p", { class: "quiet" }, NOTHING_TO_DO[verb])]));
+  return lines.length > 0 ? lines : [h("p", { class: "quiet" }, NOTHING_TO_DO[verb])];
 }
 
 const TARGETS = [
@@ -109,39 +87,41 @@ const TARGETS = [
   ["shift_by", "the current offset plus"],
 ];
 
-/** Sets committed offsets, after showing what that does. */
-export async function resetDialog(app, name) {
-  let offsets;
-  try {
-    offsets = await get(["groups", name, "offsets"]);
-  } catch (error) {
-    return toast(error.message, "bad");
-  }
-  const topics = [...new Set(offsets.places.map((place) => place.topic))];
-  const topic = select(topics.map((one) => [one, one]), { on: { change: stale } });
-  const partitions = h("input", { placeholder: "all", pattern: "[0-9, ]*", class: "small", on: { input: stale } });
-  const to = select(TARGETS, { on: { change: kind } });
-  const value = h("input", { class: "small", on: { input: stale } });
+/** Sets committed offsets, after showing what that does. `assigned` has the topics of the group's members. */
+export async function resetDialog(app, name, assigned) {
+  const offsets = await prepared(get(["groups", name, "offsets"]));
+  if (!offsets) return;
+  const topics = [...new Set([...offsets.places.map((place) => place.topic), ...assigned])];
+  const dry = dryRun({
+    request: () => ({ topic: topic.value, partitions: text.partitions(partitions.value), to: target(to.value, value.value) }),
+    ask: (request) => ask(["groups", name, "reset"], request, askToken),
+    show: (plan) => [to.value === "offset" ? text.offset(value.value).note : "", steps(plan.steps)],
+  });
+  const topic = select(topics.map((one) => [one, one]));
+  const partitions = h("input", { placeholder: "all", class: "small" });
+  const to = select(TARGETS, { on: { input: kind } });
+  const value = h("input", { class: "small" });
   const valueField = field("Value", value);
-  const result = h("div", { class: "result", role: "status" });
-  const command = h("code", { class: "command" });
-  const preview = button("Dry run", () => rehearse());
-  const act = button("Reset", () => execute(), "risky");
-  const { dialog } = openDialog(
-    `Reset offsets of ${name}`,
-    h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again, or its suspension ends. A dry run shows them first."),
-    h("div", { class: "fields" }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
-    result,
-    command,
-    h("div", { class: "buttons" }, button("Cancel", () => dialog.close()), preview, act),
-  );
-
-  function stale() {
-    act.disabled = true;
-    put(act, "Reset");
-    result.replaceChildren();
-    put(command, "");
-  }
+  const preview = button("Dry run", () => dry.make());
+  const moved = () => dry.shown()?.plan.steps.filter((step) => step.current !== step.new_offset || step.repeated_records > 0).length;
+  formDialog({
+    title: `Reset offsets of ${name}`,
+    content: [
+      h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again, or its suspension ends. A dry run shows them first."),
+      h("div", { class: "fields", on: { input: dry.discard } }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
+      topics.length === 0 ? h("p", { class: "quiet" }, "The group has no topics.") : dry.element,
+    ],
+    buttons: [preview],
+    verb: () => (moved() === 0 ? "Nothing to reset" : moved() ? `Reset ${text.plural(moved(), "partition")}` : "Reset"),
+    confirmed: () => moved() > 0,
+    command: () => cli.reset(name, { ...dry.agreed().request, execute: true }),
+    async submit() {
+      const { request } = dry.agreed();
+      await post(["groups", name, "reset"], { ...request, execute: true }, askToken);
+      toast(`Reset the offsets of ${name} in ${text.plural(moved(), "partition")} of ${request.topic}.`);
+      app.refresh();
+    },
+  });
 
   function kind() {
     const isTime = to.value === "time_ms";
@@ -149,56 +129,21 @@ export async function resetDialog(app, name) {
     value.type = isTime ? "datetime-local" : "text";
     value.step = "1";
     value.classList.toggle("small", !isTime);
-    stale();
-  }
-
-  function order(execute) {
-    const numbers = partitions.value.split(/[ ,]+/).filter(Boolean).map(Number);
-    return { topic: topic.value, partitions: numbers.length > 0 ? numbers : null, to: target(to.value, value.value), execute };
-  }
-
-  async function run(executing) {
-    const wanted = order(executing);
-    put(command, cli.reset(name, wanted));
-    const reset = await post(["groups", name, "reset"], wanted, askToken);
-    result.replaceChildren(to.value === "offset" ? text.offset(value.value).note : "", steps(reset.steps));
-    return reset.steps;
-  }
-
-  async function rehearse() {
-    try {
-      const planned = await run(false);
-      const moved = planned.filter((step) => step.current !== step.new_offset || step.repeated_records > 0).length;
-      act.disabled = moved === 0;
-      put(act, moved === 0 ? "Nothing to reset" : `Reset ${text.plural(moved, "partition")}`);
-    } catch (error) {
-      result.replaceChildren(failed(error));
-    }
-  }
-
-  async function execute() {
-    act.disabled = true;
-    try {
-      const done = await run(true);
-      dialog.close();
-      toast(`Reset the offsets of ${name} in ${text.plural(done.length, "partition")} of ${topic.value}.`);
-      app.refresh();
-    } catch (error) {
-      result.replaceChildren(failed(error));
-    }
   }
 
   kind();
-  if (topics.length === 0) result.replaceChildren(h("p", { class: "quiet" }, "The group has no committed offsets."));
   preview.disabled = topics.length === 0;
 }
 
 function target(kind, value) {
   if (kind === "earliest" || kind === "latest") return kind;
   if (value === "") throw new Error("enter a value to reset to");
-  if (kind !== "time_ms" && !/^[+-]?\d+$/.test(value)) throw new Error(`"${value}" is not a whole number; write it without separators`);
+  if (kind === "time_ms") return { time_ms: new Date(value).getTime() };
   if (kind === "offset") return { offset: text.offset(value).value };
-  return { [kind]: kind === "time_ms" ? new Date(value).getTime() : Number(value) };
+  const [, sign, digits] = /^\s*([-−+]?)(.*)$/.exec(value);
+  const records = Number(text.wholeNumber(digits) ?? NaN);
+  if (!Number.isSafeInteger(records)) throw new Error(`"${value}" is not a number of records; enter one such as -500`);
+  return { shift_by: sign === "" || sign === "+" ? records : -records };
 }
 
 function steps(all) {

@@ -2,7 +2,7 @@
 
 import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { askToken, formDialog } from "../lib/dialog.js";
+import { askToken, formDialog, isChanged } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
@@ -43,15 +43,18 @@ const limitInput = (value, max) => wholeNumberInput({ min: 1, max, placeholder: 
 export function limitDialog(group, brakes) {
   const rate = limitInput(brakes?.records_per_second, 2 ** 31 - 1);
   const slices = limitInput(brakes?.slices_max, 4096);
-  const limits = () => ({ records_per_second: wholeNumberOf(rate), slices_max: wholeNumberOf(slices) });
+  /** @param {HTMLInputElement} input */
+  const changed = (input) => (isChanged(input) ? wholeNumberOf(input) : undefined);
+  const limits = () => ({ records_per_second: changed(rate), slices_max: changed(slices) });
   formDialog({
     title: `Limit ${group}`,
     content: [
       field("Records a second", rate),
       field("Members for a partition", slices),
-      h("p", { class: "quiet" }, "The rate is for all members together. Those that have prefetched far more revoke their partitions once. An empty field removes its limit."),
+      h("p", { class: "quiet" }, "The rate is for all members together. Those that have prefetched far more revoke their partitions once. Clearing a field removes its limit, and a field that you leave alone changes nothing."),
     ],
     verb: "Limit",
+    ready: () => [rate, slices].some(isChanged),
     command: () => cli.limit(group, limits()),
     async submit() {
       const { obstacle } = await post(["groups", group, "limit"], limits(), askToken);

@@ -1,9 +1,9 @@
 // Lets a group read new records first, changes its keepers, and cancels that. The plan and the warning come before the action.
 
-import { Refused, get, post } from "../lib/api.js";
+import { Refused, ask, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { hasKeepers, startResult } from "../lib/deferral.js";
-import { askToken, formDialog } from "../lib/dialog.js";
+import { askToken, dryRun, formDialog, whilePending } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
@@ -26,86 +26,68 @@ const pause = () => new Promise((resolve) => { setTimeout(resolve, PAUSE_MS); })
  * @param {Deferral | undefined} present
  */
 export function deferDialog(group, present) {
-  const keepers = wholeNumberInput({ min: 1, max: 65_535, placeholder: "half", class: "small", value: String(present?.keepers || ""), on: { input: replan } });
-  const minLag = wholeNumberInput({ min: 1, max: Number.MAX_SAFE_INTEGER, placeholder: "500", class: "small", on: { input: replan } });
-  const plan = h("div", { class: "result", role: "status" });
+  const keepers = wholeNumberInput({ min: 1, max: 65_535, placeholder: "half", class: "small", value: String(present?.keepers || "") });
+  const minLag = wholeNumberInput({ min: 1, max: Number.MAX_SAFE_INTEGER, placeholder: "500", class: "small" });
   const warning = h("p", { class: "notice", hidden: true });
   const agreed = h("input", { type: "checkbox", disabled: true });
-  const waiting = h("p", { role: "status", hidden: true });
-  const request = () => ({ keepers: wholeNumberOf(keepers), min_lag: wholeNumberOf(minLag) });
-  let latest = 0;
+  const dry = dryRun({
+    request: () => ({ keepers: wholeNumberOf(keepers), min_lag: wholeNumberOf(minLag) }),
+    ask: (request) => ask(["groups", group, "defer"], request, askToken),
+    /** @param {Deferral} planned */
+    show(planned) {
+      put(warning, planned.warning);
+      warning.hidden = agreed.disabled = false;
+      return [h("p", {}, `${planned.summary} ${planned.roles}`), ...(planned.advice ? [withCode(planned.advice)] : []), boundaries(planned)];
+    },
+    showError: (message) => withCode(message, "problem"),
+  });
   formDialog({
     title: hasKeepers(present) ? `Change the keepers of ${group}` : `Read new records of ${group} first`,
     content: [
       h("p", { class: "quiet" }, PURPOSE),
-      h("div", { class: "fields" }, field("Keepers", keepers), present ? null : field("Least lag of a partition", minLag)),
-      plan,
+      h("div", { class: "fields", on: { input: replan } }, field("Keepers", keepers), present ? null : field("Least lag of a partition", minLag)),
+      dry.element,
       warning,
       h("label", {}, agreed, "The application can bear that a key's new records overtake its old ones"),
-      waiting,
     ],
     verb: hasKeepers(present) ? "Change" : "Defer",
     confirmed: () => agreed.checked,
-    command: () => cli.defer(group, request()),
-    async submit() {
-      try {
-        await start(group, request(), waiting);
-      } finally {
-        waiting.hidden = true;
-      }
-    },
+    command: () => cli.defer(group, dry.agreed().request),
+    submit: (submission) => start(group, dry.agreed().request, submission),
   });
 
-  /** Shows the plan for what is typed. Only a plan that is shown can be agreed to. */
-  async function replan() {
-    const mine = ++latest;
+  /** Only a plan that is shown can be agreed to. */
+  function replan() {
     agreed.checked = false;
     agreed.disabled = true;
-    plan.replaceChildren(h("p", { class: "quiet" }, "Asking for the plan…"));
-    if (mine > 1) await pause();
-    if (mine !== latest) return;
-    try {
-      /** @type {Deferral} */
-      const planned = await post(["groups", group, "defer"], request(), askToken);
-      if (mine !== latest) return;
-      plan.replaceChildren(h("p", {}, `${planned.summary} ${planned.roles}`), ...(planned.advice ? [withCode(planned.advice)] : []), boundaries(planned));
-      put(warning, planned.warning);
-      warning.hidden = false;
-      agreed.disabled = false;
-    } catch (error) {
-      if (mine === latest) plan.replaceChildren(withCode(/** @type {Error} */ (error).message, "problem"));
-    }
+    dry.make(PAUSE_MS);
   }
 
-  replan();
+  dry.make();
 }
 
 /**
- * Sends the request, and waits until the keepers have their slices. Closing the dialog of `waiting` ends the wait.
+ * Sends the request, and waits until the keepers have their slices.
  * @param {string} group
  * @param {{ keepers: number | null, min_lag: number | null }} request
- * @param {HTMLElement} waiting
+ * @param {import("../lib/dialog.js").Submission} submission
  */
-async function start(group, request, waiting) {
-  let isAccepted = false;
-  while (waiting.isConnected) {
-    let result;
+async function start(group, request, submission) {
+  const accepted = await whilePending(submission, () => post(["groups", group, "defer"], { ...request, execute: true }, askToken));
+  let result = startResult(group, accepted);
+  while (result.state === "pending") {
+    submission.waitsFor(`${result.text} The request stays in force if you close this dialog.`);
+    await pause();
     try {
-      const deferral = await (isAccepted ? get(["groups", group, "deferral"]) : post(["groups", group, "defer"], { ...request, execute: true }, askToken));
-      isAccepted = true;
-      result = startResult(group, deferral);
+      result = startResult(group, await get(["groups", group, "deferral"]));
     } catch (error) {
-      const mayPass = error instanceof Refused && (error.isPending || (isAccepted && [0, 503].includes(error.status)));
-      if (!mayPass) throw error;
+      if (!(error instanceof Refused && [0, 503].includes(error.status))) throw error;
+      if (!submission.isOpen()) return toast(`The request for ${group} stays in force. The group's page shows how far it has come.`);
       result = { state: "pending", text: `Still waiting, since ${error.message}.` };
     }
-    if (result.state === "failed") throw new Error(result.text);
-    if (result.state === "done") return toast(result.text);
-    put(waiting, result.text);
-    waiting.hidden = false;
-    await pause();
   }
-  if (isAccepted) toast(`The request for ${group} stays in force. This page shows how far it has come.`);
+  if (result.state === "failed") throw new Error(result.text);
+  toast(result.text);
 }
 
 /**

@@ -4,10 +4,10 @@ import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { field, panel, wholeNumberInput } from "../lib/parts.js";
+import { field, panel, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /**
- * @typedef {{ at_ms: number | null, topic?: string, partition?: string, offset?: string, key?: string }} Question
+ * @typedef {{ at_ms: number | null, topic?: string, partition?: number | null, offset?: string, key?: string }} Question
  * @typedef {{ time_ms: number, kind: string, text: string }} Entry
  * @typedef {{ member: string, is_match: boolean, is_current: boolean, since_ms: number, until_ms: number,
  *   slot: number | null, from_offset: number | null, committed_offset: number | null }} Term
@@ -23,8 +23,7 @@ export function eventsPanel(group) {
   const inputs = {
     topic: h("input", { maxlength: 249 }),
     partition: wholeNumberInput({ min: 0, class: "small" }),
-    // A slice offset is too large for a number.
-    offset: h("input", { inputmode: "numeric", pattern: "[0-9]{1,19}" }),
+    offset: wholeNumberInput({ max: text.OFFSET_MAX }),
     key: h("input", { maxlength: 1024 }),
   };
   const time = h("input", { type: "datetime-local", step: 1 });
@@ -44,11 +43,13 @@ export function eventsPanel(group) {
   box.body.append(form, result);
   let latest = null;
 
+  /** @returns {Question} */
   function question() {
     const at_ms = time.value ? new Date(time.value).getTime() : null;
     if (!inputs.offset.value && !inputs.key.value) return { at_ms };
-    const filled = Object.entries(inputs).map(([name, input]) => [name, input.value || null]);
-    return { ...Object.fromEntries(filled), at_ms };
+    // A slice offset is too large for a number.
+    const offset = text.wholeNumber(inputs.offset.value)?.toString();
+    return { topic: inputs.topic.value.trim() || undefined, partition: wholeNumberOf(inputs.partition), offset, key: inputs.key.value || undefined, at_ms };
   }
 
   /** @param {Event} event */

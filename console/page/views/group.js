@@ -229,7 +229,7 @@ function actions(app, name, owners) {
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
   const pause = button("Pause splits", () => setPaused(app, name, !canResume(group.elastic)));
-  const reset = button("Reset offsets…", () => resetDialog(app, name));
+  const reset = button("Reset offsets…", () => resetDialog(app, name, group?.partitions.map((one) => one.topic) ?? []));
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {

@@ -1,8 +1,8 @@
 // The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its hot keys.
 
-import { Refused, get, post } from "../lib/api.js";
+import { get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { askToken, formDialog } from "../lib/dialog.js";
+import { askToken, formDialog, whilePending } from "../lib/dialog.js";
 import { attribute, h, text as put, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { recordLink, searchLink } from "../lib/links.js";
@@ -24,9 +24,6 @@ const TONES = { stalled: "bad", "caught-up": "good", backlog: "", "no-offsets": 
 
 /** The broker sends a diagnosis every two seconds. After this time without one, the last is marked as old. */
 const VALID_MS = 15_000;
-
-/** The pause before a skip is sent again. */
-const RETRY_MS = 1000;
 
 /** @param {Health} health */
 function toneOf({ condition, action, stalls, deferral }) {
@@ -115,7 +112,6 @@ function hotKeyRow(hot) {
 function skipDialog(group, stall) {
   const { topic, partition, offset } = stall;
   const agreed = h("input", { type: "checkbox" });
-  const waiting = h("p", { role: "status", hidden: true });
   const orderingKey = h("p", { hidden: true });
   // A node of an older version lacks the route, and has no ordering keys.
   get(["groups", group, "ordering"], { topic, partition, offset }).catch(() => ({})).then(({ record }) => {
@@ -129,26 +125,13 @@ function skipDialog(group, stall) {
       orderingKey,
       h("p", { class: "quiet" }, "The record stays in the topic for other groups. A member that has fetched it is assigned the partition again; restart one that no longer polls."),
       h("label", {}, agreed, `Group ${group} will not process this record`),
-      waiting,
     ],
     verb: "Skip",
     confirmed: () => agreed.checked,
     command: () => cli.skip(group, stall),
-    async submit() {
-      // Closing the dialog ends the attempts.
-      while (waiting.isConnected) {
-        try {
-          await post(["groups", group, "skip"], { topic, partition, offset }, askToken);
-          toast(`Skipped offset ${offset} of ${topic}-${partition}.`);
-          return;
-        } catch (error) {
-          waiting.hidden = true;
-          if (!(error instanceof Refused && error.isPending)) throw error;
-          put(waiting, `Still waiting, since ${error.message}.`);
-          waiting.hidden = false;
-          await new Promise((resolve) => { setTimeout(resolve, RETRY_MS); });
-        }
-      }
+    async submit(submission) {
+      await whilePending(submission, () => post(["groups", group, "skip"], { topic, partition, offset }, askToken));
+      toast(`Skipped offset ${offset} of ${topic}-${partition}.`);
     },
   });
 }

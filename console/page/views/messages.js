@@ -1,12 +1,12 @@
 // The records of a topic: a search over all partitions with progress, and a live tail.
 
-import { post } from "../lib/api.js";
+import { ask } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { searchLink } from "../lib/links.js";
 import { splitPair } from "../lib/pairs.js";
-import { button, copy, field, panel, select, wholeNumberInput } from "../lib/parts.js";
+import { button, copy, field, panel, select, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 import { Search } from "../lib/search.js";
 import { recordRows } from "./record.js";
 import { produceDialog } from "./topic_changes.js";
@@ -29,7 +29,7 @@ export function messagesPanel(topic, changed, query) {
   const live = h("input", { type: "checkbox", on: { change: () => (live.checked ? start() : stop()) } });
   const send = button("Send a record…", () => produceDialog(topic, partitions, sent), "small");
   const box = panel("Messages", { command: () => cli.consume(topic, request, live.checked), actions: [h("label", {}, live, "Live tail"), send, share] });
-  const status = h("span", { role: "status" });
+  const status = h("span", { role: "status", tabindex: -1 });
   const progress = h("progress", { "aria-label": "Search progress", hidden: true });
   const halt = button("Stop", () => stop(), "small");
   const more = button("Load more", () => run(loadPage), "small");
@@ -66,11 +66,12 @@ export function messagesPanel(topic, changed, query) {
     form.setLive(live.checked);
     if (!form.element.reportValidity()) {
       live.checked = false;
-      return stop();
+      stop();
+      return show(form.problem(), true);
     }
     request = form.request();
     history.replaceState(null, "", searchLink(topic, form.fields()));
-    search = new Search((body) => post(["topics", topic, "search"], body), { ...request, bytes: BYTES });
+    search = new Search((body) => ask(["topics", topic, "search"], body), { ...request, bytes: BYTES });
     for (const rows of [...grid.tBodies]) rows.remove();
     run(live.checked ? follow : loadPage);
   }
@@ -126,7 +127,6 @@ export function messagesPanel(topic, changed, query) {
 
   function showProgress() {
     const found = text.plural(grid.tBodies.length, "record");
-    if (!search && !("oldest_first" in request)) return show("A field of the search is not valid.", true);
     if (!search) return show(`Live tail stopped: ${found}, newest first.`);
     const order = request.oldest_first ? "oldest first" : "newest first";
     const where = request.partition == null ? text.plural(partitions, "partition") : `partition ${request.partition}`;
@@ -143,8 +143,11 @@ export function messagesPanel(topic, changed, query) {
     attribute(status, "class", isProblem ? "problem" : "quiet");
     form.setLive(live.checked);
     grid.hidden = grid.tBodies.length === 0;
+    const hasFocus = bar.contains(document.activeElement);
     progress.hidden = halt.hidden = !running || !search;
     more.hidden = Boolean(running) || !search || search.isComplete;
+    // A button that is hidden would lose the focus to the top of the page.
+    if (hasFocus) [halt, more, status].find((one) => !one.hidden).focus({ preventScroll: true });
   }
 
   return {
@@ -152,7 +155,6 @@ export function messagesPanel(topic, changed, query) {
     /** Takes the topic's description. The first one starts a search, and so does that of a topic that was created again. */
     show(now) {
       partitions = now.partition_count;
-      form.setPartitions(partitions);
       if (topicId === now.id) return;
       topicId = now.id;
       start();
@@ -166,9 +168,9 @@ function searchForm(submit, query) {
   const exact = h("input", { type: "checkbox" });
   const value = h("input", { maxlength: 1024, class: "wide" });
   const header = h("input", { placeholder: "name or name=text" });
-  const partition = wholeNumberInput({ min: 0, placeholder: "all", class: "small" });
+  const partition = wholeNumberInput({ placeholder: "all", class: "small", value: query.get("partition") });
   const from = select(STARTS, { on: { change: () => showStart() } });
-  const offset = wholeNumberInput({ min: 0, required: true, class: "small", on: { input: () => showStart() } });
+  const offset = wholeNumberInput({ max: text.OFFSET_MAX, required: true, class: "small", value: query.get("offset"), on: { input: () => showStart() } });
   const note = h("span", { class: "quiet" });
   const time = h("input", { type: "datetime-local", step: 1, required: true });
   const [offsetField, timeField] = [field("First offset", offset), field("First time", time)];
@@ -182,7 +184,7 @@ function searchForm(submit, query) {
 
   function showStart() {
     offsetField.hidden = offset.disabled = from.value !== "offset";
-    put(note, offset.disabled ? "" : text.offset(offset.value).note);
+    put(note, offset.disabled || !offset.validity.valid ? "" : text.offset(offset.value).note);
     note.hidden = note.textContent === "";
     timeField.hidden = time.disabled = from.value !== "time_ms";
   }
@@ -204,6 +206,11 @@ function searchForm(submit, query) {
       oldest: from.value === "oldest" ? "1" : "",
       time: time.disabled ? "" : new Date(time.value).toISOString(),
     }),
+    /** Says which field is not valid, and why. */
+    problem() {
+      const input = element.querySelector("input:invalid");
+      return `${input.labels[0].textContent}: ${input.validationMessage}`;
+    },
     request() {
       const [name, contains] = splitPair(header.value);
       return {
@@ -212,13 +219,12 @@ function searchForm(submit, query) {
         value: value.value || undefined,
         header_name: name.trim() || undefined,
         header_value: contains || undefined,
-        partition: partition.value === "" ? undefined : Number(partition.value),
+        partition: wholeNumberOf(partition) ?? undefined,
         oldest_first: from.value !== "newest",
         offset: offset.disabled ? undefined : text.offset(offset.value).value,
         time_ms: time.disabled ? undefined : new Date(time.value).getTime(),
       };
     },
-    setPartitions: (count) => attribute(partition, "max", count - 1),
     /** A live tail always shows the newest records. */
     setLive(isLive) {
       from.disabled = isLive;

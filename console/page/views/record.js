@@ -6,7 +6,7 @@ import { attribute, h, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { indentJson } from "../lib/json.js";
 import { recordLink } from "../lib/links.js";
-import { badge, button, copy, link, panel } from "../lib/parts.js";
+import { badge, button, copy, link, panel, problemView } from "../lib/parts.js";
 
 /** @import { FoundRecord, Text } from "../lib/search.js" */
 
@@ -68,15 +68,31 @@ export function loadRecord(topic, partition, offset) {
 /**
  * Returns the page of a record.
  * @param {string} topic
- * @param {string} partition
- * @param {string} offset
+ * @param {string} typedPartition
+ * @param {string} typedOffset
  */
-export function recordView(topic, partition, offset) {
+export function recordView(topic, typedPartition, typedOffset) {
+  const partition = readNumber(typedPartition, text.INT32_MAX);
+  const offset = readNumber(typedOffset, text.OFFSET_MAX);
+  if (partition == null || offset == null) {
+    const problem = partition == null ? `"${typedPartition}" is not a partition` : `"${typedOffset}" is not an offset`;
+    return problemView(topic, `${problem}. The link to a record is #/topics/TOPIC/PARTITION/OFFSET.`);
+  }
   const share = button("Copy link", () => copy(location.href, "Copied the link to this record."), "small");
   const box = panel("Record", { command: () => cli.record({ topic, partition, offset }), actions: [share] });
   box.body.append(loadRecord(topic, partition, offset));
   const heading = h("h1", {}, h("a", { href: link.topic(topic) }, topic), `-${partition}, offset ${offset}`);
   return { title: heading.textContent, element: [heading, box.element], update() {} };
+}
+
+/**
+ * Returns the digits of a number in a link, or null if it is none up to `max`.
+ * @param {string} typed
+ * @param {number | bigint} max
+ */
+function readNumber(typed, max) {
+  const number = text.wholeNumber(typed);
+  return number != null && number <= max ? String(number) : null;
 }
 
 /**

@@ -1,6 +1,6 @@
 // Dialogs that create, configure and delete a topic, and send a record to it.
 
-import { post } from "../lib/api.js";
+import { Refused, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
@@ -9,6 +9,8 @@ import { parsePairs, parseSettings } from "../lib/pairs.js";
 import { field, link, select, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /** @import { Config } from "./settings.js" */
+
+const MAY_BE_SENT = "No response came from the broker. It may have been sent: search for the record before you send it again.";
 
 /**
  * @param {string} topic
@@ -30,13 +32,13 @@ export function createDialog() {
     content: [h("div", { class: "fields" }, field("Name", name), field("Partitions", partitions)), field("Settings, one NAME=VALUE per line", settings)],
     verb: "Create",
     command: () => cli.create(name.value.trim() || "NAME", body()),
-    async submit() {
+    async submit({ isOpen }) {
       const topic = name.value.trim();
       // The browser would drop these from the path before the broker can reject them.
       if (/^\.{0,2}$/.test(topic)) throw new Error(`"${topic}" is not a valid topic name`);
       await change(topic, "create", body());
       toast(`Created topic ${topic}.`);
-      location.hash = link.topic(topic);
+      if (isOpen()) location.hash = link.topic(topic);
     },
   });
 }
@@ -94,7 +96,7 @@ export function partitionsDialog(topic, current, done) {
     command: () => cli.addPartitions(topic, wholeNumberOf(count)),
     async submit() {
       await change(topic, "partitions", { count: wholeNumberOf(count) });
-      toast(`${topic} now has ${count.value} partitions.`);
+      toast(`${topic} now has ${wholeNumberOf(count)} partitions.`);
       done();
     },
   });
@@ -111,10 +113,10 @@ export function deleteDialog({ topic, id, readers, readers_left_out }) {
     verb: "Delete",
     confirmed: () => name.value === topic,
     command: () => cli.deleteTopic(topic),
-    async submit() {
+    async submit({ isOpen }) {
       await change(topic, "delete", { id });
       toast(`Deleted topic ${topic}.`);
-      location.hash = "#/";
+      if (isOpen()) location.hash = "#/";
     },
   });
 }
@@ -146,6 +148,10 @@ export function produceDialog(topic, partitions, done) {
         key: key.value === "" ? null : key.value,
         value: tombstone.checked ? null : value.value,
         headers: parsePairs(headers.value).map(([name, text]) => ({ name, value: text })),
+      }).catch((error) => {
+        if (!(error instanceof Refused && error.code === "unconfirmed")) throw error;
+        done();
+        throw new Error(MAY_BE_SENT);
       });
       const where = `${topic}-${sent.partition}`;
       toast(sent.offset == null ? `Sent to ${where}; queue mode stored it in a queue that is in use.` : `Sent to ${where} at offset ${text.count(sent.offset)}.`);
