@@ -19,12 +19,6 @@ type Entries = BTreeSet<String>;
 
 const RELEASED: &str = include_str!("../../../released/interface.txt");
 
-/// A default that 0.4.0 showed and did not apply, and the one that it applied, which must hold in its place.
-const MISREPORTED: [&str; 2] = [
-    "setting group elastic.share.outage.rejections.max default = \"100\"",
-    "setting group elastic.share.outage.rejections.max default = \"2147483647\"",
-];
-
 #[test]
 fn nothing_of_the_released_interface_is_gone() {
     let fixture = Fixture::unpack();
@@ -49,8 +43,7 @@ fn nothing_of_the_released_interface_is_gone() {
     )
     .unwrap();
 
-    let [shown, applied] = MISREPORTED;
-    let breaks = breaking_changes(&RELEASED.replace(shown, applied), &current);
+    let breaks = breaking_changes(RELEASED, &current);
     assert!(
         breaks.is_empty(),
         "programs written against the release rely on these; restore them (docs/reference/compatibility.md):\n  {}\n\
