@@ -254,11 +254,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     }
     let workload = workload(args, format)?;
     let interrupted = crate::interrupt::flag()?;
-    let made = Made {
-        settings: &[("elastic.mode", "slices")],
-        partitions: Some(1),
-    };
-    let place = Place::open(args, &made)?;
+    let place = Place::open(args, &Made::ENABLED)?;
     let played = perform(args, &place, &workload, format, &interrupted);
     let closed = match &played {
         Ok(_) => place.close(),
@@ -298,7 +294,10 @@ fn perform(
     };
     if format == Format::Text {
         output::print(&introduction(place, workload))?;
-        output::print("Each key belongs to one of 4,096 slots. A split gives each member some slots.\n\n")?;
+        output::print(
+            "The demo's group is enabled. Yours are split only after `anabranch group enable`.\n\
+             Each key belongs to one of 4,096 slots. A split gives each member some slots.\n\n",
+        )?;
     }
     backlog::write(place, workload, interrupted)?;
     let script = Script {

@@ -22,7 +22,7 @@ use super::oracle::{self, Delivery, Verdict, Written};
 use super::place::{Made, Place};
 use super::workload::Workload;
 use super::{Args, backlog};
-use crate::client::{AdminApi, ConfigChange, ConfigOwner, TopicPartition};
+use crate::client::{AdminApi, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, grouped};
 
@@ -91,11 +91,7 @@ pub(super) fn run(args: &Args, format: Format) -> Outcome {
     let backlog = args.records.or(default.ok()).unwrap_or(1);
     let workload = Workload::drawn(backlog + STREAM_RECORDS_MAX, args.keys, args.zipf);
     let interrupted = crate::interrupt::flag()?;
-    let made = Made {
-        settings: &[],
-        partitions: Some(1),
-    };
-    let place = Place::open(args, &made)?;
+    let place = Place::open(args, &Made::ENABLED)?;
     let api = place.api.as_ref().ok_or_else(|| {
         Failure::usage("a deferral is started through the administration API, and none is known")
             .hint("--admin http://HOST:PORT names it")
@@ -174,7 +170,7 @@ impl Incident<'_> {
         Ok(self.report(args, &Vec::from_iter(deliveries), &sent_us, ended))
     }
 
-    /// Does what an operator would: enables the group, and defers its backlog.
+    /// Does what an operator would: defers the group's backlog.
     fn defer(&self) -> Outcome {
         let group = &self.place.group;
         let admin = self.place.admin()?;
@@ -186,14 +182,6 @@ impl Incident<'_> {
         let committed =
             committed.and_then(|all| all.into_iter().find_map(|one| one.error).map_or(Ok(()), Err));
         committed.map_err(|error| error.failure(&format!("commit an offset for group \"{group}\"")))?;
-        let settings =
-            [("elastic.mode", "slices"), ("elastic.order", "key")].map(|(name, value)| ConfigChange {
-                name: name.to_owned(),
-                value: Some(value.to_owned()),
-            });
-        admin
-            .alter_configs_of(ConfigOwner::Group(group), &settings)?
-            .map_err(|error| error.failure(&format!("enable group \"{group}\"")))?;
         let mut request = DeferRequest::default();
         request.keepers = Some(1);
         request.min_lag = Some(1);

@@ -24,6 +24,14 @@ pub(crate) struct Made {
     pub(crate) partitions: Option<i32>,
 }
 
+impl Made {
+    /// One partition, with settings that enable its group. They are the topic's, so they are deleted with it.
+    pub(crate) const ENABLED: Made = Made {
+        settings: &[("elastic.mode", "slices"), ("elastic.order", "key")],
+        partitions: Some(1),
+    };
+}
+
 /// A broker with a topic.
 pub(crate) struct Place {
     connection: Connection,
