@@ -147,7 +147,7 @@ class Group:
         threading.Thread(target=self._listen, daemon=True).start()
         self._late = 0 if library == PARALLEL else incident.late
         self._first_members = incident.processes if library == PARALLEL else incident.members - self._late
-        if side in (NODE, STANDING):
+        if side in (NODE, STANDING, OWN_LOG):
             self._enable()
 
     def _command(self, environment: setup.Environment) -> list[str]:

@@ -3,9 +3,10 @@
 import copy
 from typing import Any
 
-# The scenarios and `workers` import each other, which works only in this order.
-from . import scenarios  # noqa: F401
 from .context import Context
+
+# The scenarios and `workers` import each other, which works only in this order.
+from .scenarios import console
 from .workers import Workers
 
 
@@ -16,8 +17,10 @@ def directly(context: Context) -> Context:
     return direct
 
 
-def workers(context: Context, **options: Any) -> Workers:
+def workers(context: Context, enabled: bool = True, **options: Any) -> Workers:
     """Returns a group at the node, on a topic that is created and written in Kafka itself."""
-    crew = Workers(directly(context), **options)
+    crew = Workers(directly(context), enabled=False, **options)
     crew.context = context
+    if enabled:
+        console.enable(context, crew.group)
     return crew

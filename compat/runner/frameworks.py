@@ -40,6 +40,8 @@ class Row:
     splits: bool | None
     # Words of the reason that the broker must give for not splitting the group, or for ending the split.
     reason: str = ""
+    # Whether the group is enabled before its members start.
+    is_enabled: bool = True
     # The cell of the column "split?", after "yes" or "no".
     remark: str = ""
     # The known cause of repeats that Kafka does not have. The row is then shown as not right.
@@ -133,10 +135,9 @@ ROWS = (
     Row(
         "spring-3",
         "async-acks",
-        splits=True,
-        reason="gap",
-        remark="then merged: it stalls on a slice's gaps",
-        repeats_because="acknowledgements after a gap are never committed",
+        splits=False,
+        is_enabled=False,
+        remark="it must not be enabled: it never commits beyond a slice's gaps",
     ),
     Row("spring-3", "transactions", splits=True, remark="exactly once"),
     Row("spring-4", "listener", splits=True),
@@ -150,7 +151,14 @@ ROWS = (
     Row("spring-4", "seek-to-end", splits=True),
     Row("spring-4", "transactions", splits=True, remark="exactly once"),
     Row("streams", "word-count", splits=False, remark="it keeps state by partition"),
-    Row("connect", "sink", splits=True, remark="once it is enabled by its connector", commit_seconds=90),
+    Row(
+        "connect",
+        "sink",
+        splits=True,
+        is_enabled=False,
+        remark="once it is enabled by its connector",
+        commit_seconds=90,
+    ),
     Row("quix", "listener", splits=True),
     Row("quix", "state", splits=False, reason="changelog", remark="it keeps state by partition"),
     Row("faststream", "listener", splits=True),

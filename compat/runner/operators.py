@@ -99,6 +99,7 @@ class Operator:
 
     def start(self) -> None:
         """Starts the members, and waits for a commit."""
+        self._until("the settings are read", self._read_settings)
         for _ in range(MEMBERS):
             self._join()
         self._until("a member commits", lambda: any(log.last_commit for log in self._crew.logs))

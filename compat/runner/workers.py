@@ -30,18 +30,20 @@ REFILL, BACKLOG_MIN = 10_000, 3_000
 
 
 class Workers(Shown):
-    """Members of one group on a topic with one partition; that it may be divided is the default.
+    """Members of one group on a topic with one partition. The group is enabled, unless `enabled` is false.
 
     Each works `record_us` on a record, `BATCH` records at a time, and commits behind each batch, all in the thread that polls:
     as the simplest application does it. Without `record_us` they are slow until `hurry` or `drain`, and quick from then on.
     With `seamless` the topic has `elastic.handover=seamless`.
     """
 
-    def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, seamless=False, **options):
+    def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, seamless=False, enabled=True, **options):
         handover = {"elastic_handover": "seamless"} if seamless else {}
         topic = context.topic("shared", partitions, **handover, **(settings or {}))
         self.seamless = seamless
         super().__init__(context, topic, context.name("group"))
+        if enabled:
+            console.enable(context, self.group)
         self.options = options
         # The context whose broker `write` and `writing` send to.
         self.writer = context

@@ -45,6 +45,11 @@ export class Broker {
     return out;
   }
 
+  /** Enables a group by its setting, which takes no sample of its records. */
+  async enable(group) {
+    await this.run(["group", "config", group, "elastic.order=key"]);
+  }
+
   /** Runs a command line in a shell whose environment names no broker; what it printed. */
   async shell(line) {
     const { stdout } = await promisify(execFile)("bash", ["--norc", "-c", line], { env: { PATH: `${dirname(this.program)}:${process.env.PATH}` } });

@@ -94,6 +94,7 @@ test("an operator pauses, splits after a rehearsal, and sees it", { timeout: 120
   assert.ok(await page.getByRole("dialog").getByRole("button", { name: "Enable" }).isDisabled());
   await page.getByRole("button", { name: "Cancel" }).click();
 
+  await broker.enable("billing");
   await page.getByRole("button", { name: "Pause" }).click();
   await page.getByText("planner paused").waitFor();
   assert.equal((await broker.api("groups/billing")).elastic.paused, true);

@@ -21,6 +21,7 @@ after(async () => {
 });
 
 test("a hot key is named, and the record of a stalled member is opened and skipped", { timeout: 240_000 }, async () => {
+  await broker.enable("billing");
   const members = [1, 2].map(() => broker.member("orders", "billing", 60_000));
   const { page, faults, close } = await open(browser, `${broker.url}/#/groups/billing`);
   page.setDefaultTimeout(100_000);

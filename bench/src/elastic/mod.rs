@@ -34,7 +34,7 @@ mod split;
 mod tax;
 pub(crate) mod verdict;
 
-use crate::broker::{Broker, Contender, Places};
+use crate::broker::{Broker, Contender, Extras, Places};
 use crate::case::{Numbers, Scale};
 use crate::drive::admin::Admin;
 use crate::machine::{Foreign, own_cpu_seconds};
@@ -109,7 +109,7 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
     }
 }
 
-/// A broker on empty data, for one measurement.
+/// A broker on empty data, for one measurement. Anabranch has all its groups enabled.
 struct Site<'a> {
     broker: Broker,
     /// Where the CPU time that the broker took is added in the end.
@@ -118,7 +118,16 @@ struct Site<'a> {
 
 impl<'a> Site<'a> {
     fn start(stage: Stage<'_>, cpu: &'a mut f64) -> Result<Self> {
-        let broker = Broker::fresh(stage.contender, stage.places, None)?;
+        let settings: &[(&str, &str)] = if stage.contender.is_kafka() {
+            &[]
+        } else {
+            &[("elastic.order", "key")]
+        };
+        let extras = Extras {
+            settings,
+            ..Extras::default()
+        };
+        let broker = Broker::fresh_with(stage.contender, stage.places, extras)?;
         Ok(Self { broker, cpu })
     }
 

@@ -16,8 +16,10 @@ use crate::say;
 const CYCLE: Duration = Duration::from_secs(10);
 
 /// State expires in a minute instead of days, and the cache is small, so both are steady after a few minutes.
-const SETTINGS: [(&str, &str); 11] = [
+/// All groups are enabled.
+const SETTINGS: [(&str, &str); 12] = [
     ("cache.bytes", "16MiB"),
+    ("elastic.order", "key"),
     ("group.consumer.heartbeat.interval.ms", "1000"),
     ("log.cleaner.delete.retention.ms", "30000"),
     ("log.retention.check.interval.ms", "5000"),

@@ -15,8 +15,7 @@ RATE = 200
 
 
 def _unsplit(context: Context, records: int, **options: Any) -> Workers:
-    crew = Workers(context, **options)
-    console.run(context, "group", "config", crew.group, "elastic.mode=off")
+    crew = Workers(context, enabled=False, **options)
     # A node gives such a group back to Kafka, and then shows no offset until a member has asked for it.
     crew.has_moved = lambda: not context.our_log
     crew.write(records)

@@ -4,6 +4,7 @@ import json
 import random
 import subprocess
 
+from ..context import Context
 from ..errors import Failure
 from .. import messages
 from .registry import check, scenario
@@ -24,6 +25,12 @@ def run(context, *arguments, data=None, fails=None):
     if done.returncode != (fails or 0):
         raise Failure(f"{' '.join(arguments)} ended with {done.returncode}: {done.stderr.decode(errors='replace')[-300:]}")
     return done.stderr if fails else done.stdout
+
+
+def enable(context: Context, group: str, *settings: str) -> None:
+    """Enables a group by its settings, which takes no sample of its records. A real Kafka has nothing to enable."""
+    if context.ours:
+        run(context, "group", "config", group, "elastic.order=key", *settings)
 
 
 def _lines(count):

@@ -26,7 +26,7 @@ def _check_roles(crew: Workers, boundary: int, since_us: int) -> None:
 @elastic("defer", short=("",), few=("java-4.3", "librdkafka", "franz-go", "sarama", "kafkajs"))
 def defer(context: Context, **options: Any) -> None:
     """After `group defer` one member gets the new records while two drain the backlog, until that is gone."""
-    crew = Workers(context, **options)
+    crew = Workers(context, enabled=False, **options)
     route = f"groups/{crew.group}/deferral"
     crew.slow_down(RECORD_US)
     console.run(context, "group", "enable", crew.group)

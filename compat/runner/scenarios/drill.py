@@ -38,7 +38,7 @@ def run_drill(context: Context, group: str, *options: str) -> dict[str, Any]:
 @elastic("drill", short=(), settings={"elastic.mode": "off"})
 def drill(context: Context, **options: Any) -> None:
     """Three members pass a drill, and get each record once and in key order."""
-    crew = Workers(context, **options)
+    crew = Workers(context, enabled=False, **options)
     with crew.writing(100, pace=0.2):
         crew.gather("first", "second", "third")
         report = run_drill(context, crew.group, "--step-time", "1s", "--wait", "40s")

@@ -349,6 +349,7 @@ def forms(context):
     """Compressed batches, no keys, no values, records larger than the fetch limit, read_committed if the library has it: divided."""
     isolation = {"isolation": "read_committed"} if context.client.can("read_committed") else {}
     crew = Workers(context, fetch_bytes=16_384, **isolation, **_family(context, ""))
+    console.enable(context, crew.group, "elastic.accept=missing-keys")
     crew.write(4_000)
     for codec in ("gzip", "snappy", "lz4", "zstd"):
         crew.write(3_000, keys=41, codec=codec, null_every=7)

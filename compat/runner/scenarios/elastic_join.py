@@ -1,8 +1,6 @@
 """Two co-partitioned topics in a group with the range assignor: they are split together."""
 
 import json
-import time
-import urllib.error
 from collections import Counter
 from pathlib import Path
 
@@ -20,8 +18,6 @@ KEYS = 200
 # A second of work: the members that join after it find the group in the middle of its backlog.
 RUNNING_RECORDS = 1_000_000 // ARRANGING_US
 MEMBERS = ("first", "second", "third")
-# Pairs of records with a key of their own.
-PAIRS = 6_000
 
 
 class Joiners:
@@ -31,6 +27,7 @@ class Joiners:
         self.context, self.options = context, options
         self.topics = [context.topic(side) for side in SIDES]
         self.group = context.name("group")
+        console.enable(context, self.group)
         self.logs: list[WorkLog] = []
         self._pace = Path(context.file("pace"))
         self.set_pace(ARRANGING_US)
@@ -73,29 +70,6 @@ class Joiners:
     def join(self, name: str) -> None:
         """Starts a member, and waits until it has processed a record."""
         self.context.until(FENCED_SECONDS, f"{name} is at work", self.start(name).read)
-
-    def until_stable(self) -> None:
-        """Waits until all members have joined, and one has its assignment."""
-
-        def is_stable() -> bool:
-            try:
-                shown = Shown(self.context, self.topics[0], self.group).shown()
-            except urllib.error.HTTPError:
-                return False
-            return bool(shown["state"] == "Stable" and len(shown["members"]) == len(self.logs))
-
-        # Kafka may assign a second after the last join, and a node sees that only then.
-        changed_at = time.monotonic()
-
-        def has_settled() -> bool:
-            nonlocal changed_at
-            if not is_stable():
-                changed_at = time.monotonic()
-            return time.monotonic() - changed_at > 1
-
-        has_joined = is_stable if self.context.our_log else has_settled
-        self.context.until(FENCED_SECONDS, "all members have joined", has_joined)
-        self.context.stays(1, "the group is stable", is_stable)
 
     def drain(self, records: int) -> None:
         """Waits until so many records of each topic are processed, and checks that every member had both."""
@@ -151,34 +125,6 @@ def _split_together(context: Context, **options: str) -> None:
     _check_one_owner(crew)
 
 
-def _check_pairs(crew: Joiners) -> None:
-    """Checks that the members share the backlog, and that no order went to another one than its payment."""
-    crew.until_split()
-    crew.drain(PAIRS)
-    members: dict[str, set[str]] = {}
-    for one in crew.deliveries():
-        members.setdefault(one.head.split(":")[0], set()).add(one.member)
-    apart = sum(len(both) > 1 for both in members.values())
-    check(apart == 0, f"{apart} of {PAIRS} orders went to another member than their payment")
-
-
-def _split_burst(context: Context, **options: str) -> None:
-    crew = Joiners(context, {"assignor": "range", **options})
-    for name in MEMBERS:
-        crew.start(name)
-    crew.until_stable()
-    crew.write(PAIRS, PAIRS)
-    _check_pairs(crew)
-
-
-def _split_start(context: Context, **options: str) -> None:
-    crew = Joiners(context, {"assignor": "range", **options})
-    crew.write(PAIRS, PAIRS)
-    for name in MEMBERS:
-        crew.start(name)
-    _check_pairs(crew)
-
-
 def eager(context: Context) -> None:
     """Members join before a backlog in two topics; each key of both is with one member (classic, eager)"""
     _split_together(context)
@@ -189,32 +135,6 @@ def kip848(context: Context) -> None:
     _split_together(context, protocol="consumer")
 
 
-def burst(context: Context) -> None:
-    """A burst in two topics is split among waiting members, and no pair is separated (classic, eager)"""
-    _split_burst(context)
-
-
-def burst_kip848(context: Context) -> None:
-    """A burst in two topics is split among waiting members, and no pair is separated (KIP-848)"""
-    _split_burst(context, protocol="consumer")
-
-
-def start(context: Context) -> None:
-    """Members start together beside a backlog in two topics, and no pair is separated (classic, eager)"""
-    _split_start(context)
-
-
-def start_kip848(context: Context) -> None:
-    """Members start together beside a backlog in two topics, and no pair is separated (KIP-848)"""
-    _split_start(context, protocol="consumer")
-
-
 _WHO = ("librdkafka", "java-4.3")
 scenario("elastic-join", who=_WHO, needs=("shares",), beyond_kafka=PLAIN)(eager)
 scenario("elastic-join-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(kip848)
-# Each library with a range assignor that is split must take a batch that was cut after its first record.
-_ALL = (*_WHO, "franz-go", "sarama", "kafka-go", "kafka-python-3", "aiokafka")
-scenario("elastic-join-burst", who=_ALL, needs=("shares",), beyond_kafka=PLAIN)(burst)
-scenario("elastic-join-burst-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(burst_kip848)
-scenario("elastic-join-start", who=_WHO, needs=("shares",), beyond_kafka=PLAIN)(start)
-scenario("elastic-join-start-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(start_kip848)

@@ -24,7 +24,7 @@ def order_by(context: Context, **options: Any) -> None:
     """Records with unique keys are split in the order of a field, and then of a header."""
     crew = EventWorkers(context, **options)
     crew.write(40_000)
-    console.run(context, "group", "config", crew.group, "elastic.order=key", "elastic.order.by=key:/id")
+    console.run(context, "group", "config", crew.group, "elastic.order.by=key:/id")
     crew.gather("first", "second")
     crew.until_shared("second")
     console.run(context, "group", "config", crew.group, "elastic.order.by=header:id")

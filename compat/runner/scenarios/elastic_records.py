@@ -10,6 +10,7 @@ from ..context import Record
 from ..shown import Shown
 from ..worklog import LOG_BITS
 from ..workers import SOON_SECONDS, Workers
+from . import console
 from .elastic import PLAIN
 from .elastic_cases import RAW, several
 from .elastic_users import FINE
@@ -108,6 +109,7 @@ def codecs(context):
     """Each codec, in batches of many keys: two members have keys, values, headers and timestamps byte for byte."""
     topic = context.topic("shared", **FINE)
     group = Shown(context, topic, context.name("group"))
+    console.enable(context, group.group)
     noise, sent = random.Random(21), []
     for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
         for _ in range(10):

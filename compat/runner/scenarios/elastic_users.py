@@ -32,6 +32,7 @@ def _done_by(crew, since):
 def no_keys(context):
     """No record has a key, four members: each does its part, in whatever order."""
     crew, names = several(context, 4, record_us=1000, settings=BY_NUMBER)
+    console.enable(context, crew.group, "elastic.accept=missing-keys")
     more = lambda: crew.write(RECORDS, key_of=lambda number: None, batch=20)
     more()
     # All are there when it is divided: who comes a moment later gets half of what one of the others got.

@@ -11,6 +11,7 @@ from ..context import Context, Record
 from ..errors import ClientError, Failure
 from ..frameworks import MEMBERS
 from ..shown import Shown
+from . import console
 from .registry import check, scenario
 
 RECORDS = 6_000
@@ -57,6 +58,7 @@ def _application(context: Context, name: str) -> Iterator[tuple[Application, Out
     application = Application(context, frameworks.named(context.client.name), name, MEMBERS, sink)
     has_passed = False
     try:
+        console.enable(context, application.group)
         yield application, Output(context, application, sink)
         has_passed = True
     except Failure:

@@ -71,6 +71,8 @@ def _run(context: Context, name: str, prepare: Callable[[Application], None] | N
     shown = Shown(context, application.topic, application.group)
     has_passed = False
     try:
+        if row.is_enabled:
+            console.enable(context, application.group)
         application.start(SLOW_US)
         context.until(START_SECONDS, f"the group has {MEMBERS} members", application.is_formed)
         if prepare:

@@ -8,6 +8,7 @@ from ..context import Consumer, Context, Record
 from ..driver import Driver
 from ..errors import ClientError
 from ..shown import Shown
+from . import console
 from .registry import check, scenario
 
 # The clients whose drivers have the transactional operations.
@@ -107,6 +108,8 @@ def _pipeline(
         "topic": source,
         "sink": sink,
     }
+    if is_split:
+        console.enable(context, options["group"])
 
     def start(name: str) -> Driver:
         driver = context.spawn()

@@ -174,11 +174,9 @@ def release_uncommitted(context: Context) -> None:
     check(len(named) == 1 and named[0].startswith("Member rdkafka-"), f"group release: {printed}")
 
 
-@scenario(
-    "upstream-calm", needs=("shares",), settings={"elastic.order": "key", "elastic.merge.delay.ms": "5000"}
-)
+@scenario("upstream-calm", needs=("shares",), settings={"elastic.merge.delay.ms": "5000"})
 def calm(context: Context) -> None:
-    """A declared group stays at the node when its backlog is gone, until its members have left."""
+    """An enabled group stays at the node when its backlog is gone, until its members have left."""
     crew = direct.workers(context, record_us=2_000, **_family(context))
     cluster = context.broker.cluster
     crew.write(CALM_RECORDS)
@@ -202,7 +200,7 @@ def _drill_in_staging(context: Context, page: Runbook, group: str) -> None:
     staging = copy.copy(context)
     # Names and files go by this id.
     staging.run_id = -context.run_id
-    crew = direct.workers(staging, **_family(context))
+    crew = direct.workers(staging, enabled=False, **_family(context))
     step = page.steps[0]
     step.command = f"{step.command.replace(group, crew.group)} --yes --step-time 500ms"
     names = ("staged-1", "staged-2", "staged-3")
@@ -218,7 +216,7 @@ def _drill_in_staging(context: Context, page: Runbook, group: str) -> None:
 @scenario("upstream-runbook", who=("librdkafka",), settings={"elastic.mode": "off"})
 def runbook(context: Context) -> None:
     """The commands of docs/upstream.md split a group and give it back, and print what the page shows."""
-    crew = direct.workers(context, **_family(context))
+    crew = direct.workers(context, enabled=False, **_family(context))
     crew.write(2 * RECORDS)
     node, in_kafka = context.broker.bootstrap, context.broker.cluster.servers[0].bootstrap
     names = {"kafka1:9092": in_kafka, "node1:9092": node, "billing": crew.group, "orders": crew.topic}

@@ -143,11 +143,12 @@ def logins(context: Context) -> None:
         context.until(REVOKED_SECONDS, "a refusal", lambda: messages.fetch(wire, topic, 0, 0)[0] in REFUSED)
 
 
-@scenario("upstream-secured-split", needs=("shares",), settings=SETTINGS)
+@scenario("upstream-secured-split", needs=("shares",), settings={**SETTINGS, "elastic.order": "key"})
 def split(context: Context) -> None:
     """Members that have logged in by PLAIN and by SCRAM, with only a reader's rights, split a backlog."""
     eager = {"assignor": context.client.eager} if context.client.eager else {}
-    crew = direct.workers(context, **eager, **context.broker.options("reader", "PLAIN"))
+    # The node's setting enables the group, since the runner's commands do not log in.
+    crew = direct.workers(context, enabled=False, **eager, **context.broker.options("reader", "PLAIN"))
     crew.write(20_000)
     _grant(context, crew.topic, crew.group)
     crew.gather("first", "second", **context.broker.options("reader", "SCRAM-SHA-512"))

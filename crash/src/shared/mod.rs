@@ -31,8 +31,9 @@ pub(crate) const GROUP: &str = "crash-sharers";
 /// Members that are there at most at once.
 pub(crate) const MEMBERS: u64 = 4;
 
-/// Settings of the topic: small backlogs are divided, and often.
+/// Settings of the topic: its group is enabled, and small backlogs are divided, and often.
 pub(crate) const SETTINGS: &[(&str, &str)] = &[
+    ("elastic.order", "key"),
     ("elastic.split.min.remaining", "100"),
     ("elastic.steal.min.remaining", "100"),
     ("elastic.steal.min.ms", "50"),

@@ -152,8 +152,9 @@ mod tests {
         let short = chosen("").unwrap();
         assert_eq!(short, ["fmt", "tidy", "unit-build", "docs", "readme", "unit"]);
         let extended = chosen("--extended").unwrap();
-        for name in "clippy lint unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
-            .split(' ')
+        for name in
+            "clippy lint unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
+                .split(' ')
         {
             assert!(extended.contains(&name), "{name}");
         }

@@ -55,8 +55,9 @@ const KAFKA_SETTINGS: [(&str, &str); 16] = [
     ("transactional.id.expiration.ms", "60000"),
 ];
 
-const NODE_SETTINGS: [(&str, &str); 7] = [
+const NODE_SETTINGS: [(&str, &str); 8] = [
     ("elastic.merge.delay.ms", "10000"),
+    ("elastic.order", "key"),
     ("group.consumer.heartbeat.interval.ms", "1000"),
     ("offsets.retention.check.interval.ms", "5000"),
     ("offsets.retention.minutes", "2"),

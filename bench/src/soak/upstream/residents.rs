@@ -17,7 +17,7 @@ use crate::soak::workloads::{Cycle, MEMBERS};
 struct Plan {
     name: &'static str,
     protocol: Protocol,
-    /// The flags of `group enable`; `None` if the group is not enabled.
+    /// The flags of `group enable`; `None` if only the nodes' setting enables the group.
     flags: Option<&'static [&'static str]>,
     /// It gets a burst in one of so many cycles.
     burst_every: usize,

@@ -96,6 +96,7 @@ fn commands_take_slice_offsets_and_say_so() {
     assert_eq!(run("consume t -n 1 --from", 2), "2\n");
     run("group reset g --topic t --execute --to-offset", 3);
     run("group reset g --topic t --execute --to-offset", 0);
+    server.run("group config g elastic.order=key").expect(0);
     run("group skip g t", 2);
     let ahead = format!(
         "group reset g --topic t --execute --to-offset {}",
@@ -119,6 +120,7 @@ fn a_reset_says_how_many_records_it_skips_and_repeats() {
     };
     assert_eq!([counts("--to-latest"), counts("--to-earliest")], [[4, 0], [0, 1]]);
     // That splits the partition, so the broker counts.
+    server.run("group config g elastic.order=key").expect(0);
     server.run("group skip g t 4").expect(0);
     assert_eq!(
         [counts("--to-offset 3"), counts("--to-datetime=-1h")],

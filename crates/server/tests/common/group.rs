@@ -104,6 +104,13 @@ impl Library {
     }
 }
 
+/// Enables group "g" by its setting.
+pub async fn enable(server: &impl Endpoint) {
+    let request = request::set_config(32, "g", "elastic.order", "key");
+    let response = Client::connect(server.endpoint()).await.call(1, &request).await;
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+}
+
 /// An eager member of group "g", and the connection of its group requests.
 pub struct Member {
     pub client: Client,

@@ -72,6 +72,7 @@ async fn a_record_is_skipped_after_the_last_member_of_an_unsplit_group_has_left(
         let mut admin = Client::connect(address).await;
         admin.create_topic("t", 1, &[]).await;
         admin.produce("t", 0, numbered(0..10)).await;
+        enable(&address).await;
         assert_eq!(skip(http, 4).await.0, 404, "it has committed nothing");
         let mut member = Member::enter(&address, LIBRDKAFKA).await;
         member.commit(4).await;

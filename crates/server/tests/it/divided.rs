@@ -46,12 +46,13 @@ pub(crate) async fn divided_with(
     split_backlog(server, library).await
 }
 
-/// Lets two members split the backlog of topic `t`.
+/// Enables the group, and lets two members split the backlog of topic `t`.
 pub(crate) async fn split_backlog(server: &impl Endpoint, library: Library) -> [(Member, SliceOffset); 2] {
+    enable(server).await;
     split_backlog_of(Member::enter(server, library).await, server).await
 }
 
-/// The same with a first member that has entered and done nothing else.
+/// Splits the backlog of an enabled group, whose first member has entered and done nothing else.
 pub(crate) async fn split_backlog_of(mut a: Member, server: &impl Endpoint) -> [(Member, SliceOffset); 2] {
     assert_eq!(a.position().await, Some(-1));
     a.commit(0).await;

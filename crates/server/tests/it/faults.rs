@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::group::{LIBRDKAFKA, Member, numbered};
+use crate::common::group::{LIBRDKAFKA, Member, enable, numbered};
 use crate::common::*;
 use anabranch_server::{Config, Server, StartError};
 use anabranch_store::{Access, DirEntry, Disk, DiskFile, LockError, LockGuard, RealDisk};
@@ -231,6 +231,7 @@ async fn an_order_to_split_or_merge_is_acknowledged_when_it_is_durable_and_not_b
     let server = TestServer::on(disk, http_too).await;
     let http = server.http();
     let mut admin = server.client().await;
+    enable(&server).await;
     // Only an order divides it.
     let settings = [("elastic.split.min.remaining", "1000000")];
     admin.create_topic("t", 1, &settings).await;

@@ -110,6 +110,7 @@ async fn a_partition_without_a_commit_keeps_its_start_through_a_release() {
         let kafka = kafka().await;
         let node = node(&kafka).await;
         let http = node.http_address().unwrap();
+        enable(&node).await;
         let release = async || {
             http_post(http, "/api/v1/groups/g/split", r#"{"topic":"t","partition":0}"#).await;
             http_post(http, "/api/v1/groups/g/release", body).await;

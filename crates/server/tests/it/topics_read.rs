@@ -90,6 +90,7 @@ async fn a_former_topic_has_lag_and_asks_for_nothing_at_a_node() {
 }
 
 async fn take(node: &Node) {
+    enable(node).await;
     let http = node.http_address().unwrap();
     let response = http_post(http, "/api/v1/groups/g/split", r#"{"topic":"t","partition":0}"#).await;
     assert_eq!(

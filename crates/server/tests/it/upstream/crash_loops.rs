@@ -74,6 +74,9 @@ async fn a_skip_and_a_split_take_a_group_whose_rebalance_waits_for_a_silent_memb
     ] {
         let kafka = kafka_with_records().await;
         let node = node(&kafka).await;
+        if verb == "split" {
+            enable(&node).await;
+        }
         let mut silent = Member::enter(&node, LIBRDKAFKA).await;
         silent.position().await;
         silent.commit(0).await;

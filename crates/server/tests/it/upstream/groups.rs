@@ -91,6 +91,7 @@ async fn a_backlog_that_the_node_has_not_heard_of_is_split_before_a_member_is_be
     let listed = earlier.call(7, &request::list_offsets("t", -1)).await;
     assert_eq!(listed.topics[0].partitions[0].offset, 0);
     kafka.client().await.produce("t", 0, numbered(0..RECORDS)).await;
+    enable(&node).await;
     let first = Member::enter(&node, LIBRDKAFKA).await;
     // The planner sees the group before its first Fetch. The members commit no record, so they show no speed.
     tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;

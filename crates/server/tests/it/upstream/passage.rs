@@ -16,8 +16,9 @@ pub(super) async fn custody(node: &Node) -> Custody {
     serde_json::from_str(&page[page.find('{').unwrap()..]).unwrap()
 }
 
-/// Has the node take group `g`, as a request for a split does. Returns the response.
+/// Enables group `g` and has the node take it, as a request for a split does. Returns the response.
 async fn take(node: &Node) -> String {
+    enable(node).await;
     http_post(
         node.http_address().unwrap(),
         "/api/v1/groups/g/split",
