@@ -80,9 +80,9 @@ def first_split(context):
     """The program of docs/standalone/first-split.md, started twice before a backlog, shares it: nothing lost, each key in order, stopped in good order."""
     chapters, lines = guide.page()
     chapter = chapters[context.client.language]
-    before = [line for line in lines if " topic create " in line or " produce " in line]
+    before = [line for line in lines if " topic create " in line or " produce " in line or " group enable " in line]
     after = [line for line in lines if line not in before and not _is_serve(line)]
-    check(len(before) == 2 and len(after) >= 3, f"the page's commands are others than expected: {lines}")
+    check(len(before) == 3 and len(after) >= 3, f"the page's commands are others than expected: {lines}")
     shell, shown = _Shell(context), Shown(context, "orders", "billing")
     for line in before:
         shell.run(line)
