@@ -190,7 +190,7 @@ def upgrade(deployment: Deployment, old: str, new: str, old_format: int) -> None
     if old_format < GATED_FORMAT:
         deployment.run(first, "cluster", "finalize", rejected_with="upgrade it first")
     deployment.replace("upgraded again", [first], new)
-    if others:
+    if others and old_format < NEW_FORMAT:
         deployment.run(first, "cluster", "finalize", rejected_with=others[0].bootstrap)
     deployment.replace("upgraded again", others, new)
     deployment.check_format(old_format)
@@ -201,8 +201,9 @@ def upgrade(deployment: Deployment, old: str, new: str, old_format: int) -> None
     for group in deployment.groups:
         group.finish()
     check(all(broker.alive() for broker in brokers), "a broker has ended by itself")
-    check_locked_out(first, old)
-    first.replace(new)
+    if old_format < NEW_FORMAT:
+        check_locked_out(first, old)
+        first.replace(new)
 
 
 def main() -> int:
@@ -210,7 +211,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--old", required=True, help="the binary of release 0.5.0 or a later one")
     parser.add_argument(
-        "--old-format", type=int, choices=(7, 8), default=7, help="its data format; 8 from 0.5.1 on"
+        "--old-format", type=int, choices=(7, 8, 9), default=9, help="7 for 0.5.0, 8 for 0.5.1 to 0.7.0"
     )
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
