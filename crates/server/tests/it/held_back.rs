@@ -128,30 +128,6 @@ async fn a_cooperative_java_member_drains_before_it_revokes() {
 }
 
 #[tokio::test]
-async fn the_backlog_of_co_partitioned_topics_waits_in_a_lull() {
-    let server = server_with(&[]).await;
-    let mut producer = server.client().await;
-    for topic in ["t", "u"] {
-        producer.create_topic(topic, 1, &[]).await;
-    }
-    let mut owner = Member::enter_with(&server, LIBRDKAFKA, "range", &["t", "u"]).await;
-    owner.position().await;
-    let mut other = owner.admit(&server).await;
-    other.position().await;
-    for topic in ["t", "u"] {
-        producer.produce(topic, 0, numbered(0..RECORDS)).await;
-    }
-    let entry = until_held(&server, "lull", async || {
-        read_on(&mut owner.client, &mut 0).await;
-    })
-    .await;
-    assert!(
-        entry["text"].as_str().unwrap().contains("co-partitioned"),
-        "{entry}"
-    );
-}
-
-#[tokio::test]
 async fn a_failing_record_is_withheld_until_its_dead_letter_is_written() {
     let server = server_with(&[]).await;
     prepare(server.address(), "dlq.t").await;
@@ -223,23 +199,6 @@ async fn the_records_of_a_member_that_has_stalled_and_left_come_in_portions() {
         }
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_slice_waits_at_a_gap_until_a_commit_has_crossed_one() {
-    let server = server_with(&[]).await;
-    let [(mut first, at), (mut second, second_at)] = divided(&server, LIBRDKAFKA).await;
-    // This commit crosses no gap, and shows that the group commits often.
-    let value = &values_at(&mut first.client, at.to_wire(), 20_000).await[0];
-    first
-        .commit(wire(at.slice(), value.parse::<i64>().unwrap() + 1))
-        .await;
-    let mut at = second_at.to_wire();
-    let entry = until_held(&server, "gaps", async || {
-        read_on(&mut second.client, &mut at).await;
-    })
-    .await;
-    assert_gets_nothing(&entry, &second);
 }
 
 #[tokio::test]
@@ -339,7 +298,7 @@ async fn a_stall_at_the_prefetch_limit_names_both_causes_and_the_record() {
 
 #[tokio::test]
 async fn no_more_members_are_advised_if_the_only_partition_with_a_backlog_has_its_maximum() {
-    let server = server_with(&[("elastic.slices.max", "1")]).await;
+    let server = server_with(&[("elastic.order", "key"), ("elastic.slices.max", "1")]).await;
     let mut producer = server.client().await;
     producer.create_topic("t", 3, &[]).await;
     producer.produce("t", 0, numbered(0..RECORDS)).await;

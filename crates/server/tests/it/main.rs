@@ -31,7 +31,6 @@ mod http_search;
 mod http_topics;
 mod keepers;
 mod kept_offsets;
-mod keyless_records;
 mod like_kafka;
 mod losses;
 mod metrics;

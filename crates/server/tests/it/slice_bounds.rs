@@ -90,16 +90,3 @@ async fn kafka_go_goes_on_at_the_log_start_without_an_error() {
         assert!((2_250..2_300).contains(&first_fetched(&mut member.client, at.to_wire()).await));
     }
 }
-
-#[tokio::test]
-async fn a_response_ends_after_the_first_gap_until_the_group_has_crossed_one() {
-    let server = TestServer::start().await;
-    let [(mut a, at_a), (mut b, at_b)] = divided(&server, LIBRDKAFKA).await;
-    // This commit crosses no gap, and shows that the group commits often.
-    let first = first_fetched(&mut a.client, at_a.to_wire()).await;
-    a.commit(wire(at_a.slice(), first + 1)).await;
-    let fetched = crate::divided::values_at(&mut b.client, at_b.to_wire(), 0).await;
-    let numbers: Vec<i64> = fetched.iter().map(|value| value.parse().unwrap()).collect();
-    let first_gap = numbers.windows(2).position(|pair| pair[0] + 1 != pair[1]);
-    assert_eq!(first_gap, Some(numbers.len() - 2), "{numbers:?}");
-}
