@@ -151,7 +151,7 @@ func startedAt(t *testing.T, release rendered, listen string, further ...string)
 		case "kafka":
 			found.kafka = words[1]
 		case "http":
-			found.http = words[1]
+			found.http = strings.TrimPrefix(words[1], "https://")
 		case "stop":
 			go io.Copy(io.Discard, out)
 			return found

@@ -191,8 +191,6 @@ func TestMistakesAreRefused(t *testing.T) {
 		"{replicas: 3}":                       "replicas above 1 needs upstream.bootstrap",
 		"{kafka: {port: 99999}}":              "port",
 		"{kafka: {advertise: broker}}":        "advertise",
-		"{external: {enabled: true}}":         "connect to what it tells them",
-		"{http: {ingress: {enabled: true}}}":  "which name does the console have",
 		"{settings: {listen: 'a:1'}}":         "the chart sets it from its own values",
 		"{settings: {log: {levle: debug}}}":   "log.levle",
 		"{settings: {elastic.mod: slices}}":   "no such setting",
@@ -201,6 +199,9 @@ func TestMistakesAreRefused(t *testing.T) {
 		"{persistence: {size: a lot}}":        "size",
 		"{keda: {consumers: [{group: a}]}}":   "deployment",
 		"{persistence: {whenDeleted: Maybe}}": "whenDeleted",
+
+		"{security: {enabled: false}, external: {enabled: true}}":        "connect to what it tells them",
+		"{security: {enabled: false}, http: {ingress: {enabled: true}}}": "which name does the console have",
 	} {
 		values, err := chartutil.ReadValues([]byte(text))
 		if err != nil {
@@ -245,7 +246,7 @@ func TestNotesSayWhatClientsMustKnow(t *testing.T) {
 			"ports 9092 to 9093",
 			"port-forward pod/events-anabranch-0 9099",
 		},
-		"relay":   {"SASL_SSL and their Kafka login", "HTTP port has no login"},
+		"relay":   {"SASL_SSL and their Kafka login", "HTTP port has no login", "https://localhost:9099"},
 		"service": {"1 node in front", "The super user admin"},
 	} {
 		release, err := render(found, "events", cases(t)[name])

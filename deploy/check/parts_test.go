@@ -55,7 +55,7 @@ type container struct {
 }
 
 type probe struct {
-	HTTPGet                         struct{ Path, Port string }
+	HTTPGet                         struct{ Path, Port, Scheme string }
 	PeriodSeconds, FailureThreshold int
 }
 

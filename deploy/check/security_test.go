@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -46,6 +47,112 @@ func mounted(t *testing.T, release rendered) []string {
 	return flags
 }
 
+const httpHost = "events-anabranch-http.streams.svc.cluster.local"
+
+// statusOf asks the HTTP port as the ServiceMonitor would: by the scheme of the probes, and trusting the release's CA.
+func statusOf(t *testing.T, release rendered, broker running, path, user, password string) int {
+	t.Helper()
+	scheme := parse[workload](release.only(t, "StatefulSet")).Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet.Scheme
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(secret(release, "events-anabranch-tls")["ca.crt"])
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: httpHost}}}
+	request, err := http.NewRequest(http.MethodGet, strings.ToLower(scheme)+"://"+broker.http+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if password != "" {
+		request.SetBasicAuth(user, password)
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	return response.StatusCode
+}
+
+// runProbes runs the kubelet's probes and the command of `helm test` against a broker that needs logins.
+func runProbes(t *testing.T, release rendered, broker running) {
+	t.Helper()
+	one := parse[workload](release.only(t, "StatefulSet")).Spec.Template.Spec.Containers[0]
+	for _, probe := range []*probe{one.StartupProbe, one.ReadinessProbe, one.LivenessProbe} {
+		status := statusOf(t, release, broker, probe.HTTPGet.Path, "", "")
+		if status != 200 || probe.HTTPGet.Scheme != one.ReadinessProbe.HTTPGet.Scheme {
+			t.Errorf("%+v: %d", probe.HTTPGet, status)
+		}
+	}
+	ca := written(t, string(secret(release, "events-anabranch-tls")["ca.crt"]))
+	here := strings.NewReplacer(httpHost+":9099", broker.http, "/etc/anabranch-tls/ca.crt", ca)
+	test := exec.Command(binary(t))
+	client := parse[struct{ Spec podSpec }](release.only(t, "Pod")).Spec.Containers[0]
+	for _, word := range client.Command[1:] {
+		test.Args = append(test.Args, here.Replace(word))
+	}
+	for _, variable := range client.Env {
+		test.Env = append(test.Env, variable.Name+"="+here.Replace(variable.Value))
+	}
+	if out, err := test.CombinedOutput(); err != nil {
+		t.Errorf("%v: %v: %s", test.Args, err, out)
+	}
+}
+
+func TestNothingIsExposedWithoutADecision(t *testing.T) {
+	for _, values := range []string{
+		"upstream: {" + inFront + ", auth: relay, configSecret: {name: login}}",
+		"http: {ingress: {enabled: true, host: a.example}}",
+		"external: {enabled: true, advertise: 'a.example:9094'}",
+	} {
+		if _, err := renderText(t, "{"+values+"}"); err == nil || !strings.Contains(err.Error(), "needs security.enabled: true") {
+			t.Errorf("%s: %v", values, err)
+		}
+		mustRender(t, "{security: {enabled: false}, "+values+"}")
+		mustRender(t, "{security: {enabled: true}, "+values+"}")
+	}
+}
+
+func TestPrometheusLogsInUnlessTheMetricsAreOpened(t *testing.T) {
+	for values, hasTLS := range map[string]bool{
+		"security: {enabled: true}": true,
+		"security: {enabled: false}, upstream: {" + inFront + ", auth: relay, configSecret: {name: login}}": false,
+	} {
+		undecided := values + ", metrics: {serviceMonitor: {enabled: true}}"
+		if _, err := renderText(t, "{"+undecided+"}"); err == nil || !strings.Contains(err.Error(), "loginSecret") {
+			t.Errorf("%s: %v", values, err)
+		}
+		mustRender(t, "{"+undecided+", settings: {admin.metrics.open: true}}")
+		release := mustRender(t, "{"+values+", metrics: {serviceMonitor: {enabled: true, loginSecret: scraper}}}")
+		monitor := release.only(t, "ServiceMonitor")
+		if !strings.Contains(monitor, `password: {name: "scraper"`) || strings.Contains(monitor, "serverName: "+httpHost) != hasTLS {
+			t.Errorf("%s:\n%s", values, monitor)
+		}
+	}
+}
+
+func TestTheHTTPPortIsOpenToNoMorePodsThanTheKafkaPort(t *testing.T) {
+	const team = "[{podSelector: {matchLabels: {team: shop}}}]"
+	for httpFrom, isSame := range map[string]bool{"[]": true, "[{podSelector: {}}]": false} {
+		release := mustRender(t, "{networkPolicy: {enabled: true, kafkaFrom: "+team+", httpFrom: "+httpFrom+"}}")
+		rules := parse[struct {
+			Spec struct{ Ingress []struct{ From []any } }
+		}](release.only(t, "NetworkPolicy")).Spec.Ingress
+		if reflect.DeepEqual(rules[0].From, rules[1].From) != isSame || !reflect.DeepEqual(rules[0].From[0], rules[1].From[0]) {
+			t.Errorf("%s: %v", httpFrom, rules)
+		}
+	}
+}
+
+func TestAProxyCanEndTheConsolesTLS(t *testing.T) {
+	const values = "security: {enabled: true}, http: {ingress: {enabled: true, host: a.example}}"
+	for settings, hasTLS := range map[string]bool{"{}": true, "{admin.tls: false}": false} {
+		release := mustRender(t, "{"+values+", settings: "+settings+"}")
+		for _, kind := range []string{"Ingress", "StatefulSet"} {
+			if strings.Contains(release.only(t, kind), "HTTPS") != hasTLS {
+				t.Errorf("%s:\n%s", settings, release.only(t, kind))
+			}
+		}
+	}
+}
+
 func TestOneValueSecuresTheBroker(t *testing.T) {
 	values := map[string]any{"security": map[string]any{"enabled": true}, "metrics": cases(t)["secure"]["metrics"]}
 	release, err := render(loadChart(t), "events", values)
@@ -66,23 +173,12 @@ func TestOneValueSecuresTheBroker(t *testing.T) {
 	for _, look := range []struct {
 		path, password string
 		status         int
-	}{{"/readyz", "", 200}, {"/metrics", "", 200}, {"/api/v1/overview", "", 401}, {"/api/v1/overview", password, 200}} {
-		request, err := http.NewRequest(http.MethodGet, "http://"+broker.http+look.path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if look.password != "" {
-			request.SetBasicAuth("admin", look.password)
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response.Body.Close()
-		if response.StatusCode != look.status {
-			t.Errorf("%s: %d", look.path, response.StatusCode)
+	}{{"/metrics", "", 401}, {"/metrics", password, 200}, {"/api/v1/overview", "", 401}, {"/api/v1/overview", password, 200}} {
+		if status := statusOf(t, release, broker, look.path, "admin", look.password); status != look.status {
+			t.Errorf("%s: %d", look.path, status)
 		}
 	}
+	runProbes(t, release, broker)
 	if strings.Contains(release.notes, password) || strings.Contains(release.notes, "WARNING") {
 		t.Errorf("the notes are\n%s", release.notes)
 	}

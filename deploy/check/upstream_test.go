@@ -95,6 +95,7 @@ func TestUpstreamMistakesAreRejected(t *testing.T) {
 		{inFront, "persistence: {existingClaim: old}", "existingClaim has no use"},
 		{inFront + ", shards: 1", "replicas: 2, http: {ingress: {enabled: true, host: a.example}}", "owner and its standbys"},
 		{inFront + ", auth: service", "replicas: 2, security: {enabled: true}, http: {ingress: {enabled: true, host: a.example, tlsSecret: a}}", "holds at one pod"},
+		{inFront + ", auth: relay, configSecret: {name: a}", "replicas: 2, security: {enabled: true}, http: {ingress: {enabled: true, host: a.example}}", "holds at one pod"},
 		{inFront, "settings: {node.id: 7}", "the chart sets it"},
 		{"", "settings: {upstream: 'kafka:9092'}", "the chart sets it"},
 		{inFront, "keda: {consumers: [{deployment: a, group: a, min: 0, max: 2}]}", "min of at least 1"},
@@ -109,7 +110,7 @@ func TestUpstreamMistakesAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	mustRender(t, "{upstream: {"+inFront+"}, replicas: 2, http: {ingress: {enabled: true, host: a.example}}}")
+	mustRender(t, "{upstream: {"+inFront+"}, replicas: 2, security: {enabled: false}, http: {ingress: {enabled: true, host: a.example}}}")
 	mustRender(t, "{upstream: {"+inFront+", shards: 7}}")
 	mustRender(t, "{upstream: {"+inFront+", shards: 256}, http: {port: 65280}}")
 }
@@ -240,6 +241,7 @@ func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 	for name, one := range map[string]struct {
 		auth   string
 		hasTLS bool
+		// The status for Kafka's user.
 		status int
 	}{"plain": {"relay", false, 200}, "relay": {"relay", true, 200}, "service": {"service", true, 401}} {
 		upstream := fmt.Sprintf("name: %s, auth: %s, configSecret: {name: login}", name, one.auth)
@@ -254,9 +256,12 @@ func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 			flags = append(flags, "--advertise", "none")
 		}
 		node := startedAt(t, release, "CLUSTER://127.0.0.1:0", flags...)
-		if status, body := fetch(t, node, "localhost", "/api/v1/overview"); status != one.status {
-			t.Errorf("%s: %d %s", name, status, body)
+		for _, path := range []string{"/api/v1/overview", "/metrics"} {
+			if status := statusOf(t, release, node, path, "node", "sesame-sesame"); status != one.status {
+				t.Errorf("%s: %s: %d", name, path, status)
+			}
 		}
+		runProbes(t, release, node)
 		if one.hasTLS {
 			roots := x509.NewCertPool()
 			roots.AppendCertsFromPEM(secret(release, "events-anabranch-tls")["ca.crt"])

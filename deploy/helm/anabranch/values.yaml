@@ -38,7 +38,7 @@ upstream:
   # Secret with the client properties of the service account. They may name its other keys as files: ssl.ca.location=ca.crt
   configSecret: {name: "", key: client.properties}
   # Required with configSecret or security.enabled.
-  #   relay: clients log in with their Kafka users, by SASL_SSL with security.enabled, else by SASL_PLAINTEXT.
+  #   relay: clients log in with their Kafka users, by SASL. Set security.enabled: true for TLS, or false.
   #   service: the users and ACLs of security.enabled, within the rights of the service account.
   #   none: Kafka has no logins, and configSecret has only TLS settings.
   auth: ""
@@ -67,16 +67,17 @@ external:
   annotations: {}
   loadBalancerSourceRanges: []
 
-# SASL_SSL on every listener, ACLs, and a login for the console. The chart makes a CA, a certificate and the super user `admin`.
+# SASL_SSL on every listener, ACLs, and HTTPS with a login for the console. The chart makes a CA, a certificate and the super user `admin`.
 security:
-  enabled: false
+  # Unset, nothing is secured. upstream.auth=relay, http.ingress and external need true or false.
+  # enabled: true
   # Your own Secrets instead. Tools that only render the chart, such as Argo CD, need both: they would make new ones each time.
   # With tls.crt, tls.key and ca.crt, as cert-manager writes them.
   tlsSecret: ""
   # With the key `users`: lines of NAME=PASSWORD, one of them for `admin`.
   usersSecret: ""
 
-# Console, API, metrics and health. Without `security`, any client that reaches this port can read everything, records included.
+# Console, API, metrics and health. Where clients need no login, any client that reaches this port can read everything, records included.
 http:
   port: 9099
   annotations: {}
@@ -162,10 +163,12 @@ initContainers: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# With this, only the peers named here reach the broker; empty lists: every pod in the namespace.
+# With this, only the peers named here reach the broker.
 networkPolicy:
   enabled: false
+  # Empty: every pod in the namespace.
   kafkaFrom: []
+  # Empty: as kafkaFrom. Name Prometheus and the ingress controller here.
   httpFrom: []
 
 metrics:
@@ -173,6 +176,9 @@ metrics:
   serviceMonitor:
     enabled: false
     interval: 15s
+    # Where clients need a login: a Secret with the `username` and `password` of a user who may describe the cluster, all
+    # topics and all groups.
+    loginSecret: ""
     labels: {}
   # The alerts of deploy/prometheus, for Prometheus Operator.
   rules:

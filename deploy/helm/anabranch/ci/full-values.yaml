@@ -14,6 +14,7 @@ http:
   hosts: [console.example.org]
   tokenSecret: {name: console, key: token}
   ingress: {enabled: true, className: nginx, host: console.example.com, tlsSecret: console-tls, annotations: {a: b}}
+security: {enabled: false}
 settings:
   num.partitions: 6
   log.retention.bytes: 107374182400

@@ -60,6 +60,50 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- concat $hosts .Values.http.hosts | uniq | toJson -}}
 {{- end -}}
 
+{{/* Not empty if security.enabled is true. It has no default, so the values may lack it. */}}
+{{- define "anabranch.isSecure" -}}
+{{- if get .Values.security "enabled" }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if clients, and so the HTTP port, need a login. */}}
+{{- define "anabranch.hasLogins" -}}
+{{- if or (include "anabranch.isSecure" .) (eq .Values.upstream.auth "relay") }}true{{ end -}}
+{{- end -}}
+
+{{/* http or https. */}}
+{{- define "anabranch.httpScheme" -}}
+{{- $default := include "anabranch.isSecure" . -}}
+{{- $setting := include "anabranch.settings" . | fromJson | dig "admin.tls" $default | trimAll "\"" | lower -}}
+{{- has $setting (list "true" "yes" "on" "1") | ternary "https" "http" -}}
+{{- end -}}
+
+{{/* The name of the HTTP Service that clients of the chart use, and that a certificate must cover. */}}
+{{- define "anabranch.httpHost" -}}
+{{ include "anabranch.fullname" . }}-http.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "anabranch.httpUrl" -}}
+{{ include "anabranch.httpScheme" . }}://{{ include "anabranch.httpHost" . }}:{{ .Values.http.port }}
+{{- end -}}
+
+{{/* Fails if the values would expose something, or shut Prometheus out, without the operator's decision. */}}
+{{- define "anabranch.security.check" -}}
+{{- if not (kindIs "bool" (get .Values.security "enabled")) -}}
+  {{- if eq .Values.upstream.auth "relay" -}}
+    {{- fail "upstream.auth=relay needs security.enabled: true for TLS, or false to let Kafka's passwords reach the nodes unencrypted" -}}
+  {{- else if .Values.http.ingress.enabled -}}
+    {{- fail "http.ingress needs security.enabled: true for a login, or false to publish the console, and all that it shows, without one" -}}
+  {{- else if .Values.external.enabled -}}
+    {{- fail "external needs security.enabled: true for TLS and logins, or false to let everyone who reaches it read, write and delete everything" -}}
+  {{- end -}}
+{{- end -}}
+{{- $monitor := .Values.metrics.serviceMonitor -}}
+{{- $isDecided := or (get $monitor "loginSecret") (include "anabranch.settings" . | fromJson | dig "admin.metrics.open" "" | trimAll "\"" | eq "true") -}}
+{{- if and $monitor.enabled (include "anabranch.hasLogins" .) (not $isDecided) -}}
+  {{- fail "metrics.serviceMonitor needs a login: name a Secret with `username` and `password` in metrics.serviceMonitor.loginSecret, or show the names of all topics and groups to every pod with settings.admin.metrics.open=true" -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "anabranch.tlsSecret" -}}
 {{- .Values.security.tlsSecret | default (printf "%s-tls" (include "anabranch.fullname" .)) -}}
 {{- end -}}
@@ -117,6 +161,7 @@ repair a bad upgrade. The field is immutable, so one broker gets Parallel only i
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
 {{- include "anabranch.upstream.check" . -}}
+{{- include "anabranch.security.check" . -}}
 {{- $own := list "data" "listen" "advertise" "http" "admin.hosts" "admin.token.file" "upstream" "upstream.name" "upstream.shards" "upstream.config" "upstream.auth" "upstream.cache.bytes" "upstream.cache.disk.bytes" -}}
 {{- $isRelayed := eq .Values.upstream.auth "relay" -}}
 {{- $settings := include "anabranch.settings" . | fromJson -}}
@@ -127,14 +172,15 @@ data = "/var/lib/anabranch"
 {{- $own = concat $own (list "node.id" "broker.id") }}
 {{ include "anabranch.upstream.toml" . }}
 {{- end }}
-{{- if or .Values.security.enabled $isRelayed }}
+{{- if include "anabranch.hasLogins" . }}
 {{- $_ := set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN" }}
 {{- $own = concat $own (list "listener.security.protocol.map" "ssl.keystore.location" "ssl.keystore.key.location" "sasl.initial.users.file" "authorizer.class.name") }}
 {{- end }}
-{{- if .Values.security.enabled }}
+{{- if include "anabranch.isSecure" . }}
 listener.security.protocol.map = "{{ ternary "CLUSTER:SASL_SSL,EXTERNAL:SASL_SSL" "CLUSTER:SASL_SSL" .Values.external.enabled }}"
 ssl.keystore.location = "/etc/anabranch-tls/tls.crt"
 ssl.keystore.key.location = "/etc/anabranch-tls/tls.key"
+{{- $_ := set $defaults "admin.tls" true }}
 {{- else if or .Values.security.tlsSecret .Values.security.usersSecret }}
 {{- fail "security.tlsSecret and security.usersSecret secure nothing without security.enabled" }}
 {{- else if $isRelayed }}
@@ -144,7 +190,6 @@ listener.security.protocol.map = "CLUSTER:SASL_PLAINTEXT"
 sasl.initial.users.file = "/etc/anabranch-users/users"
 authorizer.class.name = "StandardAuthorizer"
 {{- $_ := set $defaults "super.users" "User:admin" }}
-{{- $_ := set $defaults "admin.metrics.open" .Values.metrics.serviceMonitor.enabled }}
 {{- end }}
 {{- range $key, $value := $defaults }}
 {{- if not (hasKey $settings $key) }}
@@ -152,12 +197,12 @@ authorizer.class.name = "StandardAuthorizer"
 {{- end }}
 {{- end }}
 {{- if .Values.upstream.bootstrap }}
-listen = "{{ if or .Values.security.enabled $isRelayed }}CLUSTER://{{ end }}0.0.0.0:{{ .Values.kafka.port }}"
+listen = "{{ if include "anabranch.hasLogins" . }}CLUSTER://{{ end }}0.0.0.0:{{ .Values.kafka.port }}"
 {{- else if .Values.external.enabled }}
 {{- $outside := required "external.advertise: under which HOST:PORT do clients outside reach the broker? They connect to what it tells them" .Values.external.advertise }}
 listen = ["CLUSTER://0.0.0.0:{{ .Values.kafka.port }}", "EXTERNAL://0.0.0.0:{{ .Values.external.port }}"]
 advertise = ["CLUSTER://{{ include "anabranch.advertise" . }}", "EXTERNAL://{{ $outside }}"]
-{{- else if .Values.security.enabled }}
+{{- else if include "anabranch.isSecure" . }}
 listen = "CLUSTER://0.0.0.0:{{ .Values.kafka.port }}"
 advertise = "CLUSTER://{{ include "anabranch.advertise" . }}"
 {{- else }}

@@ -16,7 +16,7 @@
 
 {{/* Not empty if the broker has users and ACLs of its own. */}}
 {{- define "anabranch.hasUsers" -}}
-{{- if and .Values.security.enabled (ne .Values.upstream.auth "relay") }}true{{ end -}}
+{{- if and (include "anabranch.isSecure" .) (ne .Values.upstream.auth "relay") }}true{{ end -}}
 {{- end -}}
 
 {{/* Takes a shard's index, and returns the end of the names of its ports. */}}
@@ -72,13 +72,13 @@
     {{- fail "persistence.existingClaim has no use in upstream mode: records and state are in Kafka" -}}
   {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) $upstream.shards -}}
     {{- fail "http.ingress would spread a console's requests over the owner and its standbys: set upstream.shards to 0, or use kubectl port-forward" -}}
-  {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) (include "anabranch.hasUsers" .) -}}
+  {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) (include "anabranch.hasLogins" .) -}}
     {{- fail "http.ingress would spread a console's requests over the pods, and a login holds at one pod: use kubectl port-forward" -}}
   {{- else if and $upstream.configSecret.name (not $upstream.auth) -}}
     {{- fail "upstream.configSecret needs upstream.auth: relay or service, so that clients do not get the service account's rights; none if the Secret has no login and no client certificate" -}}
-  {{- else if and .Values.security.enabled (not (has $upstream.auth (list "relay" "service"))) -}}
+  {{- else if and (include "anabranch.isSecure" .) (not (has $upstream.auth (list "relay" "service"))) -}}
     {{- fail "security.enabled needs upstream.auth: relay for Kafka's users, or service for users of this release" -}}
-  {{- else if and (eq $upstream.auth "service") (not .Values.security.enabled) -}}
+  {{- else if and (eq $upstream.auth "service") (not (include "anabranch.isSecure" .)) -}}
     {{- fail "upstream.auth=service needs security.enabled, for its users and ACLs" -}}
   {{- else if and (eq $upstream.auth "relay") (not $upstream.configSecret.name) -}}
     {{- fail "upstream.auth=relay needs upstream.configSecret, with the SASL login of the service account" -}}

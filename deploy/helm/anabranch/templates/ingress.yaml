@@ -4,7 +4,11 @@ kind: Ingress
 metadata:
   name: {{ include "anabranch.fullname" . }}
   labels: {{- include "anabranch.labels" . | nindent 4 }}
-  {{- with .Values.http.ingress.annotations }}
+  {{- $annotations := deepCopy .Values.http.ingress.annotations }}
+  {{- if eq (include "anabranch.httpScheme" .) "https" }}
+  {{- $annotations = merge $annotations (dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS") }}
+  {{- end }}
+  {{- with $annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:

@@ -17,10 +17,24 @@ spec:
       app.kubernetes.io/component: http
   endpoints:
     {{- $interval := .interval }}
+    {{- $login := get . "loginSecret" }}
     {{- range until (int (default 1 $.Values.upstream.shards)) }}
     - port: http{{ include "anabranch.shardSuffix" . }}
       path: /metrics
       interval: {{ $interval }}
+      {{- if eq (include "anabranch.httpScheme" $) "https" }}
+      scheme: https
+      tlsConfig:
+        # Prometheus dials the pod's address, which no certificate has.
+        serverName: {{ include "anabranch.httpHost" $ }}
+        ca:
+          secret: {name: {{ include "anabranch.tlsSecret" $ | quote }}, key: ca.crt}
+      {{- end }}
+      {{- with $login }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
       # The alerts look for this job.
       relabelings:
         - targetLabel: job

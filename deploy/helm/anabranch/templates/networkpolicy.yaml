@@ -18,7 +18,7 @@ spec:
         {{- range until (int (default 1 .Values.upstream.shards)) }}
         - {port: kafka{{ include "anabranch.shardSuffix" . }}, protocol: TCP}
         {{- end }}
-    - from: {{- toYaml (.Values.networkPolicy.httpFrom | default $namespace) | nindent 8 }}
+    - from: {{- toYaml (concat $tester (.Values.networkPolicy.httpFrom | default .Values.networkPolicy.kafkaFrom | default $namespace)) | nindent 8 }}
       ports:
         {{- range until (int (default 1 .Values.upstream.shards)) }}
         - {port: http{{ include "anabranch.shardSuffix" . }}, protocol: TCP}

@@ -1,11 +1,12 @@
-{{- if .Values.security.enabled }}
+{{- if include "anabranch.isSecure" . }}
 {{- $name := include "anabranch.fullname" . }}
 {{- $tls := include "anabranch.tlsSecret" . }}
 {{- $oldTls := lookup "v1" "Secret" .Release.Namespace $tls | dig "data" dict }}
 {{- if not .Values.security.tlsSecret }}
-{{- /* The names of the client Service, and the hosts that clients are told. */}}
+{{- /* The names of the client Service and the HTTP Service, and the hosts that clients are told. */}}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) "localhost" }}
+{{- $names = concat $names (list (printf "%s-http" $name)) (include "anabranch.hosts" . | fromJsonArray) }}
 {{- if .Values.upstream.bootstrap }}
 {{- $names = append $names (printf "*.%s" (include "anabranch.upstream.domain" .)) }}
 {{- end }}

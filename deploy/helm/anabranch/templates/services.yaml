@@ -51,6 +51,9 @@ spec:
     - name: http{{ include "anabranch.shardSuffix" . }}
       port: {{ add $.Values.http.port . }}
       targetPort: http{{ include "anabranch.shardSuffix" . }}
+      {{- if eq (include "anabranch.httpScheme" $) "https" }}
+      appProtocol: https
+      {{- end }}
     {{- end }}
 {{- if .Values.external.enabled }}
 ---

@@ -3,6 +3,7 @@
 {{- end -}}
 {{- $hasClaim := and .Values.persistence.enabled (not .Values.persistence.existingClaim) (not .Values.upstream.bootstrap) -}}
 {{- $shards := until (int (default 1 .Values.upstream.shards)) -}}
+{{- $scheme := include "anabranch.httpScheme" . | upper -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -101,20 +102,20 @@ spec:
           startupProbe:
             {{- if .Values.upstream.bootstrap }}
             # A node is not ready while Kafka is down, and a restart would not help.
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme -}} }
             {{- else }}
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme -}} }
             {{- end }}
             periodSeconds: 2
             failureThreshold: {{ div (add .Values.probes.startupSeconds 1) 2 }}
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme -}} }
             periodSeconds: 5
             timeoutSeconds: 2
             failureThreshold: 2
           # That it lives; a slow disk is no reason to start it anew.
           livenessProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme -}} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -127,7 +128,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/anabranch}
             - {name: config, mountPath: /etc/anabranch, readOnly: true}
-            {{- if .Values.security.enabled }}
+            {{- if include "anabranch.isSecure" . }}
             - {name: tls, mountPath: /etc/anabranch-tls, readOnly: true}
             {{- end }}
             {{- if include "anabranch.hasUsers" . }}
@@ -149,7 +150,7 @@ spec:
         - name: config
           configMap:
             name: {{ include "anabranch.fullname" . }}
-        {{- if .Values.security.enabled }}
+        {{- if include "anabranch.isSecure" . }}
         - name: tls
           secret:
             secretName: {{ include "anabranch.tlsSecret" . }}

@@ -1,4 +1,5 @@
 # `helm test`: the broker is asked as a client asks it, under the name that clients use.
+{{- $hasTls := and (include "anabranch.isSecure" .) (eq (include "anabranch.httpScheme" .) "https") }}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -23,11 +24,11 @@ spec:
       image: {{ include "anabranch.image" . | quote }}
       command:
         - anabranch
-        {{- if or .Values.security.enabled (eq .Values.upstream.auth "relay") }}
+        {{- if include "anabranch.hasLogins" . }}
         # It has no password, so it only asks whether the broker is ready.
         - health
         - --admin
-        - {{ printf "%s-http:%v" (include "anabranch.fullname" .) .Values.http.port | quote }}
+        - {{ include "anabranch.httpUrl" . | quote }}
         {{- else }}
         - topic
         - list
@@ -44,3 +45,14 @@ spec:
         limits: {{ $amounts }}
       {{- end }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
+  {{- if $hasTls }}
+      env:
+        - {name: SSL_CERT_FILE, value: /etc/anabranch-tls/ca.crt}
+      volumeMounts:
+        - {name: tls, mountPath: /etc/anabranch-tls, readOnly: true}
+  volumes:
+    - name: tls
+      secret:
+        secretName: {{ include "anabranch.tlsSecret" . }}
+        items: [{key: ca.crt, path: ca.crt}]
+  {{- end }}
