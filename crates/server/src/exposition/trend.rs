@@ -415,16 +415,21 @@ impl Speed {
     /// measured speed as many as there are, and one if there is none.
     ///
     /// No new member could take the records of a stalled one, so those keep the present members and ask for no more.
+    /// While all members with work are stalled, neither the speed nor the room that was measured says anything.
     fn desired(&self, group: &Group, demand: &Demand, room: u64) -> Option<u64> {
         if group.places.is_empty() {
             return None;
         }
-        if group.brakes.is_suspended {
-            return Some(group.members as u64);
+        let present = group.members as u64;
+        let working = group.members.saturating_sub(group.idle.unwrap_or(0));
+        let is_stalled = group.stalled_members > 0;
+        if group.brakes.is_suspended || (is_stalled && group.stalled_members >= working) {
+            return Some(present);
         }
+        let least = if is_stalled { present } else { 0 };
         if group.deferral.is_some() && group.keepers > 0 {
             let member_per_s = group.member_per_s.or(self.member_per_s);
-            return Some(super::deferral::desired_members(group, member_per_s, room));
+            return Some(super::deferral::desired_members(group, member_per_s, room).max(least));
         }
         let lag = group
             .read_places()
@@ -450,16 +455,16 @@ impl Speed {
                     .saturating_add(group.stalled_members as u64 + group.keepers);
                 all.members_needed()
                     .saturating_add(group.keepers)
-                    .min(useful.max(group.members as u64))
+                    .min(useful.max(present))
                     .min(
                         group
                             .members_for_limit(member_per_s)
                             .saturating_add(group.keepers),
                     )
             }
-            None => group.members as u64,
+            None => present,
         };
-        Some(wanted.clamp(1, room.max(1)))
+        Some(wanted.clamp(1, room.max(1)).max(least))
     }
 }
 

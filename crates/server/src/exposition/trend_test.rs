@@ -347,3 +347,27 @@ fn the_records_of_a_stalled_member_neither_add_nor_remove_members() {
     world.group.places[0].stalled = Some(Box::new(SlotSet::all()));
     assert_eq!(world.desired(), Some(4));
 }
+
+#[test]
+fn a_stall_keeps_the_present_members_whatever_the_backlog_and_the_room() {
+    // The backlog, the room, the stalled members, the idle ones, and whether all slots wait for a stalled member.
+    let rows = [
+        (100, 64, 4, 0, true),
+        (100, 64, 1, 0, false),
+        (24_000, 1, 1, 0, false),
+        (240_000, 64, 4, 0, false),
+        (240_000, 64, 1, 3, false),
+    ];
+    for row @ (backlog, room, stalled, idle, is_all_stalled) in rows {
+        let mut world = World::new(4);
+        world.group.room = room;
+        world.group.member_per_s = Some(10.0);
+        world.work(backlog, 0);
+        let quarter = split(&mut world, backlog.unsigned_abs());
+        world.group.stalled_members = stalled;
+        world.group.idle = Some(idle);
+        let slots = if is_all_stalled { SlotSet::all() } else { quarter };
+        world.group.places[0].stalled = Some(Box::new(slots));
+        assert_eq!(world.desired(), Some(4), "{row:?}");
+    }
+}
