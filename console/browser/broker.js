@@ -7,15 +7,15 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 
-const READY_MS = 20_000;
+const READY_MS = 90_000;
 
 export class Broker {
   #process;
   #folder;
   #children = new Set();
 
-  /** Starts it; resolves once it serves. */
-  static async start(program, settings = []) {
+  /** Starts it, as a node if `upstream` names a Kafka; resolves once it serves. */
+  static async start(program, settings = [], upstream = null) {
     const broker = new Broker();
     const [kafka, http] = [await freePort(), await freePort()];
     broker.program = program;
@@ -24,6 +24,7 @@ export class Broker {
     broker.#folder = await mkdtemp(join(tmpdir(), "anabranch-console-"));
     const args = ["serve", "--data", broker.#folder, "--listen", broker.bootstrap, "--http", `127.0.0.1:${http}`];
     args.push(...settings.flatMap((setting) => ["--set", setting]));
+    if (upstream) args.push("--upstream", upstream);
     broker.#process = spawn(program, args, { stdio: ["ignore", "ignore", "inherit"] });
     await until(async () => (await fetch(`${broker.url}/readyz`).catch(() => null))?.ok, "the broker to be ready", READY_MS);
     return broker;
@@ -57,8 +58,8 @@ export class Broker {
   }
 
   /** Starts a command that goes on; it is ended with the broker. */
-  background(args, stdio = "ignore") {
-    const child = spawn(this.program, args, { env: this.#environment, stdio: ["ignore", stdio, "ignore"] });
+  background(args, stdio = "ignore", stdin = "ignore") {
+    const child = spawn(this.program, args, { env: this.#environment, stdio: [stdin, stdio, "ignore"] });
     this.#children.add(child);
     child.on("exit", () => this.#children.delete(child));
     return child;

@@ -173,6 +173,7 @@ test("a topic in queue mode says which queues are written and read, what comes n
   assert.ok(height < 70, `a decision takes ${height} pixels`);
   await queues.getByRole("link", { name: long, exact: true }).waitFor();
   assert.deepEqual(await nameless(page), []);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), page.viewportSize().width);
   await shots(page, "queues");
   await page.goto(`${broker.url}/#/decisions`);
   await page.locator(".decisions li", { hasText: `largest group, ${long}` }).first().waitFor();

@@ -93,6 +93,23 @@ test("a dry run of Reset is void once a field has changed", OPTIONS, async (cont
   assert.deepEqual(await committed("rewound"), [0, 0, ends[2]]);
 });
 
+test("Reset commits the offsets that it showed, although the log has grown", OPTIONS, async (context) => {
+  await broker.run(["topic", "create", "growing"]);
+  await broker.run(["produce", "growing"], "a\nb\n");
+  await toEnd("skipping");
+  const { page, dialog, button } = await visit(context, "groups/skipping");
+  await page.getByRole("table", { name: "Offsets of the group" }).waitFor();
+  await button("Reset offsets…").click();
+  await dialog.getByLabel("Topic").selectOption({ label: "growing (no committed offset)" });
+  await dialog.getByLabel("Reset to").selectOption("latest");
+  await button("Dry run").click();
+  await button("Reset 1 partition").waitFor();
+  await broker.run(["produce", "growing"], "c\n");
+  await button("Reset 1 partition").click();
+  await dialog.waitFor({ state: "detached" });
+  assert.equal((await committed("skipping"))[0], 2);
+});
+
 test("a deferral that is starting cannot be cancelled by its dialog, which says so and reports the end", OPTIONS, async (context) => {
   const { page, dialog, button } = await visit(context, "groups/billing");
   const deferral = { phase: "starting", partitions: [], summary: "A plan.", roles: "", warning: "A warning." };

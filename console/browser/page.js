@@ -12,7 +12,7 @@ const QUIET = [
   "--disable-component-update", "--disable-sync",
 ];
 
-export const SIZES = { wide: { width: 1440, height: 900 }, narrow: { width: 820, height: 1100 } };
+export const SIZES = { wide: { width: 1280, height: 900 }, narrow: { width: 390, height: 844 } };
 
 export function launch() {
   return chromium.launch({ executablePath: CHROMIUM, args: QUIET });
@@ -76,7 +76,7 @@ export async function shots(page, name) {
       await page.emulateMedia({ colorScheme: theme });
       await page.setViewportSize(viewport);
       await page.waitForTimeout(400);
-      await page.screenshot({ path: join(folder, `${name}-${theme}-${size}.png`) });
+      await page.screenshot({ path: join(folder, `${name}-${theme}-${size}.png`), fullPage: true });
     }
   }
   await page.emulateMedia({ colorScheme: "light" });

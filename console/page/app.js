@@ -41,23 +41,26 @@ let drawing = false;
 let searching = null;
 let explained = false;
 let isUpstream = false;
+let hasReadBroker = false;
 
 const app = {
   /** The time by the broker's clock. */
   now: () => Date.now() + ahead,
   refresh: () => draw(),
+  topics: () => state.overview?.topics.map((row) => row.topic) ?? [],
 };
 
 const live = new Live({
   status(now) {
     showStatus({ open: "live", waiting: "connecting", lost: "no connection" }[now], now);
     if (now === "open") explained = false;
-    if (now === "open" && !target.bootstrap) readBroker();
+    if (now === "open" && !hasReadBroker) readBroker();
     if (now === "lost") get(["decisions"], { group: view?.watch?.group, limit: 1 }).catch(explain);
   },
   overview(news) {
     ahead = news.time_ms - Date.now();
     state.overview = withOutlooks(news);
+    target.bootstrap ??= bootstrapOf(news.login_listeners ?? [], location.hostname);
     state.rates.push({ in: news.totals.in_rate ?? 0, out: news.totals.out_rate ?? 0 });
     if (state.rates.length > RATES_KEPT) state.rates.shift();
     put(version, `${news.version} · node ${news.node_id}${upstream.cluster ? ` · shard ${upstream.cluster.shard}` : ""}`);
@@ -93,6 +96,7 @@ function showStatus(words, kind) {
 async function readBroker() {
   try {
     const broker = await get(["broker"]);
+    hasReadBroker = true;
     target.bootstrap = bootstrapOf(broker.listeners, location.hostname);
     if (broker.durability === "upstream") await enterUpstream();
   } catch (error) {

@@ -23,10 +23,15 @@ test("commands are those of the program", () => {
     cli.reset("g", { topic: "t", to: { time_ms: 0 } }),
     "anabranch group reset g --topic t --to-datetime 1970-01-01T00:00:00.000Z",
   );
-  const layout = String.raw`--output '%p %o %k %h %s\n'`;
+  const layout = String.raw`--isolation read_uncommitted --output '%p %o %k %h %s\n'`;
   assert.equal(cli.consume("t", { partition: 1, offset: 7 }), `anabranch consume t --partition 1 --from 7 --until-end ${layout}`);
   assert.equal(cli.consume("t", {}), `anabranch consume t --from=-50 --until-end ${layout}`);
-  assert.equal(cli.consume("t", { key: "-k" }, true), `anabranch consume t --from end ${layout} | grep -aiF -e -k`);
+  assert.equal(cli.consume("t", { key: "-k" }, true), `anabranch consume t --key-contains=-k --from end ${layout}`);
+  assert.equal(
+    cli.consume("t", { key: "k", exact_key: true, value: "zürich", header_value: "a=b" }),
+    `anabranch consume t --key k --value-contains 'zürich' --header '=a=b' --from start --until-end ${layout}`,
+  );
+  assert.equal(cli.limit("g", { records_per_second: null }), "anabranch group limit g --records-per-second none");
 });
 
 test("commands name the broker, and a name that starts with - stays an argument", (context) => {

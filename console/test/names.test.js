@@ -10,7 +10,7 @@ test("a short sentence is one piece", () => {
 });
 
 test("long names stand alone, and all pieces together are the text", () => {
-  const spaced = "a group whose name has spaces and is long (very)";
+  const spaced = "a group whose name has spaces and is long (very) ".repeat(2).trim();
   const text = `the largest group, ${spaced}, reads ${long}:0 with 3 instances`;
   const all = pieces(text, [spaced]);
   assert.equal(all.map((one) => one.words).join(""), text);
@@ -18,6 +18,6 @@ test("long names stand alone, and all pieces together are the text", () => {
 });
 
 test("of names that begin alike the longer one is found", () => {
-  const [one, two] = ["name with a blank and of some length ", "name with a blank and of some length 12"];
+  const [one, two] = ["", "12"].map((end) => "name with a blank and of some length ".repeat(2) + end);
   assert.deepEqual(pieces(`${two}!`, [one, two])[0], { words: two, long: true });
 });

@@ -78,12 +78,13 @@ function history(group, question) {
   return http("group history", place == null ? [group] : [group, place], options);
 }
 
-/** `consume` has no filters, so grep stands in for them. It matches anywhere in a record's line. */
+/** The page also lists records of aborted and open transactions. */
 function consume(topic, search, isLive = false) {
-  const texts = [search.key, search.value, search.header_name, search.header_value].filter((text) => text != null);
-  const from = isLive ? "end" : start(search, texts.length > 0);
-  const options = [["--partition", search.partition], ["--from", from], ["--until-end", !isLive], ["--output", "%p %o %k %h %s\\n"]];
-  return [kafka("consume", [topic], options), ...texts.map((text) => `grep -aiF -e ${word(text)}`)].join(" | ");
+  const header = `${search.header_name ?? ""}${search.header_value == null ? "" : `=${search.header_value}`}`;
+  const filters = [[search.exact_key ? "--key" : "--key-contains", search.key], ["--value-contains", search.value], ["--header", header || null]];
+  const from = isLive ? "end" : start(search, filters.some(([, text]) => text != null));
+  const extent = [["--partition", search.partition], ["--from", from], ["--until-end", !isLive], ["--isolation", "read_uncommitted"]];
+  return kafka("consume", [topic], [...filters, ...extent, ["--output", "%p %o %k %h %s\\n"]]);
 }
 
 function start(search, isFiltered) {

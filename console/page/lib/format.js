@@ -55,11 +55,11 @@ export function duration(ms) {
 
 /**
  * The broker's drain time of a group in words.
- * @param {{ unread: number, stalled_ms?: number, suspended?: boolean, drain?: { empty_in_ms: number | null } }} group
+ * @param {{ unread: number, stalled_ms?: number, suspended?: boolean, stopping?: boolean, drain?: { empty_in_ms: number | null } }} group
  */
 export function drain(group) {
   if (group.unread === 0) return "empty";
-  if (group.suspended) return "suspended";
+  if (group.suspended) return group.stopping ? "suspending" : "suspended";
   if (group.stalled_ms) return "stalled";
   if (!group.drain) return NONE;
   return group.drain.empty_in_ms == null ? "not catching up" : `empty in ${duration(group.drain.empty_in_ms)}`;
@@ -94,6 +94,11 @@ export function setting({ name, value }) {
   const number = /^\d{4,15}$/.test(value) ? Number(value) : 0;
   if (name.endsWith(".ms") && number >= 60_000) return `${value} (${duration(number)})`;
   return name.endsWith(".bytes") && number >= 1024 ? `${value} (${bytes(number)})` : value;
+}
+
+/** Names a partition in a list to choose from. The number comes first, since a narrow list cuts the end off. */
+export function partitionOption(topic, partition) {
+  return `${partition} of ${topic}`;
 }
 
 /** "1 member", "2 members". */

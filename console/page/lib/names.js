@@ -3,11 +3,11 @@
 
 import { attribute, h, visible } from "./dom.js";
 
-/** Longer names are shortened; kept ones have room in every panel. */
-const LONG = 36;
+/** Longer names are shortened. Others wrap, since any part may be what tells two apart; a pod's name has up to 63 characters. */
+const LONG = 72;
 
 /** So much of the end is always shown: what tells names of one kind apart stands there, as a rule. */
-const TAIL = 10;
+const TAIL = 16;
 
 /** Text in pieces, in order: {words, long}. Long are the given names where they occur, and any word that is as long. Pure. */
 export function pieces(text, names = []) {

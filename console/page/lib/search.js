@@ -5,7 +5,7 @@
  *   decoded?: { format: string, schema: string, type_name?: string, json: string, cut: boolean } }} Text
  * @typedef {{ partition: number, start: number, end?: number }} Range
  * @typedef {{ partition: number, offset: number, time_ms: number, slot: number, key: Text | null, value: Text | null,
- *   headers: { name: string, value: Text | null }[], transaction?: string }} FoundRecord
+ *   headers: { name: string, value: Text | null }[], headers_left_out: number, transaction?: string }} FoundRecord
  * @typedef {{ records: FoundRecord[], remaining: Range[], tail: Range[], searched: number, unreadable_batches: number,
  *   decode_error?: string }} Step
  * @typedef {{ key?: string, exact_key?: boolean, value?: string, header_name?: string, header_value?: string,
@@ -80,4 +80,16 @@ export class Search {
   #over(ranges) {
     return { ...this.#request, partition: undefined, offset: undefined, time_ms: undefined, ranges };
   }
+}
+
+/**
+ * Returns the smallest range of each partition that has all these records.
+ * @param {{ partition: number, offset: number }[]} records
+ * @returns {Range[]}
+ */
+export function spans(records) {
+  return [...new Set(records.map((record) => record.partition))].map((partition) => {
+    const offsets = records.filter((record) => record.partition === partition).map((record) => record.offset);
+    return { partition, start: Math.min(...offsets), end: Math.max(...offsets) + 1 };
+  });
 }

@@ -35,6 +35,23 @@ export function statusText({ group, elastic, partitions = [] }) {
 }
 
 /**
+ * Returns the state of a suspended group, or null for any other. It is not suspended while a member still works.
+ * @param {{ suspended?: boolean, stopping?: boolean }} row
+ */
+export function suspension({ suspended, stopping }) {
+  if (!suspended) return null;
+  return stopping ? "Suspending" : "Suspended";
+}
+
+/**
+ * Returns how many partitions of a group in the overview are split. A group without members only keeps their offsets.
+ * @param {{ members: number, divided: number }} row
+ */
+export function splitPartitions(row) {
+  return row.members > 0 ? row.divided : 0;
+}
+
+/**
  * Returns whether resuming the group would change anything.
  * @param {Elastic} elastic
  */

@@ -2,6 +2,7 @@
 // touched. That keeps a thousand rows a second cheap, and the focus where it was.
 
 import { attribute, h, keyed, text } from "./dom.js";
+import { say } from "./names.js";
 
 /**
  * @template Row
@@ -13,19 +14,19 @@ import { attribute, h, keyed, text } from "./dom.js";
  * @property {(row: Row) => string} [href]
  * @property {(row: Row) => string | null} [hover]
  * @property {boolean} [number]
- * @property {string} [className]
+ * @property {string} [className] With `name`, the text wraps, and a very long word is shortened in its middle.
  */
 
 /**
  * `key(row)` names a row. `sort` is [column, 1 or -1] to begin with; without it rows stay as they come.
  * @template Row
- * @param {{ caption: string, columns: Column<Row>[], key: (row: Row) => unknown, sort?: [number, number] | null, empty?: string }} options
+ * @param {{ caption: string, columns: Column<Row>[], key: (row: Row) => unknown, sort?: [number, number] | null, empty?: string | (() => string) }} options
  */
 export function table({ caption, columns, key, sort = null, empty = "Nothing yet." }) {
   let [order, rows] = [sort, []];
   const heads = columns.map((column, at) => head(column, () => choose(at)));
   const body = h("tbody");
-  const nothing = h("p", { class: "empty" }, empty);
+  const nothing = h("p", { class: "empty" });
   const grid = h("table", {}, h("caption", { class: "hidden-label" }, caption), h("thead", {}, h("tr", {}, heads)), body);
   const element = h("div", {}, grid, nothing);
   const fill = keyed(body, key, (row) => line(columns, row));
@@ -45,6 +46,7 @@ export function table({ caption, columns, key, sort = null, empty = "Nothing yet
     fill(shown);
     grid.hidden = rows.length === 0;
     nothing.hidden = rows.length > 0;
+    text(nothing, typeof empty === "string" ? empty : empty());
   }
 
   return {
@@ -76,6 +78,7 @@ function line(columns, row) {
       columns.forEach((column, at) => {
         const { cell, inner } = cells[at];
         if (column.draw) column.draw(cell, now);
+        else if (cell.classList.contains("name")) say(inner, column.show(now));
         else text(inner, column.show(now));
         if (column.hover) attribute(cell, "title", column.hover(now));
       });

@@ -24,7 +24,7 @@ export async function setPaused(app, group, paused) {
 
 /** Splits or merges a partition: what would be decided is shown first. */
 export function orderDialog(app, name, verb, group, owners) {
-  const places = group.partitions.map((one) => [JSON.stringify([one.topic, one.partition]), `${one.topic}-${one.partition}`]);
+  const places = group.partitions.map((one) => [JSON.stringify([one.topic, one.partition]), text.partitionOption(one.topic, one.partition)]);
   const place = select(places, { on: { input: () => dry.make() } });
   const dry = dryRun({
     request() {
@@ -87,17 +87,18 @@ const TARGETS = [
   ["shift_by", "the current offset plus"],
 ];
 
-/** Sets committed offsets, after showing what that does. `assigned` has the topics of the group's members. */
-export async function resetDialog(app, name, assigned) {
+/** Sets committed offsets, after showing what that does. It also offers the topics in which the group has none. */
+export async function resetDialog(app, name) {
   const offsets = await prepared(get(["groups", name, "offsets"]));
   if (!offsets) return;
-  const topics = [...new Set([...offsets.places.map((place) => place.topic), ...assigned])];
+  const committed = new Set(offsets.places.map((place) => place.topic));
+  const topics = [...new Set([...committed, ...app.topics()])];
   const dry = dryRun({
     request: () => ({ topic: topic.value, partitions: text.partitions(partitions.value), to: target(to.value, value.value) }),
     ask: (request) => ask(["groups", name, "reset"], request, askToken),
     show: (plan) => [to.value === "offset" ? text.offset(value.value).note : "", steps(plan.steps)],
   });
-  const topic = select(topics.map((one) => [one, one]));
+  const topic = select(topics.map((one) => [one, committed.has(one) ? one : `${one} (no committed offset)`]));
   const partitions = h("input", { placeholder: "all", class: "small" });
   const to = select(TARGETS, { on: { input: kind } });
   const value = h("input", { class: "small" });
@@ -109,15 +110,18 @@ export async function resetDialog(app, name, assigned) {
     content: [
       h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again, or its suspension ends. A dry run shows them first."),
       h("div", { class: "fields", on: { input: dry.discard } }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
-      topics.length === 0 ? h("p", { class: "quiet" }, "The group has no topics.") : dry.element,
+      topics.length === 0 ? h("p", { class: "quiet" }, "There are no topics.") : dry.element,
     ],
     buttons: [preview],
     verb: () => (moved() === 0 ? "Nothing to reset" : moved() ? `Reset ${text.plural(moved(), "partition")}` : "Reset"),
     confirmed: () => moved() > 0,
     command: () => cli.reset(name, { ...dry.agreed().request, execute: true }),
     async submit() {
-      const { request } = dry.agreed();
-      await post(["groups", name, "reset"], { ...request, execute: true }, askToken);
+      const { request, plan } = dry.agreed();
+      // The end of the log, and the offset that a shift starts from, may have moved since the dry run.
+      const shown = Object.fromEntries(plan.steps.map((step) => [step.partition, step.new_offset]));
+      const numbers = plan.steps.map((step) => step.partition);
+      await post(["groups", name, "reset"], { topic: request.topic, partitions: numbers, to: { offsets: shown }, execute: true }, askToken);
       toast(`Reset the offsets of ${name} in ${text.plural(moved(), "partition")} of ${request.topic}.`);
       app.refresh();
     },

@@ -47,6 +47,7 @@ export function brokerView() {
   if (upstream.role) sums.hide(["Stored", "Disk free"]);
 
   async function load() {
+    if (!upstream.role) get(["broker", "configs"]).then((found) => settings.update(found.configs), (error) => settings.fail(error.message));
     try {
       /** @type {Broker} */
       const broker = await get(["broker"]);
@@ -68,7 +69,6 @@ export function brokerView() {
   }
 
   load();
-  if (!upstream.role) get(["broker", "configs"]).then((found) => settings.update(found.configs), (error) => settings.fail(error.message));
   const timer = setInterval(load, EVERY_MS);
   return {
     title: "Broker",

@@ -104,7 +104,7 @@ function withCode(sentences, tone = "") {
 function boundaries({ partitions }) {
   const rows = partitions.map(({ topic, partition, boundary, backlog, new_records: added }) => {
     const cells = [boundary == null ? "none: whole to a keeper" : text.count(boundary), text.count(backlog), text.count(added)];
-    return h("tr", {}, h("td", { class: "cut" }, `${topic}-${partition}`), cells.map((cell) => h("td", { class: "number" }, cell)));
+    return h("tr", {}, h("td", { class: "name" }, `${topic}-${partition}`), cells.map((cell) => h("td", { class: "number" }, cell)));
   });
   const heads = ["Partition", "Boundary", "Backlog", "New records"].map((title, column) => h("th", { scope: "col", class: column > 0 ? "number" : null }, title));
   return h("table", {}, h("caption", { class: "hidden-label" }, "Plan of the deferral"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));

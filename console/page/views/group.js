@@ -8,7 +8,7 @@ import { loads as loadsOf } from "../lib/load.js";
 import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
-import { canResume, statusBadge, statusText } from "../lib/status.js";
+import { canResume, statusBadge, statusText, suspension } from "../lib/status.js";
 import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { limitDialog, suspensionDialog } from "./brakes.js";
@@ -94,7 +94,7 @@ export function groupView(app, name) {
     // A topic that is deleted just before its group would leave nothing to show.
     if (!last || group.partitions.length > 0) last = group;
     const loads = loadsOf(group);
-    head(badges, about, group, health?.brakes?.suspended);
+    head(badges, about, group, suspension(suspensionOf(health)));
     buttons.show(group, group.members.length);
     showLag(offsets.update(group.partitions, row?.partitions ?? 0));
     numbers(sums, group, row, health);
@@ -143,7 +143,7 @@ export function groupView(app, name) {
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
-    badges.replaceChildren(row.suspended ? badge("Suspended", "warn") : badge(row.state));
+    badges.replaceChildren(row.suspended ? badge(suspension(row), "warn") : badge(row.state));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
     // The overview does not count the offsets that Kafka has.
     showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
@@ -182,8 +182,13 @@ function pictured(partitions) {
   return partitions.filter((one) => one.bands || one.form === "divided").slice(0, PICTURES);
 }
 
-function head(badges, about, group, isSuspended) {
-  const parts = [isSuspended ? ["Suspended", "warn"] : [group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
+/** Returns a group's suspension as its row in the overview has it. */
+function suspensionOf(health) {
+  return { suspended: health?.brakes?.suspended, stopping: !health?.brakes?.stopped };
+}
+
+function head(badges, about, group, suspended) {
+  const parts = [suspended ? [suspended, "warn"] : [group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
   const words = parts.map(([one]) => one).join("|");
   if (badges.dataset.words !== words) {
     badges.dataset.words = words;
@@ -194,7 +199,7 @@ function head(badges, about, group, isSuspended) {
 
 function numbers(sums, group, row, health) {
   const left = group.partitions.reduce((sum, one) => sum + unread(one), 0);
-  const outlook = { unread: left, stalled_ms: row?.stalled_ms, suspended: health?.brakes?.suspended, drain: health?.drain };
+  const outlook = { unread: left, stalled_ms: row?.stalled_ms, ...suspensionOf(health), drain: health?.drain };
   sums.set("Drain", text.drain(outlook).replace("empty in ", ""), outlook.drain?.empty_in_ms ? "with new records" : "");
   if (left === 0 && group.partitions.some((one) => one.committed < 0 && one.lag > 0)) {
     sums.set("Unread", "–", "no committed offset");
@@ -229,7 +234,7 @@ function actions(app, name, owners) {
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
   const pause = button("Pause splits", () => setPaused(app, name, !canResume(group.elastic)));
-  const reset = button("Reset offsets…", () => resetDialog(app, name, group?.partitions.map((one) => one.topic) ?? []));
+  const reset = button("Reset offsets…", () => resetDialog(app, name));
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {

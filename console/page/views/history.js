@@ -97,7 +97,7 @@ function choices(place, partitions) {
   const known = [...place.options].map((option) => option.value);
   if (keys.join() === known.join()) return;
   const before = place.value;
-  children(place, keys.map((key) => h("option", { value: key }, JSON.parse(key).join("-"))));
+  children(place, keys.map((key) => h("option", { value: key }, text.partitionOption(...JSON.parse(key)))));
   place.value = keys.includes(before) ? before : (keys[0] ?? "");
 }
 

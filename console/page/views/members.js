@@ -10,7 +10,7 @@ import { chip } from "./partitions.js";
 
 /** The table of members: {element, update(group, owners, loads, keepers)}. `keepers` has member ids. */
 export function memberTable() {
-  const context = { owners: null, loads: new Map(), keepers: [] };
+  const context = { owners: null, loads: new Map(), keepers: [], members: [] };
   const load = (row) => context.loads.get(row.member) ?? nothing();
   const grid = table({
     caption: "Members of the group",
@@ -20,8 +20,8 @@ export function memberTable() {
       {
         title: "Member",
         value: (row) => row.client_id || row.member,
-        className: "cut",
-        draw: (cell, row) => name(cell, row, context.owners),
+        className: "name",
+        draw: (cell, row) => name(cell, row, context),
         hover: (row) => row.member,
       },
       { title: "State", value: (row) => row.state, draw: (cell, row) => state(cell, row, context.keepers.includes(row.member)) },
@@ -29,7 +29,7 @@ export function memberTable() {
       { title: "Rate", number: true, value: (row) => row.rate, show: (row) => text.rate(row.rate) },
       { title: "Work", number: true, hover: () => "how long its unread records take, without new ones", value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
       { title: "Owns", value: (row) => load(row).slots, show: (row) => ownedWords(load(row)) },
-      { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet name" },
+      { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet wrap" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },
     ],
   });
@@ -37,7 +37,7 @@ export function memberTable() {
   return {
     element: h("div", {}, grid.element, notes),
     update(group, owners, loads, keepers) {
-      Object.assign(context, { owners, loads, keepers });
+      Object.assign(context, { owners, loads, keepers, members: group.members });
       grid.update(group.members);
       // The group's own reason is already under its name.
       const ineligible = group.members.filter((one) => one.ineligible && !group.elastic.reason?.includes(one.ineligible));
@@ -49,9 +49,11 @@ export function memberTable() {
   };
 }
 
-function name(cell, row, owners) {
+/** Names a member as the broker's sentences do: by its client id, with the end of its member id if others share that. */
+function name(cell, row, { owners, members }) {
   if (cell.childElementCount === 0) cell.append(chip(row.member, owners), " ", h("span"));
-  say(cell.lastChild, row.client_id || text.brief(row.member), [row.client_id]);
+  const isShared = members.some((other) => other !== row && other.client_id === row.client_id);
+  say(cell.lastChild, row.client_id ? `${row.client_id}${isShared ? `..${row.member.slice(-6)}` : ""}` : text.brief(row.member), [row.client_id]);
 }
 
 function state(cell, row, isKeeper) {

@@ -7,7 +7,7 @@ import * as text from "../lib/format.js";
 import { searchLink } from "../lib/links.js";
 import { splitPair } from "../lib/pairs.js";
 import { button, copy, field, panel, select, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
-import { Search } from "../lib/search.js";
+import { Search, spans } from "../lib/search.js";
 import { recordRows } from "./record.js";
 import { produceDialog } from "./topic_changes.js";
 
@@ -24,7 +24,9 @@ const TAIL = { everyMs: 1000, step: 100, rows: 500 };
 
 export function messagesPanel(topic, changed, query) {
   const form = searchForm(() => start(), query);
-  const rowsOf = (record) => recordRows(topic, record);
+  const find = (body) => ask(["topics", topic, "search"], body);
+  /** The rows that are marked unstable, each with its record's partition and offset. */
+  let unstable = [];
   const share = button("Copy link", () => copy(location.href, "Copied the link to this search."), "small");
   const live = h("input", { type: "checkbox", on: { change: () => (live.checked ? start() : stop()) } });
   const send = button("Send a record…", () => produceDialog(topic, partitions, sent), "small");
@@ -44,6 +46,23 @@ export function messagesPanel(topic, changed, query) {
   let [request, search, partitions, topicId] = [{}, null, 0, null];
   /** Aborts the work in progress; null if there is none. */
   let running = null;
+
+  function rowsOf(record) {
+    const rows = recordRows(topic, record);
+    if (record.transaction === "unstable") unstable.push({ partition: record.partition, offset: record.offset, ...rows });
+    return rows.element;
+  }
+
+  /** Reads the oldest unstable records again, and marks those whose transactions have ended. */
+  async function settle(signal) {
+    unstable = unstable.filter((row) => row.element.isConnected);
+    if (unstable.length === 0) return;
+    const again = new Search(find, { ...request, oldest_first: true, bytes: 1 }).over(spans(unstable));
+    for (const record of await again.step(TAIL.rows, signal)) {
+      const at = unstable.findIndex((row) => row.partition === record.partition && row.offset === record.offset);
+      if (at >= 0 && record.transaction !== "unstable") unstable.splice(at, 1)[0].setTransaction(record.transaction);
+    }
+  }
 
   /** Runs `work` instead of what is running. */
   async function run(work) {
@@ -71,8 +90,9 @@ export function messagesPanel(topic, changed, query) {
     }
     request = form.request();
     history.replaceState(null, "", searchLink(topic, form.fields()));
-    search = new Search((body) => ask(["topics", topic, "search"], body), { ...request, bytes: BYTES });
+    search = new Search(find, { ...request, bytes: BYTES });
     for (const rows of [...grid.tBodies]) rows.remove();
+    unstable = [];
     run(live.checked ? follow : loadPage);
   }
 
@@ -117,6 +137,7 @@ export function messagesPanel(topic, changed, query) {
         grid.tHead.after(...found.map(rowsOf));
         while (grid.tBodies.length > TAIL.rows) grid.lastChild.remove();
         [tail, skipped, problem] = [next.tail, skipped + next.total - next.searched, null];
+        await settle(signal);
       } catch (error) {
         // A broker that restarts comes back.
         if (error.status !== 0 && error.status !== 503) throw error;

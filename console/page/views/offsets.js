@@ -23,6 +23,12 @@ const CHIPS_MAX = 6;
 /** @param {Row} row */
 const keyOf = (row) => `${row.topic}/${row.partition}`;
 
+/**
+ * Kafka's tools count no lag without a committed offset.
+ * @param {Row} row
+ */
+const lagOf = (row) => (row.committed < 0 ? null : row.lag);
+
 /** @param {Row} row */
 const unreadOf = (row) => (row.shares ? unread(row) : row.lag);
 
@@ -40,7 +46,7 @@ export function offsetsPanel(group, owners, loaded) {
     { title: "Partition", number: true, value: (row) => row.partition, show: (row) => String(row.partition) },
     { title: "Committed offset", number: true, value: (row) => row.committed, show: (row) => (row.committed < 0 ? "none" : text.count(row.committed)) },
     { title: "End offset", number: true, value: (row) => row.log_end, show: (row) => text.count(row.log_end) },
-    { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag) },
+    { title: "Lag", number: true, value: lagOf, show: (row) => text.count(lagOf(row)) },
     { title: "Unread", number: true, value: unreadOf, show: (row) => text.count(unreadOf(row)) },
     { title: "Owners", draw: drawOwners },
   ];
@@ -90,7 +96,7 @@ export function offsetsPanel(group, owners, loaded) {
       all.sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
       rows.update(all);
       box.note(`${text.plural(all.length, "partition")}${remark}`);
-      return { lag: all.reduce((sum, row) => sum + row.lag, 0), unread: all.reduce((sum, row) => sum + unreadOf(row), 0) };
+      return { lag: all.reduce((sum, row) => sum + (lagOf(row) ?? 0), 0), unread: all.reduce((sum, row) => sum + unreadOf(row), 0) };
     },
   };
 }

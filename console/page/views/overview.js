@@ -4,6 +4,7 @@ import { cli } from "../lib/cli.js";
 import { children, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, spark, tiles } from "../lib/parts.js";
+import { splitPartitions, suspension } from "../lib/status.js";
 import { sorted, table } from "../lib/table.js";
 import { upstream } from "../lib/upstream.js";
 import { decisionList } from "./decisions.js";
@@ -32,7 +33,7 @@ export function overview(app) {
   const list = decisionList({ withGroup: true, max: DECISIONS });
   latest.body.append(list.element);
 
-  const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, groups.element), h("div", { class: "stack" }, topics.element));
+  const columns = h("div", { class: "columns wide" }, h("div", { class: "stack" }, groups.element), h("div", { class: "stack" }, topics.element));
   const missing = h("p", { class: "notice", role: "status", hidden: true });
   const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, columns, latest.element];
 
@@ -56,7 +57,7 @@ export function overview(app) {
       sums.set("Unread", text.short(totals.unread), isEndless ? `a group is ${drain}` : drain.replace("–", ""));
       const idle = all.groups.reduce((sum, group) => sum + (group.idle ?? 0), 0);
       sums.set("Members", text.count(totals.members), idle > 0 ? `${text.count(idle)} idle` : "");
-      const shared = all.groups.filter((group) => group.divided > 0).length;
+      const shared = all.groups.filter((group) => splitPartitions(group) > 0).length;
       sums.set("Groups", text.count(totals.groups), shared > 0 ? `${text.count(shared)} split` : "");
       sums.set("Topics", text.count(totals.topics), text.plural(totals.partitions, "partition"));
       sums.set("Stored", text.bytes(totals.bytes));
@@ -98,7 +99,7 @@ function groupsTable() {
       { title: "Unread", number: true, value: (row) => known(row, row.unread), show: (row) => text.count(known(row, row.unread)), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
       { title: "Drain", number: true, value: drainMs, show: (row) => known(row, text.drain(row).replace("empty in ", "")) ?? "–" },
-      { title: "Split", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
+      { title: "Split", number: true, value: splitPartitions, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
   });
@@ -110,7 +111,7 @@ function known(row, figure) {
 }
 
 function stateOf(row) {
-  if (row.suspended) return "Suspended";
+  if (row.suspended) return suspension(row);
   if (row.stalled_ms) return `Stalled ${text.duration(row.stalled_ms)}`;
   return row.deferring ? `${row.state}, deferring` : row.state;
 }
@@ -122,7 +123,7 @@ function drainMs(row) {
 }
 
 function shared(row) {
-  return row.divided === 0 ? "–" : `${row.divided} of ${row.partitions}`;
+  return splitPartitions(row) === 0 ? "–" : `${row.divided} of ${row.partitions}`;
 }
 
 function topicsTable() {

@@ -20,14 +20,14 @@ const TRANSACTIONS = {
 };
 
 /**
- * Returns a record's rows as one element.
+ * Returns a record's rows as one element, and a function that takes the end of its transaction.
  * @param {string} topic
  * @param {FoundRecord} record
  */
 export function recordRows(topic, record) {
   const name = `Details of partition ${record.partition}, offset ${record.offset}`;
   const toggle = h("button", { class: "toggle", type: "button", "aria-expanded": "false", "aria-label": name });
-  const mark = record.transaction ? [badge(record.transaction, "warn"), " "] : [];
+  const mark = h("span");
   const row = h(
     "tr",
     {},
@@ -35,8 +35,8 @@ export function recordRows(topic, record) {
     h("td", { class: "quiet" }, text.stamp(record.time_ms)),
     h("td", { class: "number" }, String(record.partition)),
     h("td", { class: "number" }, h("a", { href: recordLink({ topic, ...record }) }, text.count(record.offset))),
-    h("td", { class: "mono cut" }, preview(record.key, "no key")),
-    h("td", { class: "mono name" }, mark, preview(record.value, "tombstone")),
+    h("td", { class: "mono preview key" }, preview(record.key, "no key")),
+    h("td", { class: "mono preview" }, mark, preview(record.value, "tombstone")),
   );
   const rows = h("tbody", {}, row);
   row.addEventListener("click", (event) => {
@@ -47,7 +47,15 @@ export function recordRows(topic, record) {
     else rows.append(h("tr", { class: "details" }, h("td"), h("td", { colspan: 5 }, details(record))));
     attribute(toggle, "aria-expanded", String(row.nextSibling != null));
   });
-  return rows;
+  /** @param {string | undefined} transaction */
+  function setTransaction(transaction) {
+    record.transaction = transaction;
+    mark.replaceChildren(...(transaction ? [badge(transaction, "warn"), " "] : []));
+    row.nextElementSibling?.lastElementChild?.replaceChildren(details(record));
+  }
+
+  setTransaction(record.transaction);
+  return { element: rows, setTransaction };
 }
 
 /**
@@ -112,13 +120,15 @@ function preview(bytes, absent) {
 /** @param {FoundRecord} record */
 function details(record) {
   const headers = record.headers.flatMap((header) => [h("dt", {}, header.name), h("dd", {}, whole(header.value, "null"))]);
+  const all = record.headers.length + record.headers_left_out;
+  const extent = record.headers_left_out > 0 ? `the first ${record.headers.length} of ${text.count(all)}; anabranch consume prints all` : "";
   return h(
     "div",
     { class: "record" },
     record.transaction ? h("p", {}, TRANSACTIONS[record.transaction]) : null,
     section("Key", record.key, `slot ${record.slot}`),
     section("Value", record.value),
-    headers.length > 0 ? h("section", {}, h("header", {}, h("b", {}, "Headers")), h("dl", {}, headers)) : null,
+    headers.length > 0 ? h("section", {}, h("header", {}, h("b", {}, "Headers"), h("span", { class: "quiet" }, extent)), h("dl", {}, headers)) : null,
   );
 }
 

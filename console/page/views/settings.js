@@ -1,6 +1,6 @@
 // The settings of a topic or of the broker, as a table with a filter.
 
-import { h } from "../lib/dom.js";
+import { children, h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { button, panel } from "../lib/parts.js";
 import { table } from "../lib/table.js";
@@ -21,7 +21,7 @@ export function settingsPanel(command, edit) {
   const box = panel("Settings", { command, scroll: true, tall: true, actions: [filter, h("label", {}, all, "defaults"), change] });
   /** @type {import("../lib/table.js").Column<Config>[]} */
   const columns = [
-    { title: "Name", value: (row) => row.name, draw: (cell, row) => name(cell, row, edit), className: "mono", hover: (row) => row.doc },
+    { title: "Name", value: (row) => row.name, draw: (cell, row) => name(cell, row, edit), className: "mono name", hover: (row) => row.doc },
     { title: "Value", value: (row) => row.value, show: text.setting, className: "mono name", hover: (row) => row.value },
     { title: "Source", value: (row) => row.source, show: (row) => SOURCES[row.source] ?? row.source, className: "quiet" },
   ];
@@ -45,11 +45,13 @@ export function settingsPanel(command, edit) {
     /** @param {Config[]} news */
     update(news) {
       configs = news;
+      if (change) change.hidden = false;
+      children(box.body, [rows.element]);
       draw();
     },
     /** @param {string} message */
     fail(message) {
-      change?.remove();
+      if (change) change.hidden = true;
       box.body.replaceChildren(h("p", { class: "empty" }, message));
     },
   };

@@ -34,7 +34,7 @@ export function shareGroupPanels(name) {
     key: nameOf,
     empty: "No member has fetched yet.",
     columns: [
-      { title: "Partition", value: nameOf, show: nameOf, hover: nameOf, className: "cut" },
+      { title: "Partition", value: nameOf, show: nameOf, hover: nameOf, className: "name" },
       count("Start offset", "start_offset"),
       count("Lag", "lag"),
       count("Locked", "locked"),
@@ -48,7 +48,7 @@ export function shareGroupPanels(name) {
     key: (/** @type {Member} */ row) => row.member,
     empty: "No members.",
     columns: [
-      { title: "Member", value: (row) => row.client_id, show: (row) => row.client_id, className: "cut" },
+      { title: "Member", value: (row) => row.client_id, show: (row) => row.client_id, className: "name" },
       { title: "Locked", number: true, value: (row) => row.locked, show: (row) => text.count(row.locked) },
       { title: "Id", value: (row) => row.member, show: (row) => row.member, className: "quiet" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },

@@ -29,7 +29,7 @@ export function topicView(app, name, query) {
     caption: "Partitions of the topic",
     key: (row) => row.partition,
     columns: [
-      { title: "Partition", number: true, value: (row) => row.partition, show: (row) => text.count(row.partition) },
+      { title: "Partition", number: true, value: (row) => row.partition, show: (row) => String(row.partition) },
       { title: "Start offset", number: true, value: (row) => row.log_start, show: (row) => text.count(row.log_start) },
       { title: "End offset", number: true, value: (row) => row.log_end, show: (row) => text.count(row.log_end) },
       { title: "Records", number: true, value: (row) => row.log_end - row.log_start, show: (row) => text.count(row.log_end - row.log_start) },
@@ -44,9 +44,9 @@ export function topicView(app, name, query) {
     caption: "Groups that read the topic",
     key: (row) => row.group,
     sort: [1, -1],
-    empty: isInKafka ? "No group with members at this shard has committed offsets in this topic." : "No group has committed offsets in this topic.",
+    empty: () => `No group${isInKafka ? " with members at this shard" : ""}${topic.has_hidden_groups ? " that you may see" : ""} has committed offsets in this topic.`,
     columns: [
-      { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "cut" },
+      { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag) },
       { title: "Partitions", number: true, value: (row) => row.partitions, show: (row) => text.count(row.partitions) },
     ],
@@ -97,16 +97,16 @@ export function topicView(app, name, query) {
     partitionRows.update(topic.partitions);
     partitions.note(topic.partitions_left_out > 0 ? `and ${text.count(topic.partitions_left_out)} more` : "");
     readerRows.update(topic.readers);
+    readers.note(topic.has_hidden_groups ? "others need Describe on the group" : "");
     if (topic.configs.length === 0) configs.fail("Settings need DescribeConfigs on the topic.");
-    configs.update(topic.configs.filter((one) => !isInKafka || one.name.startsWith("elastic.")));
+    else configs.update(topic.configs.filter((one) => !isInKafka || one.name.startsWith("elastic.")));
     badges.replaceChildren(badge(`elastic.mode=${topic.mode}`, topic.mode === "off" ? "" : "accent"));
-    const sum = (value) => topic.partitions.reduce((total, one) => total + value(one), 0);
     sums.set("Partitions", text.count(topic.partition_count), inQueues ? `${text.count(inQueues.write)} written, ${text.count(inQueues.read)} read` : "");
     if (inQueues) queues.show(inQueues, loadedAt);
     else queues.hide();
-    sums.set("Records", text.short(sum((one) => one.log_end - one.log_start)));
-    sums.set("Size", text.bytes(sum((one) => one.bytes)));
-    sums.set("Groups", text.count(topic.readers.length + topic.readers_left_out));
+    sums.set("Records", text.short(topic.records));
+    sums.set("Size", text.bytes(topic.bytes));
+    sums.set("Groups", text.count(topic.readers.length + topic.readers_left_out), topic.has_hidden_groups ? "that you may see" : "");
     sums.set("Created", text.ago(topic.created_ms, app.now()), text.stamp(topic.created_ms).slice(0, 19));
   }
 

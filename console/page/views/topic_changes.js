@@ -102,11 +102,12 @@ export function partitionsDialog(topic, current, done) {
   });
 }
 
-/** @param {{ topic: string, id: string, readers: unknown[], readers_left_out: number }} described */
-export function deleteDialog({ topic, id, readers, readers_left_out }) {
+/** @param {{ topic: string, id: string, readers: unknown[], readers_left_out: number, has_hidden_groups: boolean }} described */
+export function deleteDialog({ topic, id, readers, readers_left_out, has_hidden_groups }) {
   const name = h("input", { autocomplete: "off", spellcheck: "false" });
   const groups = readers.length + readers_left_out;
-  const offsets = groups > 0 ? `, and the committed offsets of ${text.plural(groups, "group")}` : "";
+  const owners = [groups > 0 && text.plural(groups, "group"), has_hidden_groups && "any group that reads it and that you may not see"].filter(Boolean);
+  const offsets = owners.length > 0 ? `, and the committed offsets of ${owners.join(" and of ")}` : "";
   formDialog({
     title: `Delete ${topic}`,
     content: [h("p", {}, `This deletes the topic with all its records${offsets}. It cannot be undone.`), field("Type the topic's name to confirm", name)],

@@ -9,6 +9,7 @@
 //! Ctrl-C ends in good order: the output is complete, the group is left, and so nobody waits for a dead member.
 
 mod decoding;
+mod filters;
 mod layout;
 mod position;
 mod printed;
@@ -20,12 +21,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use anabranch_server::admin::Filter;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
 use self::decoding::Decoding;
+use self::filters::Filters;
 use self::layout::Layout;
 use self::position::{From, Plan};
 use self::printed::Printed;
@@ -40,6 +43,7 @@ Examples:
   anabranch consume orders                             all records, then wait for more
   anabranch consume orders --from -10 -e               the last 10 of each partition
   anabranch consume orders --from -1h  -n 5 --output json
+  anabranch consume orders -e --key customer-42        the records of one key
   anabranch consume orders --from end -g billing       as a member of a group
   anabranch consume orders -f '%p/%o %k: %s\\n'         %t topic, %T time, %h headers, %S size";
 
@@ -94,6 +98,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
     #[command(flatten)]
+    filters: Filters,
+    #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
@@ -126,6 +132,7 @@ struct Reader<'a> {
     args: &'a Args,
     layout: Layout,
     decoding: Option<Decoding>,
+    filter: Filter,
     consumer: BaseConsumer<Printed>,
     /// Partitions whose end has not been reached; only kept where there is an end to reach.
     remaining: Option<BTreeSet<i32>>,
@@ -152,6 +159,7 @@ impl<'a> Reader<'a> {
             }
             (_, url) => Decoding::open(&args.connection, url)?,
         };
+        let filter = args.filters.compile()?;
         let admin = Admin::open(&args.connection)??;
         let plan = position::plan(&admin, &args.topic, &args.partitions, args.from, format)?;
         let consumer = connect(args)?;
@@ -173,6 +181,7 @@ impl<'a> Reader<'a> {
             args,
             layout,
             decoding,
+            filter,
             consumer,
             remaining,
             plan,
@@ -212,13 +221,16 @@ impl<'a> Reader<'a> {
                     if let Some(decoding) = &mut self.decoding {
                         decoding.apply(&mut record);
                     }
-                    match self.is_terminal {
-                        true => self.layout.write_escaped(&mut self.out, &record)?,
-                        false => self.layout.write(&mut self.out, &record)?,
+                    if filters::passes(&self.filter, &record) {
+                        if self.is_terminal {
+                            self.layout.write_escaped(&mut self.out, &record)?;
+                        } else {
+                            self.layout.write(&mut self.out, &record)?;
+                        }
+                        self.count += 1;
                     }
                     let (partition, offset) = (message.partition(), message.offset());
                     self.consumer.context().printed(partition, offset + 1);
-                    self.count += 1;
                     if Some(self.count) == self.args.count {
                         return Ok(());
                     }

@@ -297,9 +297,15 @@ pub(super) const STEPS: &[Step] = &[
         .short(),
     step("console", Timed, |depth| tasks::run_console(depth.build(), None))
         .runs(&[BROKER])
-        .reads(&["console", "crates/registry/tests/records.json"])
-        .needs(&["build"])
-        .tools(&[NODE, CHROMIUM]),
+        .reads(&[
+            "console",
+            "compat/kafka_cluster.py",
+            "compat/runner",
+            "crates/registry/tests/records.json",
+        ])
+        // `clients` installs the Kafka for the tests of a node.
+        .needs(&["build", "clients"])
+        .tools(&[NODE, CHROMIUM, PYTHON, JDK, MAVEN]),
     step("systemd", Compute, |depth| {
         deploy::unit(&depth.build().path(BROKER))
     })

@@ -87,6 +87,9 @@ pub(crate) struct GroupLine {
     pub(super) drain: Option<Drain>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) suspended: bool,
+    /// Whether that suspension has yet to stop a member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) stopping: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) deferring: bool,
     /// Slots on their way from one member to another.
@@ -187,6 +190,7 @@ impl Sampler {
             let outlook = all.group_outlooks.get(&line.group).copied().unwrap_or_default();
             line.drain = outlook.drain;
             line.suspended = outlook.suspended;
+            line.stopping = outlook.stopping;
             line.deferring = outlook.deferring;
         }
         let shown = self

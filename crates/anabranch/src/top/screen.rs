@@ -317,7 +317,9 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         speed(group.out_per_s),
         drain.unwrap_or_else(|| "-".to_owned()),
     );
-    if group.suspended {
+    if group.stopping {
+        text.push_str(" suspending");
+    } else if group.suspended {
         text.push_str(" suspended");
     } else if is_stuck {
         text.push_str(&format!(" stuck {}", seconds(group.stuck_seconds)));

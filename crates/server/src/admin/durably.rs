@@ -37,11 +37,17 @@ pub(super) async fn seen_is_durable(broker: &Broker) -> Result<(), Box<Response>
     let waited = tokio::time::timeout(wait, durable(broker, seen)).await;
     waited.unwrap_or_else(|_| {
 reached::ADMIN_DISK_WAIT_MS_MAX.count();
+        // A back end without space of its own writes to Kafka.
+        let (code, write, check) = if broker.backend.space().is_none() {
+            ("unavailable", "write to Kafka", "Kafka is reachable and accepts writes")
+        } else {
+            ("disk-stalled", "disk write", "the disk is full or stalled")
+        };
         let text = format!(
-            "disk write pending for more than {ADMIN_DISK_WAIT_MS_MAX} ms; the API only returns durable state. Check \
-             whether the disk is full or stalled, then retry"
+            "{write} pending for more than {ADMIN_DISK_WAIT_MS_MAX} ms; the API only returns durable state. Check \
+             whether {check}, then retry"
         );
-        Err(unavailable("disk-stalled", &text))
+        Err(unavailable(code, &text))
     })
 }
 

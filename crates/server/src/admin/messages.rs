@@ -280,8 +280,8 @@ pub(super) fn message(
     bytes_max: usize,
 ) -> Message {
     let offset = set.offset_of(record);
-    let headers = record.headers.into_iter().flatten().take(HEADERS_MAX);
-    let headers = headers.map(|header| Header {
+    let all = || record.headers.into_iter().flatten();
+    let headers = all().take(HEADERS_MAX).map(|header| Header {
         name: String::from_utf8_lossy(header.key).chars().take(256).collect(),
         value: header.value.map(|value| text(value, bytes_max)),
     });
@@ -292,6 +292,7 @@ pub(super) fn message(
         key: decoder.text(record, Part::Key, bytes_max),
         value: decoder.text(record, Part::Value, bytes_max),
         headers: headers.collect(),
+        headers_left_out: all().skip(HEADERS_MAX).count() as u64,
     }
 }
 

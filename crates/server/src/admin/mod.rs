@@ -83,3 +83,5 @@ mod topics;
 mod unread;
 mod view;
 pub(crate) mod visibility;
+
+pub use search::Filter;

@@ -163,7 +163,7 @@ pub struct Partition {
     pub log_end: i64,
     /// The committed offset that others see: the lowest resume point; -1 if there is none.
     pub committed: i64,
-    /// Records from the committed offset on, as Kafka's tools count them; never negative. Members of a split partition may have processed some of them.
+    /// Records from the committed offset on, as Kafka's tools count them; without one, all records. Members of a split partition may have processed some of them.
     pub lag: u64,
     /// The slices that members own, by slice id.
     pub shares: Vec<Share>,

@@ -19,7 +19,7 @@ use super::durably::{durable, unavailable};
 use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::reset_plan::{Proposal, plan};
-use super::routes::{Live, Rejection, refused};
+use super::routes::{Live, Rejection, bad_request, refused};
 use super::topics::{no_partition, no_topic};
 use super::visibility::Visibility;
 use crate::broker::backend::KafkaOffsets;
@@ -116,9 +116,9 @@ pub(super) async fn reset(
         identity.require(&broker, (Operation::Read, ResourceType::Topic, &order.topic))?;
     }
     let targets = broker.with(|core| targets(core, &group, &order))?;
-    let (reader, to, executed) = (Arc::clone(&broker), order.to, order.execute);
+    let (reader, to, executed) = (Arc::clone(&broker), order.to.clone(), order.execute);
     // Lookups by time may have to read.
-    let offsets = tokio::task::spawn_blocking(move || wanted_offsets(&reader, targets, to)).await;
+    let offsets = tokio::task::spawn_blocking(move || wanted_offsets(&reader, targets, &to)).await;
     let offsets = offsets.map_err(|_| unavailable("unavailable", "the broker is shutting down"))??;
     let mut steps = Vec::new();
     for (partition, offset) in offsets {
@@ -126,7 +126,7 @@ pub(super) async fn reset(
             topic: order.topic.clone(),
             partition,
             offset,
-            by_time: matches!(to, ResetTo::TimeMs(_)),
+            by_time: matches!(order.to, ResetTo::TimeMs(_)),
         };
         steps.push(plan(&broker, &group, &proposal).await?);
     }
@@ -198,10 +198,10 @@ fn has_members(core: &Core, group: &str) -> Response {
 fn wanted_offsets(
     broker: &Broker,
     targets: BTreeMap<i32, Target>,
-    to: ResetTo,
+    to: &ResetTo,
 ) -> Result<Vec<(i32, Offset)>, Box<Response>> {
     let step = |(partition, target): (i32, Target)| {
-        let wanted = match to {
+        let wanted = match *to {
             ResetTo::Earliest => target.start,
             ResetTo::Latest => target.end,
             ResetTo::Offset(offset) => SliceOffset::log_offset(offset, target.end).unwrap_or(offset),
@@ -220,6 +220,12 @@ fn wanted_offsets(
                 })?;
                 current.saturating_add(by)
             }
+            ResetTo::Offsets(ref offsets) => *offsets.get(&partition).ok_or_else(|| {
+                let text = format!(
+                    "`offsets` lacks partition {partition}; add it, or list the others in `partitions`"
+                );
+                Box::new(bad_request(&text))
+            })?,
         };
         Ok((partition, wanted))
     };

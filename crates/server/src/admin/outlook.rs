@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::model::Overview;
+use super::model::{ListenerInfo, Overview};
 
 /// When a group's lag will be gone, by how it has changed in the last minute. Records that arrive count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +60,9 @@ pub struct CheckedItem {
 pub struct GroupOutlook {
     /// Whether an operator has suspended the group. Its `state` remains Kafka's.
     pub suspended: bool,
+    /// Whether that suspension has yet to stop a member; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopping: bool,
     /// Whether it defers its backlog; absent if it does not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferring: bool,
@@ -78,4 +81,7 @@ pub struct OverviewWithOutlooks {
     /// By group id: the groups that are suspended or defer, or whose drain time is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_outlooks: BTreeMap<String, GroupOutlook>,
+    /// For a user who may not describe the cluster: the Kafka listeners that take a login. Else absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub login_listeners: Vec<ListenerInfo>,
 }

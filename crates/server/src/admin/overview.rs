@@ -158,7 +158,7 @@ pub(super) fn outlooks(
             Vec::from_iter(portion.iter().map(|row| GroupOutlook {
                 suspended: groups.brakes(&row.group).is_suspended,
                 deferring: groups.is_deferring(&row.group),
-                drain: None,
+                ..GroupOutlook::default()
             }))
         })
     });
@@ -167,6 +167,7 @@ pub(super) fn outlooks(
         let samples = || admin.monitor().recent_lag(&row.group, visible);
         let drain = (row.unread > 0).then(|| drain::forecast(&samples(), is_stopped));
         let outlook = GroupOutlook {
+            stopping: state.suspended && !super::brakes::status(broker, &row.group).stopped,
             drain: drain.flatten(),
             ..state
         };

@@ -26,7 +26,7 @@ use super::routes::{Live, Rejection, bad_request};
 use super::state::Admin;
 use super::topics::{no_partition, no_topic};
 use crate::broker::Broker;
-use filter::Filter;
+pub use filter::Filter;
 use scan::{Budget, PartitionScan, Query};
 
 pub(super) async fn search(

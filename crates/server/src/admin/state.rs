@@ -175,7 +175,10 @@ impl Admin {
         visible: &Visibility,
         overview: &Overview,
     ) -> OverviewWithOutlooks {
+        let listeners = self.at_start().listeners.iter();
+        let for_login = listeners.filter(|listener| !listener.mechanisms.is_empty() && !visible.cluster());
         OverviewWithOutlooks {
+            login_listeners: for_login.cloned().collect(),
             group_outlooks: overview::outlooks(self, broker, visible, &overview.groups),
             overview: overview.clone(),
         }

@@ -67,10 +67,11 @@ pub(super) fn id_text(id: TopicId) -> String {
 
 fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
     let limit = part.limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
-    let (mut topic, logs, after) =
-        broker.with(|core| see(core, visible, name, part.from.unwrap_or(0), limit))?;
+    let from = part.from.unwrap_or(0);
+    let (mut topic, logs, after) = broker.with(|core| see(core, visible, name, from, limit))?;
     let records = broker.backend.records();
-    for (partition, log) in topic.partitions.iter_mut().zip(logs) {
+    topic.bytes = logs.iter().filter_map(|log| records.size(*log)).sum();
+    for (partition, log) in topic.partitions.iter_mut().zip(logs.into_iter().skip(from)) {
         partition.bytes = records.size(log).unwrap_or(0);
         let newest = records.max_timestamp(log);
         partition.newest_ms = newest.filter(|newest| *newest >= 0 && partition.log_start < partition.log_end);
@@ -78,6 +79,7 @@ fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> 
     Some((topic, after))
 }
 
+/// Returns a topic without its sizes, the logs of all its partitions, and the entry that makes it durable.
 fn see(
     core: &Core,
     visible: &Visibility,
@@ -88,7 +90,8 @@ fn see(
     let node = core.node();
     let found = node.topic_by_name(name)?;
     let topics = node.partitions();
-    let logs: Vec<LogId> = found.logs.iter().copied().skip(from).take(limit).collect();
+    let listed: Vec<LogId> = found.logs.iter().copied().skip(from).take(limit).collect();
+    let logs = found.logs.iter().filter_map(|log| node.log(*log));
     let partition = |log: &LogId| {
         let log = node.log(*log);
         TopicPartition {
@@ -111,13 +114,16 @@ fn see(
         created_ms: found.created_ms,
         mode: mode_name(topics.elastic_mode("", found.id)).to_owned(),
         partition_count: found.logs.len() as u32,
-        partitions: logs.iter().map(partition).collect(),
-        partitions_left_out: found.logs.len().saturating_sub(from + logs.len()) as u64,
+        records: logs.map(|log| log.high_watermark().abs_diff(log.start())).sum(),
+        bytes: 0,
+        partitions: listed.iter().map(partition).collect(),
+        partitions_left_out: found.logs.len().saturating_sub(from + listed.len()) as u64,
         configs: entries.unwrap_or_default().into_iter().map(config).collect(),
         readers_left_out: (readers.len() - shown) as u64,
+        has_hidden_groups: node.groups().groups().keys().any(|id| !visible.group(id)),
         readers: readers.into_values().take(shown).collect(),
     };
-    Some((topic, logs, node.state_lsn()))
+    Some((topic, found.logs.clone(), node.state_lsn()))
 }
 
 pub(super) fn config(entry: ConfigEntry) -> Config {

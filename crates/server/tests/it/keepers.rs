@@ -40,7 +40,8 @@ async fn a_member_with_a_quiet_partition_gets_no_records_of_its_slice_and_the_ke
     .await;
     assert_eq!(keepers["reason"], "setting", "{keepers}");
     let text = keepers["text"].as_str().unwrap();
-    assert!(text.contains(keepers["members"][0].as_str().unwrap()), "{text}");
+    let id = keepers["members"][0].as_str().unwrap();
+    assert!(text.contains(&format!("..{})", &id[id.len() - 6..])), "{text}");
     assert!(text.contains("No member is left to help"), "{text}");
 
     let mut mixing = members.iter_mut();

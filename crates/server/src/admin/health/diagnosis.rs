@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_core::group::elastic::Limiter;
 
 use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
+use super::keepers::member_name;
 use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
 use crate::admin::monitor::drain;
@@ -391,16 +392,8 @@ impl Facts {
             .then(|| (last.lag - first.lag, last.time_ms.abs_diff(first.time_ms)))
     }
 
-    /// Returns a member's client id, with the end of its member id if that is needed to tell it from others.
     fn name(&self, member: &str) -> String {
-        match self.client_ids.get(member).filter(|id| !id.is_empty()) {
-            Some(id) if self.client_ids.values().filter(|other| *other == id).count() == 1 => id.clone(),
-            Some(id) => format!(
-                "{id}..{}",
-                &member[member.floor_char_boundary(member.len().saturating_sub(6))..]
-            ),
-            None => member.to_owned(),
-        }
+        member_name(member, &self.client_ids)
     }
 }
 

@@ -38,6 +38,9 @@ pub struct Message {
     pub value: Option<Text>,
     /// The headers, the first 32 of them.
     pub headers: Vec<Header>,
+    /// How many headers follow those in `headers`.
+    #[serde(default)]
+    pub headers_left_out: u64,
 }
 
 /// A header of a record.

@@ -1,5 +1,7 @@
 //! What a group has committed, and resetting it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// What a group has committed, as Kafka's tools see it.
@@ -53,7 +55,7 @@ pub struct ResetOrder {
 }
 
 /// Where offsets go. An offset outside the partition is moved to its nearest end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ResetTo {
@@ -68,6 +70,8 @@ pub enum ResetTo {
     TimeMs(i64),
     /// Forward by so many offsets from the committed one, or back if negative.
     ShiftBy(i64),
+    /// Each partition to its own log offset, such as the `new_offset` of a dry run. All of `partitions` need one.
+    Offsets(BTreeMap<i32, i64>),
 }
 
 /// What a reset does, or would do.

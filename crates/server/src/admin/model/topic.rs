@@ -16,6 +16,12 @@ pub struct Topic {
     pub mode: String,
     /// How many partitions it has.
     pub partition_count: u32,
+    /// Offsets that are still there, over all partitions: the records, where none were compacted away.
+    #[serde(default)]
+    pub records: u64,
+    /// Bytes of batches on the disk, over all partitions.
+    #[serde(default)]
+    pub bytes: u64,
     /// The partitions from the first one that was asked for on.
     pub partitions: Vec<TopicPartition>,
     /// How many partitions follow those in `partitions`.
@@ -26,6 +32,9 @@ pub struct Topic {
     pub readers: Vec<Reader>,
     /// How many groups are not in `readers`.
     pub readers_left_out: u64,
+    /// Whether the broker has groups that the user may not describe. Those may read the topic, and are not counted.
+    #[serde(default)]
+    pub has_hidden_groups: bool,
 }
 
 /// A partition of a topic.

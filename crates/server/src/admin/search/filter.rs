@@ -1,18 +1,17 @@
 //! Decides whether a record matches a search.
 
 use anabranch_registry::Part;
-use anabranch_wire::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::escapes::unescaped;
-use crate::admin::decoder::{Decoder, bytes_of};
 use crate::admin::model::SearchRequest;
 
 /// The longest text to search for, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// The conditions of a search; a record must meet all.
-pub(super) struct Filter {
+/// The conditions of a search, in the HTTP API and in `consume`; a record must meet all.
+#[derive(Debug)]
+pub struct Filter {
     key: Option<Regex>,
     exact_key: Option<String>,
     value: Option<Regex>,
@@ -21,8 +20,12 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Compiles the filters of a request. The error names the one that cannot be used.
-    pub(super) fn of(request: &SearchRequest) -> Result<Self, String> {
+    /// Compiles the filters of a request.
+    ///
+    /// # Errors
+    ///
+    /// Names the filter that cannot be used.
+    pub fn of(request: &SearchRequest) -> Result<Self, String> {
         if request.exact_key && request.key.is_none() {
             return Err("exact_key needs a key".to_owned());
         }
@@ -35,46 +38,38 @@ impl Filter {
         })
     }
 
-    /// Checks a record's bytes, and its decoded key and value. Notes the first `decode_error` that may hide a match.
-    pub(super) fn matches(
+    /// Checks a record's bytes, and its decoded key and value. `json` decodes a part, or returns `None` if it cannot.
+    pub fn matches<'a>(
         &self,
-        record: &Record<'_>,
-        decoder: &Decoder,
-        decode_error: &mut Option<String>,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        mut headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        mut json: impl FnMut(Part) -> Option<String>,
     ) -> bool {
         let contains = |wanted: &Option<Regex>, bytes: Option<&[u8]>| {
             wanted
                 .as_ref()
                 .is_none_or(|wanted| bytes.is_some_and(|bytes| is_in(wanted, bytes)))
         };
-        let is = |wanted: &Option<String>, bytes| {
+        let is = |wanted: &Option<String>, bytes: Option<&[u8]>| {
             wanted
                 .as_ref()
                 .is_none_or(|wanted| Some(wanted.as_bytes()) == bytes)
         };
-        let has_header = || {
-            let mut headers = record.headers.into_iter().flatten();
-            headers.any(|one| is(&self.header_name, Some(one.key)) && contains(&self.header_value, one.value))
-        };
-        let mut json = |part| match decoder.decode(record, part)? {
-            Ok(decoded) => Some(decoded.json),
-            Err(reason) => {
-                decode_error.get_or_insert(reason);
-                None
-            }
+        let is_header = |(name, value): (&[u8], Option<&[u8]>)| {
+            is(&self.header_name, Some(name)) && contains(&self.header_value, value)
         };
         // A key that is a string is given without its quotes.
         let is_key = |json: String| {
             self.exact_key.as_ref() == Some(&json)
                 || serde_json::from_str::<String>(&json).ok() == self.exact_key
         };
-        ((self.header_name.is_none() && self.header_value.is_none()) || has_header())
-            && (is(&self.exact_key, record.key) || json(Part::Key).is_some_and(is_key))
-            && [(&self.key, Part::Key), (&self.value, Part::Value)]
+        ((self.header_name.is_none() && self.header_value.is_none()) || headers.any(is_header))
+            && (is(&self.exact_key, key) || json(Part::Key).is_some_and(is_key))
+            && [(&self.key, key, Part::Key), (&self.value, value, Part::Value)]
                 .into_iter()
-                .all(|(wanted, part)| {
-                    contains(wanted, bytes_of(record, part))
-                        || contains(wanted, json(part).as_ref().map(String::as_bytes))
+                .all(|(wanted, bytes, part)| {
+                    contains(wanted, bytes) || contains(wanted, json(part).as_ref().map(String::as_bytes))
                 })
     }
 }

@@ -13,7 +13,7 @@ use anabranch_core::limits::{
 use anabranch_core::log::{AbortedRanges, Log};
 use anabranch_core::ordering::SlotScheme;
 use anabranch_engine::slices::SourceError;
-use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
+use anabranch_wire::batch::{BatchHeader, DecompressLimits, Record, records};
 use bytes::Bytes;
 
 use super::filter::Filter;
@@ -38,6 +38,22 @@ pub(super) struct Query {
     pub(super) limit: usize,
     /// Of each key, value and header.
     pub(super) bytes_max: usize,
+}
+
+impl Query {
+    /// Checks a record against the filter. Notes the first `decode_error` that may hide a match.
+    fn matches(&self, record: &Record<'_>, decode_error: &mut Option<String>) -> bool {
+        let headers = record.headers.into_iter().flatten();
+        let headers = headers.map(|header| (header.key, header.value));
+        let json = |part| match self.decoder.decode(record, part)? {
+            Ok(decoded) => Some(decoded.json),
+            Err(reason) => {
+                decode_error.get_or_insert(reason);
+                None
+            }
+        };
+        self.filter.matches(record.key, record.value, headers, json)
+    }
 }
 
 /// The work that a request has done.
@@ -252,10 +268,7 @@ impl PartitionScan {
             if query.is_oldest_first || reached_ms.is_none() {
                 reached_ms = Some(set.timestamp_of(&record));
             }
-            if query
-                .filter
-                .matches(&record, &query.decoder, &mut budget.decode_error)
-            {
+            if query.matches(&record, &mut budget.decode_error) {
                 match query.is_oldest_first {
                     true => found.push_back(record),
                     false => found.push_front(record),

@@ -125,3 +125,22 @@ async fn the_first_node_with_node_id_1_gets_it() {
     let seen = client(&second).await.call(12, &request::metadata(&[])).await;
     assert_eq!((seen.controller_id, seen.brokers.len()), (1, 2));
 }
+
+#[tokio::test]
+async fn a_slow_write_to_kafka_is_not_blamed_on_a_disk() {
+    let link = link::Link::start().await;
+    let node = link.node().await;
+    let http = node.http_address().unwrap();
+    let _member = crate::http_health::behind_a_hot_key(&node).await;
+    link.set(|faults| faults.write_lag = Some(std::time::Duration::from_secs(600)));
+    let pause = tokio::spawn(http_post(http, "/api/v1/groups/g/pause", "{}"));
+    let mut response = String::new();
+    until(async || {
+        response = http_get(http, "/api/v1/groups/g/brakes").await;
+        parts(&response).0 != 200
+    })
+    .await;
+    pause.abort();
+    assert!(response.contains("write to Kafka pending"), "{response}");
+    assert!(!response.contains("disk"), "{response}");
+}
