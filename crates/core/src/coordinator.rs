@@ -180,7 +180,7 @@ impl Coordinator {
         elastic
             .ownership
             .siblings_mut()
-            .recover(model.view(group), step.topics, &subscriptions);
+            .update(model.view(group), step.topics, subscriptions.iter());
         elastic.starts.recover(model.view(group), step.topics, step.now);
     }
 

@@ -296,9 +296,7 @@ limits! {
         HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
             "The same for a member of a group in which no member's speed is known yet; it doubles every second until the first commit.";
         GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
-            "Gaps in the offsets of one slice that a member has to commit across before its group is known to cope with them.";
-        GAP_TRIAL_STEP: usize = 3, "gap.trial.step", "gaps",
-            "Further gaps that are delivered to a member that is held back and has committed up to a gap. It may commit only when another record arrives.";
+            "Gaps in the offsets of one slice that a member has to commit across before a stall in its group is no longer explained by them.";
         SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",
             "Of a member that stood still and went, at least so many of the first records in its hands are searched for the slow one: one poll of Kafka's clients.";
         SLOW_SUSPECTS_MAX: usize = 16_384, "slow.suspects.max", "records",
@@ -377,22 +375,8 @@ limits! {
             "How long a member of a released group waits for the others to revoke. It then gets partitions again until they have.";
         CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
             "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
-        GAP_STALL_MS_MIN: u64 = 10_000, "gap.stall.ms.min", "milliseconds",
-            "A member is stalled at a gap in the offsets of its slice when its commits have stood there for so long, and for three times its usual time between two commits.";
-        SIBLING_LULL_MS: u64 = 3_000, "sibling.lull.ms", "milliseconds",
-            "Co-partitioned partitions are in a lull once all their records have been committed and none has come for so long. A backlog that follows is split before more than its first record in each topic is delivered. The first members of a group start together while each joins within this time of the one before.";
-        SIBLING_LINGER_MS: u64 = 50, "sibling.linger.ms", "milliseconds",
-            "While a member of the group has no partition, the records after a lull, except the first of each topic, are held back for so long, to see whether they become a backlog.";
-        SIBLING_BURST_MS: u64 = 1_000, "sibling.burst.ms", "milliseconds",
-            "Records after a lull are held back further while they come fast enough to be `elastic.split.min.remaining` within this time.";
-        SIBLING_SETTLE_MS: u64 = 300, "sibling.settle.ms", "milliseconds",
-            "A backlog after a lull is held back for so long before it is split, so that the planner sees all partitions of a burst.";
-        SIBLING_HOLD_MS_MAX: u64 = 30_000, "sibling.hold.ms.max", "milliseconds",
-            "Longest time that such a backlog waits for further members of a starting group, again for a node to take the group from Kafka, and again for its owner to revoke. Co-partitioned partitions count as caught up after this time with fewer than `elastic.split.min.remaining` records.";
-        GAP_MARK_MS: u64 = 600_000, "gap.mark.ms", "milliseconds",
-            "How long a group is not split after a stall at a gap. Each further mark lasts eight times as long.";
         MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds",
-            "Shortest time over which a rate is measured. A member that is held back at a gap gets more after this time without a commit. One that commits more often is held to `gaps.crossed.min` uncommitted gaps until its group is known to cope.";
+            "Shortest time over which a rate is measured.";
         LOAD_HORIZON_MS: u64 = 60_000, "load.horizon.ms", "milliseconds",
             "The records that are expected within this time count beside the backlog in `anabranch_group_desired_members`, and those of half to twice this time in a split.";
         COUNT_WAIT_MS: u64 = 50, "count.wait.ms", "milliseconds",

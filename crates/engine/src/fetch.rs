@@ -323,9 +323,7 @@ impl Fetch {
                 Ok(seen) => match &seen.part {
                     Part::Slice(slice) => slice.read(from, scans, (seen, bytes_max)),
                     Part::First(_) => {
-                        let limits = seen
-                            .records_max
-                            .map_or((1, usize::MAX), |count| (count, bytes_max));
+                        let limits = (seen.records_max.unwrap_or(1), bytes_max);
                         first_record::read(from, scans, (seen, want.offset), limits)
                     }
                     Part::Whole

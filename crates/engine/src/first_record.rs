@@ -1,7 +1,7 @@
 //! A response with one or a few records of an unsplit partition, at their log offsets.
 //!
 //! The coordinator asks for it in a slow start and in the search for a failing record; the reader then keeps its isolation
-//! level. After a lull in co-partitioned topics it needs the slot of the first record that a slice would have.
+//! level.
 
 use anabranch_core::cursor::Sieve;
 use anabranch_core::ids::{LogId, Offset};
@@ -10,11 +10,7 @@ use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
 
-use crate::Engine;
-use crate::fetch::{self, Batches, FetchError, Look, Read, Reads, Seen, read_one};
-use crate::journal::Appender;
-use crate::share::first_slot;
-use crate::slice_fetch::Part;
+use crate::fetch::{self, Batches, FetchError, Read, Seen, read_one};
 use crate::slices::{
     FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SliceRead, Source, SourceError, read_slice,
 };
@@ -95,7 +91,7 @@ pub(crate) fn read(
         records_max,
         scan_bytes_max: SLICE_SCAN_BYTES_MAX,
     };
-    let mut read = if seen.records_max.is_some() && !seen.stability.is_read_committed {
+    let mut read = if !seen.stability.is_read_committed {
         read_uncommitted(from, scans, &query, seen.end(), &limits)
     } else {
         crate::slice_fetch::read_from(from, scans, seen, &query, &limits)
@@ -114,20 +110,4 @@ pub(crate) fn read(
         return read_one(from, seen, (offset, read.scanned_to), limits.bytes_max, true);
     }
     crate::slice_fetch::into_read(read, from)
-}
-
-impl<J: Appender> Engine<J> {
-    /// Reports the records that were read for [`Part::First`].
-    pub(crate) fn note_first_records(&mut self, look: &Look, reads: &Reads) {
-        for pair in look.iter().zip(reads) {
-            if let (Ok(seen), Ok(read)) = pair
-                && let Part::First(key) = seen.part
-                && seen.records_max.is_none()
-                && let Some(record) = read.of_slice.as_ref().and_then(|read| read.records.first())
-            {
-                let (groups, topics) = self.node.groups_mut();
-                groups.first_record_read_by(&topics, key, *record, &|by| first_slot(&read.batches, by));
-            }
-        }
-    }
 }

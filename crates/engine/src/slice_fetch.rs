@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, GapLimit};
+use anabranch_core::group::elastic::DeletedRecords;
 use anabranch_core::group::{Caller, Connection, SliceFetch, SliceRead};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
@@ -35,7 +35,7 @@ pub enum Part {
     Later(Arc<SliceSeen>),
     /// None: the slice was another member's, or is over. Whoever asks waits as for a log without new records.
     Nothing,
-    /// Only one, or [`Seen::records_max`], from the requested log offset of this partition; see `Screening::FirstRecord`.
+    /// Only [`Seen::records_max`] from the requested log offset of this partition, which are reported to the coordinator.
     First((TopicId, i32)),
     /// All from this offset on, for a reader outside the group; see `Screening::WholeLog`.
     WholeFrom(SliceOffset),
@@ -51,7 +51,6 @@ pub struct SliceSeen {
     records_max: usize,
     /// Where this answer ends at the latest, if not where the slice does.
     pub(crate) until: Option<Offset>,
-    gap_limit: Option<GapLimit>,
     deleted: DeletedRecords,
 }
 
@@ -116,7 +115,6 @@ pub(crate) fn see_slice(
             plan: read.plan,
             records_max: read.records_max,
             until: read.until,
-            gap_limit: read.gap_limit,
         })
     };
     let found = found.unwrap_or_else(|| node.groups().locate_slice(key, at));
@@ -178,24 +176,12 @@ impl SliceSeen {
             from: self.plan.scan_from.max(bounds.start),
             upto: bounds.high_watermark,
         };
-        let read_up_to = |records_max| {
-            let limits = ReadLimits {
-                bytes_max: bytes_max.min(SLICE_ANSWER_BYTES_MAX),
-                records_max,
-                scan_bytes_max: SLICE_SCAN_BYTES_MAX,
-            };
-            read_from(from, scans, seen, &query, &limits)
+        let limits = ReadLimits {
+            bytes_max: bytes_max.min(SLICE_ANSWER_BYTES_MAX),
+            records_max: self.records_max.min(seen.records_max.unwrap_or(usize::MAX)),
+            scan_bytes_max: SLICE_SCAN_BYTES_MAX,
         };
-        let read =
-            read_up_to(self.records_max.min(seen.records_max.unwrap_or(usize::MAX))).and_then(|read| {
-                // Where the gaps are is known only after reading.
-                let offsets = read.records.iter().map(|(offset, _)| *offset);
-                match self.gap_limit.map(|limit| limit.allows(offsets)) {
-                    Some(allowed) if allowed < read.records.len() => read_up_to(allowed),
-                    Some(_) | None => Ok(read),
-                }
-            });
-        into_read(read, from)
+        into_read(read_from(from, scans, seen, &query, &limits), from)
     }
 }
 
@@ -393,7 +379,6 @@ impl<J: Appender> Engine<J> {
                 all.absorb(self.settle(effects));
             }
         }
-        self.note_first_records(look, reads);
         all.after = all.after.max(self.node.state_lsn());
         Some(all)
     }

@@ -109,7 +109,6 @@ fn apply(node: &Node, look: &mut Result<Seen, ErrorCode>, verdict: FetchVerdict)
             seen.part = Part::Nothing;
             seen.shows_end = shows_end;
         }
-        (Screening::FirstRecord, Ok(seen)) => seen.part = Part::First(key),
         (Screening::Redirect(to), Ok(seen)) => {
             if let Some(log) = node.log(seen.log) {
                 *look = see_slice(node, log, key, to, verdict.slice);

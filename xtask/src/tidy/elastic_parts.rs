@@ -15,7 +15,6 @@ const PARTS: &[&str] = &[
     "estimator",
     "clients",
     "ownership",
-    "inference",
     "delivery",
     "steering",
     "starts",
@@ -34,8 +33,6 @@ const WITH_IMPL: &[&str] = &[
     "dead_letters/parking.rs",
     "drill.rs",
     "held_back.rs",
-    "inference/gap_stalls/diagnosis.rs",
-    "inference/stalled_split.rs",
     "mod.rs",
     "pauses/postponed.rs",
     "skip.rs",
@@ -45,20 +42,8 @@ const WITH_IMPL: &[&str] = &[
 
 /// The files that use a later part, each with that part.
 const EXCEPTIONS: &[(&str, &str)] = &[
-    ("clients/admission.rs", "inference"),
-    ("clients/eligibility.rs", "inference"),
     ("clients/numbering.rs", "ownership"),
-    ("clients/stateful_groups.rs", "inference"),
     ("delivery/verdict.rs", "dead_letters"),
-    ("inference/gap_stalls/diagnosis.rs", "delivery"),
-    ("inference/positions.rs", "delivery"),
-    ("inference/positions.rs", "pauses"),
-    ("inference/positions.rs", "steering"),
-    ("inference/stalled_split.rs", "delivery"),
-    ("inference/stalled_split.rs", "drill"),
-    ("inference/stalled_split.rs", "steering"),
-    ("ownership/id_floors.rs", "inference"),
-    ("ownership/small_ids.rs", "inference"),
 ];
 
 fn rank(part: &str) -> Option<usize> {

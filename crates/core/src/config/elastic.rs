@@ -40,22 +40,20 @@ rows! {
         "How keys change owner in a split partition. revoke: a member that loses keys has the partition revoked, and has \
          finished its callback, before another gets them; a member that gains keys gets an assignment callback first. \
          seamless: after the first split keys move without callbacks, once offset commits cover their delivered records; only \
-         for applications that keep nothing per key in memory and commit at most one batch ahead of their work. It also \
-         splits co-partitioned topics at any time, and leaves out the small first deliveries that test whether commits cross \
-         gaps.";
+         for applications that keep nothing per key in memory and commit at most one batch ahead of their work.";
     MERGE_DELAY: "elastic.merge.delay.ms", Long, "300000", Check::AtLeast(0),
         "How long one member must have had time for a split partition before its slices merge, in milliseconds. \
          One member keeps slice offsets until all members that held a slice have left. Slices of members that left do \
          not wait for it.";
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
-        "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members, when \
+        "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members of an enabled group, when \
          one is behind and others have time. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
          largest group, and only enabled groups are split; on a group it is as off.";
-    ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key", "none"]),
-        "What the application needs of a partition. auto: that is not known, so the broker does not split while it sees a sign \
-         that a split could do harm. key: the order of each key and nothing else; the broker then looks for no such signs, and \
-         also splits compacted topics and topics in queue mode. none: as key, but records are independent, so even those of one key \
-         go to several members. It applies to a group while no topic that its members subscribe to has auto, and can change while they run.";
+    ORDER: "elastic.order", String, "partition", Check::OneOf(&["partition", "key", "none"]),
+        "What the application needs of a partition. partition: the order of all its records, as on Apache Kafka, so the group is \
+         not split; an existing split merges, and its member keeps slice offsets until it leaves. key: the order of each key and \
+         nothing else. none: no order, so even the records of one key go to several members. A group is enabled while no topic \
+         that its members subscribe to has partition. That can change while they run.";
     QUIET_WAIT: "elastic.quiet.wait.ms", Long, "10000", Check::AtLeast(0),
         "How much longer than usual a record of a partition without a backlog may wait for its member's slices, in \
          milliseconds. After such a wait, or if its commits are further apart than this, the group separates: some members \

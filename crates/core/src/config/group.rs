@@ -51,7 +51,7 @@ pub const KEYS: &[ConfigKey] = &[
         "The ordering key, which a split or an ordered share group keeps in order instead of the record's key: \
          header:NAME, a JSON field such as value:/account/id or key:/id, a Protobuf field such as value:#1.3, \
          key:payload, or key. Commas separate alternatives. Semicolons separate entries, and TOPIC= limits one to a \
-         topic. An entry applies whatever elastic.order is."),
+         topic. An entry applies under key and none, and enables no group."),
     elastic::QUIET_WAIT.group,
     ConfigKey::new(Brakes::AHEAD, Int, Some(Brakes::AHEAD_DEFAULT), Check::Between(1_000, 86_400_000),
         "With elastic.rate.records.per.second: the members may have the records of so many milliseconds delivered and \

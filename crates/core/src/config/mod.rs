@@ -29,7 +29,7 @@ mod value;
 
 #[doc(hidden)]
 pub use group_pattern::GroupPattern;
-pub use resolve::{Candidate, Layers, Source, Values, candidates, effective};
+pub use resolve::{Candidate, Layers, Source, Values, candidates, effective, shown_value, stored_value};
 pub(crate) use settings::Reader;
 pub use settings::{BrokerSettings, ConsumerGroupSettings, TimestampType, TopicSettings};
 pub use value::Check;

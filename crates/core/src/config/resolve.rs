@@ -49,6 +49,25 @@ pub struct Candidate {
     pub source: Source,
 }
 
+/// Returns a value as it is stored, and sent to other nodes.
+///
+/// The order `partition` is stored as `auto`. Releases up to 0.8.0 take any other word for no value, so after a rollback
+/// the group would inherit the `key` of its topic or broker.
+pub fn stored_value<'a>(name: &str, value: &'a str) -> &'a str {
+    match (name, value.trim()) {
+        ("elastic.order", "partition") => "auto",
+        _ => value,
+    }
+}
+
+/// Returns a stored value as users type and see it.
+pub fn shown_value<'a>(name: &str, stored: &'a str) -> &'a str {
+    match (name, stored.trim()) {
+        ("elastic.order", "auto") => "partition",
+        _ => stored,
+    }
+}
+
 /// All values that apply to a key, strongest first. `own` are the overrides of the topic or group that the key belongs
 /// to; for a broker key it is `None`. Empty for a key that has no value at all.
 pub fn candidates(
@@ -127,7 +146,7 @@ fn default_of<'a>(key: &'static ConfigKey) -> Option<Set<'a>> {
 fn found<'a>(name: &'static str, factor: i64, values: &'a Values, source: Source) -> Option<Set<'a>> {
     values.get(name).map(|raw| Set {
         name,
-        raw,
+        raw: shown_value(name, raw),
         factor,
         source,
     })

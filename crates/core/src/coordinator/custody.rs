@@ -4,7 +4,7 @@ use anabranch_wire::slot::SLOTS;
 
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
-use crate::elastic::inference::Inference;
+use crate::elastic::enabled::SplitModes;
 use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
@@ -192,7 +192,8 @@ impl Coordinator {
             })
     }
 
-    /// Returns whether a group is to be Kafka's: it commits in transactions, or its mode is `off` in all its topics.
+    /// Returns whether a group is to be Kafka's: it commits in transactions, is not enabled, or has the mode `off` in all
+    /// its topics.
     /// A suspended group is not, since Kafka would assign its partitions.
     pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
@@ -206,11 +207,12 @@ impl Coordinator {
             .chain(names.filter_map(|name| Some(topics.by_name(name)?.id)));
         // No topic has the default id, so that gives the mode of the group or the broker.
         let first = read.next().unwrap_or_default();
+        let modes = SplitModes::new(view, topics);
         self.is_transactional(group)
             || [first]
                 .into_iter()
                 .chain(read)
-                .all(|topic| topics.elastic_mode(group, topic) == Mode::Off)
+                .all(|topic| modes.of(topic) == Mode::Off)
     }
 
     /// Returns whether [`Self::mark_transactional`] has marked a group.
@@ -249,7 +251,7 @@ impl Coordinator {
     }
 
     /// Takes the decisions out of the plan of a group that is passed through. Returns whether the round ends here:
-    /// the group is to be taken first, or cannot be judged yet. Records that are held back then stay so.
+    /// the group is to be taken first, or cannot be judged yet.
     pub(super) fn defer_plan(
         &mut self,
         step: &Step<'_>,
@@ -272,11 +274,11 @@ impl Coordinator {
         let pays =
             moves.any(|one| one.from.is_some() && self.eligibility(step.topics, group, one.of.topic).is_ok());
         // Members of the consumer protocol revoke everything when they are taken.
-        // Their latest signs seldom fall into one round, so in a declared group it is enough that none has gone silent.
+        // Their latest signs seldom fall into one round, so it is enough that none has gone silent.
         let is_silent = |id: &String| self.has_gone_silent(step.now, step.topics, group, id);
         let may_revoke = snapshot.unrevocable.is_empty()
             || view.members().all(|state| state.member.is_classic())
-            || (Inference::of(view, step.topics).is_none() && !snapshot.members.keys().any(is_silent));
+            || !snapshot.members.keys().any(is_silent);
         if let Some(passed) = self
             .model_mut()
             .passed_mut(group)
@@ -285,8 +287,6 @@ impl Coordinator {
             passed.is_wanted = pays && may_revoke;
         }
         if pays && may_revoke {
-            let lulls = &mut self.inner.parts_mut().1.control.siblings.lulls;
-            lulls.await_takeover(group, step.now.mono_ms);
             self.keep_plan(step.topics, group, snapshot, decisions, counts);
         }
         is_early || (pays && may_revoke)

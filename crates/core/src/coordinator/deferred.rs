@@ -8,7 +8,6 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Record;
 use crate::elastic::control::DeferredPlan;
-use crate::elastic::inference::Inference;
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::{Decision, Move, SlotCounts, Snapshot};
 use crate::group::model::TopicPartition;
@@ -47,9 +46,7 @@ impl Coordinator {
         let view = self.model().view(group);
         let siblings = self.elastic().ownership.siblings();
         let moved = || moves(&decisions).map(|one| siblings.of(group, (one.of.topic, one.of.partition)));
-        // Under `elastic.order=auto`, co-partitioned topics are split only while their records are held back.
-        let awaits_lull = Inference::of(view, topics).is_some() && moved().any(|all| all.len() > 1);
-        let is_carried = !awaits_lull && view.members().all(|state| !state.member.is_classic());
+        let is_carried = view.members().all(|state| !state.member.is_classic());
         let first_records = |tp| {
             (
                 tp,

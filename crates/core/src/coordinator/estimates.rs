@@ -9,7 +9,7 @@ use crate::group::{CountWanted, Counts};
 use crate::ids::{Now, TopicId};
 
 impl Coordinator {
-    /// Iterates over the groups that would gain from splitting a topic whose mode is `off`, as of their latest
+    /// Iterates over the groups that would gain from splitting a topic that they do not split, as of their latest
     /// planning round.
     pub fn gains(&self) -> impl Iterator<Item = (&str, &Gain)> {
         self.elastic().control.gains.iter()
@@ -43,7 +43,7 @@ impl Coordinator {
         current.map(|(_, (share, _))| Workload::members_max(share))
     }
 
-    /// Measures what splitting would gain where the mode is `off`. Changes nothing durable. Returns the records to count.
+    /// Measures what splitting would gain in the topics that a group does not split. Changes nothing durable. Returns the records to count.
     pub(super) fn measure_gain(
         &mut self,
         step: &mut Step<'_>,
@@ -52,8 +52,8 @@ impl Coordinator {
     ) -> BTreeSet<CountWanted> {
         let view = self.model().view(group);
         let elastic = self.elastic();
-        let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
-        let snapshot = is_idle.then(|| self.snapshot(step, group, counts)).flatten();
+        let may_gain = control::may_gain(view, &elastic.ownership, step.topics);
+        let snapshot = may_gain.then(|| self.snapshot(step, group, counts)).flatten();
         let gain = snapshot.as_ref().and_then(Snapshot::gain);
         let (model, elastic) = self.inner.parts_mut();
         let has_times = gain.as_ref().is_some_and(|gain| gain.times.is_some());

@@ -91,12 +91,6 @@ impl Coordinator {
             .chain(self.elastic().ownership.siblings().of_splits(view))
     }
 
-    /// Returns whether a member's commits have stood at a gap in its slice for some seconds. The time after which its
-    /// split ends would begin again at a move.
-    pub fn is_stalling(&self, group: &str) -> bool {
-        self.elastic().delivery.is_stalling(group)
-    }
-
     /// Replaces these groups and the slice ids of these topics, and drops the volatile state of both.
     pub(crate) fn replace(&mut self, topics: &BTreeSet<TopicId>, groups: &BTreeSet<String>, part: Model) {
         for id in groups {

@@ -10,9 +10,10 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
+use crate::elastic::enabled::{clear_gap_mark, exclusion, split_mode};
 use crate::elastic::gate::Permitted;
-use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::pauses::PauseGuard;
+use crate::elastic::sibling_view::combine_siblings;
 use crate::elastic::{
     self, Decision, Elastic, Entry, Mode, Reading, Settled, Snapshot, StoredEntry, Totals, WhyNot,
 };
@@ -56,7 +57,7 @@ impl PlanningPass {
 
 impl Coordinator {
     /// Returns when [`Coordinator::plan`] is to be called next, in monotonic milliseconds. `None` means that no
-    /// group is split or could be.
+    /// group is split, could be, or could gain from it.
     pub fn next_plan(&self) -> Option<u64> {
         self.elastic().control.next_round_ms()
     }
@@ -88,7 +89,7 @@ impl Coordinator {
         let (mut groups, elastic) = (Vec::new(), self.elastic());
         let last = self.model().views_after(pass.after.as_deref()).find(|group| {
             let mut units = 1;
-            if control::is_watched(*group, &elastic.ownership) {
+            if control::is_watched(*group, &elastic.ownership) || control::is_lone_member(*group, topics) {
                 groups.push(group.id.to_owned());
                 if elastic.control.is_due(group.id, now) {
                     let partitions = group.state.map_or(0, |state| state.cursors.len());
@@ -105,10 +106,13 @@ impl Coordinator {
             if !self.elastic().control.is_due(group, now) {
                 continue;
             }
-            let mut uncounted = self.plan_group(&mut step, group, counts);
+            let mut uncounted = BTreeSet::new();
+            if control::is_watched(self.model().view(group), &self.elastic().ownership) {
+                uncounted = self.plan_group(&mut step, group, counts);
+            }
             uncounted.extend(self.measure_gain(&mut step, group, counts));
             let wait_ms = match uncounted.is_empty() {
-                true => self.elastic().control.interval_ms(group, topics),
+                true => topics.elastic_group(group).interval_ms,
                 false => 0,
             };
             let pause_left_ms = self.elastic().deferrals.pause_left_ms(group, now.mono_ms);
@@ -174,10 +178,7 @@ impl Coordinator {
             return None;
         }
         self.inner.with_hooks(&mut step, group, |elastic, group| {
-            elastic
-                .control
-                .siblings
-                .combine(group, &elastic.ownership, &mut snapshot, false);
+            combine_siblings(group, &elastic.ownership, &mut snapshot);
         });
         let passed = self.model().view(group).passed();
         let awaits_commit = passed.is_some_and(|passed| !passed.has_committed);
@@ -187,10 +188,12 @@ impl Coordinator {
             .or_else(|| awaits_commit.then(for_commit))
     }
 
-    /// Returns whether the settings of a group and a topic allow splits, whichever clients the members use.
+    /// Returns whether the settings of a group and a topic allow splits, and no sign stops them.
     pub fn allows_splits(&self, topics: &dyn Topics, group: &str, topic: TopicId) -> bool {
         let group = self.model().view(group);
-        split_mode(group, topics, topic) == Mode::Slices && exclusion(group, topics, topic).is_none()
+        split_mode(group, topics, topic) == Mode::Slices
+            && exclusion(group, topics, topic).is_none()
+            && self.elastic().clients.objection(group, topics).is_none()
     }
 
     /// Returns the counts that [`Coordinator::look_at`] needs to be exact about split partitions.
@@ -229,7 +232,7 @@ impl Coordinator {
         }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
             let is_drill = elastic.drills.is_in_charge(group.id);
-            order.plan(group, (&elastic.control, &elastic.ownership), snapshot, is_drill)
+            order.plan(group, &elastic.ownership, snapshot, is_drill)
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             self.inner.parts_mut().1.postponed.forget_group(group);
@@ -305,17 +308,12 @@ impl Coordinator {
             elastic.delivery.review(group, &mut elastic.ownership);
             elastic.ownership.settle_handovers(group);
             elastic.age_starts(group);
-            let parts = (&elastic.clients, &elastic.ownership);
-            elastic.control.siblings.lulls.review(group, parts);
+            clear_gap_mark(group);
         });
-        self.change(step, group, |elastic, group| {
-            elastic.delivery.check_gaps(group, &mut elastic.ownership)
-        });
-        self.change(step, group, Elastic::undo_stalled_split);
         if self.inner.awaits_leader(group) || self.model().view(group).is_returning() {
             return BTreeSet::new();
         }
-        let Some(snapshot) = self.snapshot(step, group, counts) else {
+        let Some(mut snapshot) = self.snapshot(step, group, counts) else {
             return BTreeSet::new();
         };
         self.inner.with_hooks(step, group, |elastic, group| {
@@ -330,11 +328,8 @@ impl Coordinator {
         if self.review_deferral(step, group, &snapshot) {
             return BTreeSet::new();
         }
-        let mut snapshot = self.inner.with_hooks(step, group, |elastic, group| {
-            elastic
-                .control
-                .siblings
-                .for_round(group, &elastic.ownership, snapshot)
+        self.inner.with_hooks(step, group, |elastic, group| {
+            combine_siblings(group, &elastic.ownership, &mut snapshot);
         });
         if self.review_keepers(step, group, &mut snapshot) {
             return BTreeSet::new();
@@ -358,9 +353,6 @@ impl Coordinator {
                 } else {
                     group.count_unlogged_refusal(&refusal.why_not);
                 }
-            }
-            if plan.uncounted.is_empty() {
-                elastic.control.siblings.lulls.release_unsplit(group);
             }
             // Counting reads the log, and no member would take what is decided.
             if !elastic.clients.has_connected_member(group.view()) {
@@ -415,12 +407,6 @@ impl Coordinator {
             if let Some(guard) = PauseGuard::of(elastic, group).filter(|_| initiator == Initiator::Planner) {
                 elastic.postponed.describe(group.view(), &mut snapshot);
                 guard.annotate(&mut snapshot);
-            }
-            if let Some(inference) = Inference::of(group.view(), group.topics()) {
-                inference.annotate(
-                    (&elastic.clients, &elastic.ownership, &elastic.steering),
-                    &mut snapshot,
-                );
             }
             for (member_id, _) in &awaited {
                 if let Some(member) = snapshot.members.get_mut(member_id) {

@@ -270,8 +270,14 @@ impl Coordinator {
 
     /// Returns those of the members that are `stalled` in a partition which seem to wait for offsets of other slices.
     pub fn stalled_at_gaps(&self, group: &str, key: TopicPartition, stalled: &[&str]) -> Vec<String> {
-        self.elastic()
-            .stalled_at_gaps(self.model().view(group), key, stalled)
+        let elastic = self.elastic();
+        let cursor = elastic.ownership.split(self.model().view(group), key);
+        cursor.map_or_else(Vec::new, |cursor| {
+            elastic
+                .delivery
+                .gaps
+                .stalled_at_gaps((group, key), cursor, stalled)
+        })
     }
 
     /// Returns whether a connection has ever fetched a slice. Only then does it need [`Self::whole_fetched`].

@@ -1,13 +1,12 @@
 //! How the records of each partition get their slots in a group.
 
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::SlotRule;
 
 use super::Coordinator;
-use crate::cursor::Record;
 use crate::elastic::slot_schemes::{declared_scheme, slot_scheme};
 use crate::group::{CountWanted, Topics};
 use crate::ids::TopicId;
-use crate::ordering::{OrderingKey, SlotScheme};
+use crate::ordering::SlotScheme;
 
 impl Coordinator {
     /// Returns the scheme of a partition's split, or the one that a split would get.
@@ -48,23 +47,5 @@ impl Coordinator {
         splits
             .filter(|(tp, scheme)| !scheme.keeps_order_of(&declared_scheme(group, topics, tp.0)))
             .collect()
-    }
-
-    /// Does [`Self::first_record_read`]. `slot_of` gives the record's slot for a group with an ordering key.
-    pub fn first_record_read_by(
-        &mut self,
-        topics: &dyn Topics,
-        key: (TopicId, i32),
-        record: Record,
-        slot_of: &dyn Fn(&OrderingKey) -> Option<Slot>,
-    ) {
-        let lulls = &mut self.inner.parts_mut().1.control.siblings.lulls;
-        lulls.first_read(key, |group| {
-            let slot = topics.ordering_key(group, key.0).as_ref().and_then(slot_of);
-            Record {
-                slot: slot.unwrap_or(record.slot),
-                ..record
-            }
-        });
     }
 }

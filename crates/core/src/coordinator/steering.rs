@@ -1,8 +1,7 @@
 //! Fetch and ListOffsets, as far as they show what an application does to its position.
 
 use super::Coordinator;
-use crate::cursor::{Record, SliceOffset};
-use crate::elastic::inference::{Ration, Surroundings};
+use crate::cursor::SliceOffset;
 use crate::elastic::steering::{FetchContext, OffsetLookup, Screened, Steering};
 use crate::group::elastic::{FetchVerdict, Limiter, PartitionRequest, Screening};
 use crate::group::model::TopicPartition;
@@ -103,13 +102,7 @@ impl Coordinator {
         usize::try_from(limit).ok()
     }
 
-    /// Notes the record that was read for a Fetch with [`Screening::FirstRecord`], before the response leaves.
-    pub fn first_record_read(&mut self, key: TopicPartition, record: Record) {
-        let control = &mut self.inner.parts_mut().1.control;
-        control.siblings.lulls.first_read(key, |_| record);
-    }
-
-    /// Limits a Fetch of records that are about to move, or may be split with those of their siblings.
+    /// Limits a Fetch of records that are about to move.
     fn ration(&mut self, step: &mut Step<'_>, caller: &Caller, verdict: &mut FetchVerdict, at: SliceOffset) {
         let tp = verdict.request.key;
         let (model, elastic) = self.inner.parts_mut();
@@ -119,24 +112,7 @@ impl Coordinator {
             (tp, at),
             (verdict.request.arrived_ms, step.now.mono_ms),
         ) {
-            return verdict.withhold(caller, Limiter::Draining);
-        }
-        let around = Surroundings {
-            clients: &elastic.clients,
-            ownership: &elastic.ownership,
-            topics: step.topics,
-            now_ms: step.now.mono_ms,
-        };
-        match elastic
-            .control
-            .ration(model, around, (caller, (tp, at)), &mut step.effects)
-        {
-            Ration::Nothing => verdict.withhold(caller, Limiter::Lull),
-            Ration::FirstRecord if verdict.screening == Screening::Serve => {
-                verdict.screening = Screening::FirstRecord;
-                verdict.limiter = Some(Limiter::Lull);
-            }
-            Ration::FirstRecord | Ration::All => {}
+            verdict.withhold(caller, Limiter::Draining);
         }
     }
 
@@ -187,7 +163,7 @@ impl Coordinator {
     pub fn offset_listed(&mut self, caller: &Caller, key: TopicPartition, listed: OffsetLookup) {
         match listed {
             OffsetLookup::End(_) => self.inner.new_readers.end_listed(key),
-            OffsetLookup::Time(_) => self.inner.new_readers.old_records_requested(key),
+            OffsetLookup::Time => self.inner.new_readers.old_records_requested(key),
             OffsetLookup::Start(_) => {}
         }
         let (model, elastic) = self.inner.parts_mut();

@@ -36,7 +36,7 @@ impl Coordinator {
             let mut verdict = FetchVerdict::new(index, request);
             self.screen(&mut step, caller, &mut verdict);
             self.limit_by_search(&step, caller, &mut verdict);
-            if matches!(verdict.screening, Screening::Serve | Screening::FirstRecord)
+            if verdict.screening == Screening::Serve
                 && self
                     .elastic()
                     .awaits_suspension(self.model(), topics, caller, request.key)

@@ -175,8 +175,6 @@ faults! {
         StrayFetchServed,
         /// A seek goes back no further than to the group's lowest position.
         SeekCutShort,
-        /// The planner splits a partition although a member has noted its end offset.
-        NotedEndIgnored,
         /// A `read_committed` Fetch goes beyond the last stable offset.
         OpenTransactionServed,
         /// A Fetch leaves one transaction out of its list of aborted ones.
@@ -196,13 +194,9 @@ pub enum GuaranteeFault {
     EndShownEarly,
     /// A commit in a slice is stored without its metadata.
     MetadataDropped,
-    /// Unsplit partitions of co-partitioned topics go to keepers.
-    KeepersMoveSiblings,
-    /// Co-partitioned topics are split in the middle of a stream.
-    SiblingsSplitInStream,
-    /// Their slices merge in the middle of a stream.
-    SiblingsMergeInStream,
-    /// They are split although one has records and no committed offset.
+    /// A group that is not enabled is split.
+    SplitsWithoutEnabling,
+    /// Co-partitioned topics are split although one has records and no committed offset.
     UncommittedSiblingIgnored,
     /// They are split although one has `elastic.mode=off`.
     SiblingModeIgnored,
@@ -224,9 +218,7 @@ impl GuaranteeFault {
         Self::SliceCommitDropped,
         Self::EndShownEarly,
         Self::MetadataDropped,
-        Self::KeepersMoveSiblings,
-        Self::SiblingsSplitInStream,
-        Self::SiblingsMergeInStream,
+        Self::SplitsWithoutEnabling,
         Self::UncommittedSiblingIgnored,
         Self::SiblingModeIgnored,
         Self::UnequalPairsFreed,

@@ -1,15 +1,6 @@
-//! What an application may rely on with Kafka, a split breaks, and no request shows to the broker.
+//! The commands that the reasons against a split propose to the operator.
 
-/// Habits that make an application wrong in a split group. Each completes "an application that ...". The safety
-/// checklist, which `group enable --dry-run` prints, has these and more.
-pub const UNDETECTABLE_HABITS: [&str; 6] = [
-    "needs order across different keys of one partition",
-    "keeps state per partition, or queued records after a revocation",
-    "uses offsets as a record's identity",
-    "skips whatever is below the highest offset that any member has stored",
-    "stops at an end offset that it looked up in a split partition",
-    "commits only unbroken runs of offsets and cannot take records twice",
-];
+use super::SignKind;
 
 /// Returns one line that names the safety checklist, and the command that switches splitting off for `group`.
 pub fn split_warning(group: &str) -> String {
@@ -21,28 +12,21 @@ pub fn split_warning(group: &str) -> String {
     )
 }
 
-/// Returns the warning for the first split of a group that is not declared.
-pub(super) fn first_split_warning(group: &str) -> String {
-    format!(
-        "members of this group now share a partition by key; {}",
-        split_warning(group)
-    )
-}
-
-/// Returns the sentences, without the last full stop, on what a split does to records without a key.
-pub fn keyless_warning(group: &str) -> String {
-    format!(
-        "Records without a key are spread over the members, in no order. If they need one, name a header or field \
-         with `anabranch group enable {} --order-by SOURCE`",
-        argument(group)
-    )
-}
-
 /// Returns the clause that ends each refusal which `elastic.order=key` lifts.
 pub(super) fn enable_hint(group: &str) -> String {
     format!(
         "if the application needs only the order of each key, run `anabranch group enable {}`",
         argument(group)
+    )
+}
+
+/// Returns the clause that ends a refusal for signs of these kinds.
+pub(super) fn accept_hint(group: &str, kinds: &[SignKind]) -> String {
+    let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
+    format!(
+        "if a split is safe all the same, run `anabranch group enable {} --accept {}`",
+        argument(group),
+        names.join(",")
     )
 }
 

@@ -305,9 +305,7 @@ impl Elastic {
         mut snapshot: super::Snapshot,
         member_id: &str,
     ) -> Vec<super::Decision> {
-        self.control
-            .siblings
-            .combine(group, &self.ownership, &mut snapshot, true);
+        super::sibling_view::combine_siblings(group, &self.ownership, &mut snapshot);
         let split = group.view().split_cursors();
         Vec::from_iter(
             split.flat_map(|(tp, _)| super::split_evenly(&snapshot, tp, Some(member_id)).decisions),

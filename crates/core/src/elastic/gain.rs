@@ -1,4 +1,4 @@
-//! Estimates what splitting would gain now in the topics for which a group has `elastic.mode=off`.
+//! Estimates what splitting would gain now in a group that is not enabled, or in topics with `elastic.mode=off`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,17 @@ use super::planner::{is_worth_splitting, number};
 use super::{Eligibility, Mode, Reading, Snapshot, TopicView, Workload};
 use crate::ids::TopicId;
 
-/// Idle members beside a backlog that is not split because the mode is `off`.
+/// A backlog that is not split because nobody has asked for it, and the members that could help with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gain {
-    /// Members without work that subscribe to a topic of the backlog.
+    /// Members with little or no work that subscribe to a topic of the backlog. With 0 the group has one member, and
+    /// the times are those with a second one.
     pub idle_members: u32,
     /// Uncommitted records of those topics.
     pub records: u64,
     /// How long the backlog takes. `None` until the rate of one of its owners is measured.
     pub times: Option<DrainTimes>,
-    /// Why the group would not be split with the mode on either, as a sentence without a full stop.
+    /// Why the group would not be split even if it were enabled, as a sentence without a full stop.
     pub obstacle: Option<String>,
 }
 
@@ -43,9 +44,12 @@ impl Gain {
         let obstacle = self.obstacle.as_ref().map_or_else(String::new, |obstacle| {
             format!("; but the group would not be split anyway: {obstacle}")
         });
+        let helpers = match idle {
+            0 => "a second member could share".to_owned(),
+            _ => format!("{idle} idle member{} beside", plural(idle)),
+        };
         format!(
-            "{idle} idle member{} beside {} record{}{times}{obstacle}",
-            plural(idle),
+            "{helpers} {} record{}{times}{obstacle}",
             number(records),
             plural(records)
         )
@@ -53,8 +57,8 @@ impl Gain {
 }
 
 impl Snapshot {
-    /// Returns what splitting would gain. `None` if no member is idle beside a backlog that is worth splitting, in a
-    /// topic whose mode is `off`.
+    /// Returns what splitting would gain. `None` unless a topic that is not split has a backlog that is worth splitting,
+    /// and another member has time for it or there is no other.
     pub fn gain(&self) -> Option<Gain> {
         let mut backlog = Backlog::default();
         for (id, topic) in &self.topics {
@@ -62,7 +66,9 @@ impl Snapshot {
                 backlog.add(self, *id, topic);
             }
         }
-        (backlog.room > 0 && backlog.is_large).then(|| Gain {
+        // A second member would take some of a lone member's partitions on Kafka too.
+        let needs_split = !backlog.idle.is_empty() || backlog.largest > backlog.records() / 4 * 3;
+        (backlog.room > 0 && backlog.is_large && needs_split).then(|| Gain {
             idle_members: u32::try_from(backlog.idle.len()).unwrap_or(u32::MAX),
             records: backlog.records(),
             times: backlog.times(self),
@@ -98,17 +104,21 @@ struct Backlog<'a> {
     room: u64,
     /// Whether a partition reaches the planner's threshold.
     is_large: bool,
+    /// The most records in one partition.
+    largest: u64,
     /// The most records in one slot, as far as they were counted.
     hottest: u64,
 }
 
 impl<'a> Backlog<'a> {
     fn add(&mut self, snapshot: &'a Snapshot, id: TopicId, topic: &'a TopicView) {
-        let idle = snapshot.members.iter();
-        let mut idle = idle
-            .filter(|(_, member)| member.is_needy() && member.topics.contains(&id))
-            .peekable();
-        if idle.peek().is_none() {
+        let is_alone = snapshot.members.len() == 1;
+        let idle = snapshot
+            .members
+            .iter()
+            .filter(|(_, member)| !is_alone && member.could_take_work() && member.topics.contains(&id));
+        let idle = BTreeSet::from_iter(idle.map(|(member_id, _)| member_id.as_str()));
+        if idle.is_empty() && !is_alone {
             return;
         }
         let mut has_records = false;
@@ -116,6 +126,7 @@ impl<'a> Backlog<'a> {
             if let Reading::Plain(unsplit) = &partition.reading
                 && let Some(owner) = &unsplit.holder
                 && unsplit.remaining > 0
+                && !idle.contains(owner.as_str())
             {
                 let load = self.owners.entry(owner).or_default();
                 *load = load.saturating_add(unsplit.remaining);
@@ -131,12 +142,13 @@ impl<'a> Backlog<'a> {
                 self.hottest = self
                     .hottest
                     .max(unsplit.remaining.saturating_mul(share.unwrap_or(0)) / 1_000);
+                self.largest = self.largest.max(unsplit.remaining);
                 has_records = true;
             }
         }
         if has_records {
             self.topics.push(topic);
-            self.idle.extend(idle.map(|(member_id, _)| member_id.as_str()));
+            self.idle.extend(idle);
         }
     }
 
@@ -158,7 +170,7 @@ impl<'a> Backlog<'a> {
         let unsplit_s = each
             .map(|(owner, records)| *records as f64 / rate_of(owner).unwrap_or(mean))
             .fold(0.0, f64::max);
-        let members = self.owners.len() as u64 + self.room.min(self.idle.len() as u64);
+        let members = self.owners.len() as u64 + self.room.min(self.idle.len().max(1) as u64);
         let workload = Workload {
             backlog: self.records(),
             arrivals_per_s: 0.0,

@@ -33,15 +33,9 @@ impl Hooks for Elastic {
                     .member_joined(group, &self.clients, caller.connection, member_id);
                 self.clients.member_joined(group, caller, member_id);
                 self.postponed.told(group.id, member_id);
-                self.steering.started(caller);
                 self.steering.rejoined(group.view(), member_id);
             }
-            Event::Seen { caller, member_id } => {
-                self.clients.member_seen(group.id, caller, member_id);
-                self.delivery
-                    .gaps
-                    .member_seen(group.now().mono_ms, group.id, member_id);
-            }
+            Event::Seen { caller, member_id } => self.clients.member_seen(group.id, caller, member_id),
             Event::MemberUpdating(member) => {
                 super::clients::log_client_profile(group, member);
                 self.starts.member_joining(group);
@@ -122,7 +116,6 @@ impl Hooks for Elastic {
         self.postponed.assigned(group.id);
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
-        self.control.assigned(group, &mut self.ownership);
         let is_planned = |member_id: &str| self.postponed.is_untold(group.id, member_id);
         self.delivery
             .review_draining(group, &assignment, &self.ownership, &is_planned);
@@ -302,6 +295,8 @@ impl Hooks for Elastic {
         if !committer.is_transactional && self.drills.rejects(group.id, tp, commit.offset) {
             return Some(ErrorCode::RebalanceInProgress);
         }
+        self.clients
+            .note_commit_metadata(group.view(), committer.member_id, &commit.metadata);
         let owner = (tp, committer.member_id);
         if super::delivery::reset_by_commit(group, &mut self.ownership, owner, commit.offset) {
             return Some(ErrorCode::None);
@@ -349,11 +344,8 @@ impl Hooks for Elastic {
                 if group.view().cursor(tp).is_none() && has_idle_member(group.view()) {
                     self.control.plan_soon(group);
                 }
-                let lulls = &self.control.siblings.lulls;
-                if !lulls.is_first_commit(group.id, tp, commit.offset) {
-                    self.delivery
-                        .unsplit_commit(group, committer.member_id, tp, commit.offset);
-                }
+                self.delivery
+                    .unsplit_commit(group, committer.member_id, tp, commit.offset);
                 if is_member {
                     self.control.traffic.committed(group, tp, commit.offset);
                 }
@@ -440,7 +432,6 @@ impl Hooks for Elastic {
                             group.topics().log_start(tp.0, tp.1)..=group.topics().high_watermark(tp.0, tp.1);
                         let start = log.contains(&fetched.offset).then_some(fetched.offset);
                         self.steering.told_start(view.id, tp, member_id, start);
-                        self.steering.started(caller);
                     }
                 }
             }
@@ -455,7 +446,7 @@ impl Hooks for Elastic {
                         *fetched = match positions.slice_position(tp, member_id) {
                             Some(at) => FetchedOffset {
                                 offset: at.to_wire(),
-                                metadata: super::delivery::portable_metadata(&fetched.metadata),
+                                metadata: super::offset_maps::portable_metadata(&fetched.metadata),
                                 ..none_committed(tp.1, ErrorCode::None)
                             },
                             None => none_committed(tp.1, retry_error(view, member_id)),

@@ -20,7 +20,7 @@
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
 //! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
-//! `inference` has the guesses that `group enable` turns off. ARCHITECTURE.md lists those that every group gets.
+//! `enabled` says which groups may be split at all. Of the parts, any other group meets only what an operator asks for.
 //!
 //! All that state is volatile. Durable state is in the group model, which the parts read and change through
 //! `GroupView` and `GroupEdit`. No part calls the group coordinator: one that needs a new group epoch returns
@@ -38,19 +38,20 @@ pub(crate) mod dead_letters;
 pub(crate) mod deferral;
 pub(crate) mod delivery;
 pub(crate) mod drill;
+pub(crate) mod enabled;
 mod estimator;
 mod gain;
 pub(crate) mod gate;
 pub(crate) mod held_back;
 mod hooks;
-pub(crate) mod inference;
 pub mod names;
+mod offset_maps;
 pub(crate) mod ownership;
 mod partition_map;
 pub(crate) mod pauses;
 mod planner;
 pub mod programs;
-mod sibling_view;
+pub(crate) mod sibling_view;
 mod sign;
 pub(crate) mod skip;
 pub(crate) mod slot_schemes;
@@ -59,7 +60,7 @@ pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
 
-pub use caveats::{UNDETECTABLE_HABITS, keyless_warning, split_warning};
+pub use caveats::split_warning;
 pub use gain::{DrainTimes, Gain};
 pub use planner::*;
 pub use sign::{Sign, SignKind};
@@ -88,6 +89,7 @@ pub(crate) struct Elastic {
 impl Elastic {
     /// Drops the state of a deleted group.
     pub(crate) fn forget_group(&mut self, group: &str) {
+        self.clients.forget_group(group);
         self.ownership.forget_group(group);
         self.delivery.forget_group(group);
         self.steering.forget_group(group);

@@ -54,8 +54,7 @@ pub struct Program {
     pub client_id: Option<&'static str>,
     /// Its classes, if it is a sink connector.
     pub classes: &'static [&'static str],
-    /// Whether a revocation loses records with its default settings. The planner then moves nothing under
-    /// `elastic.order=auto`.
+    /// Whether a revocation loses records with its default settings. That is a sign against a split.
     pub(super) loses_at_revocation: bool,
 }
 

@@ -5,14 +5,83 @@
 
 use std::collections::BTreeMap;
 
+use crate::cursor::GuaranteeFault;
+use crate::elastic::enabled::is_elsewhere;
+use crate::elastic::ownership::Ownership;
 use crate::elastic::{
     DividedView, Handover, Loose, MemberId, Mode, PartitionView, PlainView, Reading, ShareCounts, ShareView,
     SlotCounts, Snapshot, TopicView,
 };
+use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::TopicId;
+use crate::limits::SIBLING_TOPICS_MAX;
+
+/// Most topics that a refusal names.
+const NAMES_MAX: usize = 4;
+
+const ON_ITS_WAY: &str = "and one of them is on its way to the node of the group";
+
+/// Turns a snapshot into the one that the planner is to see: each set of co-partitioned topics as one topic, with a
+/// reason on each partition that must not be split now.
+pub(crate) fn combine_siblings(group: &GroupEdit<'_, '_>, ownership: &Ownership, snapshot: &mut Snapshot) {
+    for set in ownership.siblings().sets(group.id) {
+        let views = set.iter().filter_map(|id| snapshot.topics.get(id));
+        let mut names: Vec<&str> = views.take(NAMES_MAX).map(|view| view.name.as_str()).collect();
+        names.extend((set.len() > NAMES_MAX).then_some("..."));
+        let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
+        let is_apart = set
+            .iter()
+            .any(|id| is_elsewhere(group.view(), group.topics(), *id));
+        if ownership.planted().breaks(GuaranteeFault::SiblingModeIgnored) {
+            let of_set = snapshot.topics.iter_mut().filter(|(id, _)| set.contains(id));
+            of_set.for_each(|(_, view)| view.settings.mode = Mode::Slices);
+        }
+        let Some(combined) = combine(snapshot, set) else {
+            continue;
+        };
+        for (&partition, view) in &mut combined.partitions {
+            let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
+            let obstacle = too_many(&siblings)
+                .or_else(|| is_apart.then(|| ON_ITS_WAY.to_owned()))
+                .or_else(|| without_offset(group, ownership, &siblings));
+            view.excluded = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
+        }
+    }
+}
+
+fn too_many(siblings: &[TopicPartition]) -> Option<String> {
+    (siblings.len() > SIBLING_TOPICS_MAX).then(|| {
+        format!(
+            "and at most {SIBLING_TOPICS_MAX} topics are split together; if the members join nothing, use another \
+             assignor"
+        )
+    })
+}
+
+/// Names a sibling that has records and no committed offset: where its owner began is the owner's own choice.
+fn without_offset(
+    group: &GroupEdit<'_, '_>,
+    ownership: &Ownership,
+    siblings: &[TopicPartition],
+) -> Option<String> {
+    if ownership
+        .planted()
+        .breaks(GuaranteeFault::UncommittedSiblingIgnored)
+    {
+        return None;
+    }
+    let (topics, positions) = (group.topics(), ownership.positions(group.view()));
+    let (topic, partition) = siblings.iter().find(|tp| {
+        positions.committed(**tp).is_none() && topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)
+    })?;
+    let name = topics.by_id(*topic)?.name;
+    Some(format!(
+        "and cannot be split together before the group has committed an offset in {name}-{partition}"
+    ))
+}
 
 /// Replaces the topics of a set by one. Returns it, or `None` if the snapshot has none of them.
-pub(super) fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut TopicView> {
+fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut TopicView> {
     let (first, others) = set.split_first()?;
     // Siblings are revoked together.
     let of_others = snapshot

@@ -1,6 +1,6 @@
 //! Which [`SlotScheme`] a group's settings ask for, and what becomes of splits that have another.
 
-use super::inference::Inference;
+use super::enabled::is_enabled;
 use super::ownership::Ownership;
 use super::{RecordOrder, Snapshot};
 use crate::group::Topics;
@@ -14,7 +14,7 @@ pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: 
         return SlotScheme::Ordered(key);
     }
     match topics.record_order(group.id, topic) {
-        RecordOrder::None if Inference::of(group, topics).is_none() => SlotScheme::UNORDERED,
+        RecordOrder::None if is_enabled(group, topics) => SlotScheme::UNORDERED,
         _ => SlotScheme::BY_KEY,
     }
 }

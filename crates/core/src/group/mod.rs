@@ -112,7 +112,6 @@ pub mod elastic {
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     #[doc(hidden)]
     pub use crate::elastic::held_back::FetchLimit;
-    pub use crate::elastic::inference::GapLimit;
     #[doc(hidden)]
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;

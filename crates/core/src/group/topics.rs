@@ -1,6 +1,8 @@
 //! The coordinator's view of the topics, so that it depends on nobody who keeps them.
 
-use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder};
+use crate::elastic::{
+    CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder, SignKind,
+};
 use crate::ids::{Offset, TopicId};
 use crate::ordering::OrderingKey;
 use crate::security::Operation;
@@ -40,6 +42,10 @@ pub trait Topics {
     /// Returns `elastic.connector` of a group, if it is set.
     fn connector(&self, _group: &str) -> Option<&str> {
         None
+    }
+    /// Returns whether `elastic.accept` of a group lists a kind of sign.
+    fn accepts(&self, _group: &str, _kind: SignKind) -> bool {
+        false
     }
     /// Returns whether a share group has this id, which no other group may then have.
     fn is_share_group(&self, _group: &str) -> bool {
@@ -106,7 +112,7 @@ pub trait Topics {
 
     /// Returns `elastic.order` of a topic in a group.
     fn record_order(&self, _group: &str, _topic: TopicId) -> RecordOrder {
-        RecordOrder::Auto
+        RecordOrder::Partition
     }
     /// Returns `elastic.quiet.wait.ms` of a topic in a group. By default any wait is accepted.
     #[doc(hidden)]
@@ -130,6 +136,6 @@ pub trait Topics {
     }
     /// What a group as a whole goes by.
     fn elastic_group(&self, group: &str) -> GroupElasticSettings;
-    /// Returns why a topic is not split for a group without a declared order, as text for people.
+    /// Returns why a topic is not split for any group, as text for people.
     fn excluded_from_division(&self, topic: TopicId) -> Option<String>;
 }

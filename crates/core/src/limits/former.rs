@@ -11,18 +11,3 @@ pub const PRODUCERS_PER_LOG_MIN: usize = 50;
 
 /// The same as [`super::COMMIT_INTERVAL_ASSUMED_MS`].
 pub const HANDOVER_COUNTED_MS_MAX: u64 = super::COMMIT_INTERVAL_ASSUMED_MS;
-
-/// The same as [`super::SLOW_STILL_MS_MIN`].
-pub const GAP_TRIAL_INTERVAL_MS_MAX: u64 = super::SLOW_STILL_MS_MIN;
-
-/// The same as [`super::MEASURED_OVER_MS_MIN`].
-pub const GAP_TRIAL_WAIT_MS_MIN: u64 = super::MEASURED_OVER_MS_MIN;
-
-/// The same as [`super::SIBLING_LULL_MS`].
-pub const SIBLING_START_MS: u64 = super::SIBLING_LULL_MS;
-
-/// The same as [`super::HANDOVER_ASSUMED_MS`].
-pub const SIBLING_DECIDE_MS_MAX: u64 = super::HANDOVER_ASSUMED_MS;
-
-/// The same as [`super::SIBLING_HOLD_MS_MAX`].
-pub const SIBLING_CALM_MS: u64 = super::SIBLING_HOLD_MS_MAX;

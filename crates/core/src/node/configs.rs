@@ -4,7 +4,7 @@ use super::Node;
 use crate::Refused;
 use crate::config::{
     Candidate, ConfigKey, ConfigType, Layers, Reader, Scope, Source, Update, Values, candidates, effective,
-    find, lookup,
+    find, lookup, stored_value,
 };
 use crate::limits::{self, reached};
 use crate::meta::Command;
@@ -327,7 +327,10 @@ fn set(values: &mut Values, key: &'static ConfigKey, value: Option<&str>) -> Res
         ));
     };
     key.check(value)?;
-    values.insert(key.name.to_owned(), value.trim().to_owned());
+    values.insert(
+        key.name.to_owned(),
+        stored_value(key.name, value.trim()).to_owned(),
+    );
     Ok(())
 }
 

@@ -386,3 +386,26 @@ fn ordering_keys_are_checked_against_compaction_and_other_groups() {
     assert!(!accepts(&mut node, "a", "orders=value:/id"));
     assert!(accepts(&mut node, "a", "orders=key:/id"));
 }
+
+#[test]
+fn the_order_partition_is_stored_as_auto_and_outranks_a_wider_key() {
+    let mut node = node(&[("elastic.order", "key")]);
+    create(&mut node, "orders", 1, 1);
+    assert!(node.is_enabled("g"));
+    let order = |value| [change("elastic.order", AlterOp::Set, value)];
+    for resource in [Resource::Group("g".to_owned()), topic("orders"), Resource::Broker] {
+        let typed = alter(&mut node, &resource, &order("auto"));
+        assert_eq!(typed, Err(ErrorCode::InvalidConfig));
+        let stored = alter(&mut node, &resource, &order("partition")).unwrap();
+        assert_eq!(stored["elastic.order"], "auto");
+        let shown = entry(&node, &resource, "elastic.order").value;
+        assert_eq!(shown.as_deref(), Some("partition"));
+        assert!(!node.is_enabled("g"));
+    }
+}
+
+#[test]
+fn no_group_is_enabled_by_default_or_by_the_mode() {
+    assert!(!node(&[]).is_enabled("g"));
+    assert!(!node(&[("elastic.mode", "slices")]).is_enabled("g"));
+}

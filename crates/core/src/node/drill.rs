@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Node;
 use crate::config::{Scope, Values, find};
-use crate::elastic::inference::Inference;
+use crate::elastic::SignKind;
 use crate::group::elastic::{DrillAction, DrillReport};
 use crate::group::{Effects, Notice};
 use crate::ids::Now;
@@ -118,9 +118,11 @@ impl Node {
             }
         }
         self.forget_drill(group);
-        if order.is_none() && Inference::of(self.groups.model().view(group), &self.partitions()).is_some() {
+        if order.is_none() && !self.is_enabled(group) {
             configs.insert("elastic.order".to_owned(), "key".to_owned());
         }
+        // A drill is how an operator finds out whether the signs matter.
+        configs.insert(SignKind::SETTING.to_owned(), SignKind::NAMES.join(","));
         let lease = DrillLease {
             id,
             is_ending: false,

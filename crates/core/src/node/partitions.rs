@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::config::{BrokerSettings, Layers, Reader, Scope, Source, Values};
 use crate::elastic::{
-    CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,
+    CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder, SignKind,
 };
 use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
@@ -100,6 +100,11 @@ impl Topics for Partitions<'_> {
     fn connector(&self, group: &str) -> Option<&str> {
         let class = self.elastic_configs(group).get("elastic.connector")?.trim();
         (!class.is_empty()).then_some(class)
+    }
+
+    fn accepts(&self, group: &str, kind: SignKind) -> bool {
+        let names = self.elastic_configs(group).get(SignKind::SETTING);
+        names.is_some_and(|names| SignKind::listed_in(names).any(|listed| listed == kind))
     }
 
     fn is_share_group(&self, group: &str) -> bool {
@@ -223,11 +228,10 @@ impl Topics for Partitions<'_> {
 
     fn excluded_from_division(&self, topic: TopicId) -> Option<String> {
         let topic = self.state.topic_by_id(topic)?;
-        if topic.name.starts_with("__") {
-            return Some("it is an internal topic".to_owned());
-        }
-        self.is_compacted(topic.id)
-            .then(|| "it is compacted: its readers may keep a table of all its keys".to_owned())
+        topic
+            .name
+            .starts_with("__")
+            .then(|| "it is an internal topic".to_owned())
     }
 }
 

@@ -6,10 +6,27 @@ use super::Node;
 use crate::config::group::RELEASED;
 use crate::config::group_pattern::{EXCLUDE, GroupPattern};
 use crate::config::{Scope, effective, lookup};
+use crate::elastic::{RecordOrder, Sign, enabled};
 use crate::ids::{LogId, Offset};
 use crate::meta::{Command, Resource};
 
 impl Node {
+    /// Returns whether a group is enabled, by its own settings, those of its topics or those of the broker.
+    pub fn is_enabled(&self, group: &str) -> bool {
+        self.order_of(group) != RecordOrder::Partition
+    }
+
+    /// Returns the strictest `elastic.order` among the topics of a group, which need not exist.
+    pub fn order_of(&self, group: &str) -> RecordOrder {
+        enabled::order_of(self.groups.model().view(group), &self.partitions())
+    }
+
+    /// Lists the signs against a split in a group's members and topics, also those that it has accepted.
+    pub fn signs(&self, group: &str) -> Vec<Sign> {
+        let group = self.groups.model().view(group);
+        self.groups.elastic().clients.signs(group, &self.partitions())
+    }
+
     /// Returns whether a group's own settings declare its order, as those of `group enable` do.
     #[doc(hidden)]
     pub fn is_group_enabled(&self, group: &str) -> bool {

@@ -378,7 +378,10 @@ fn checked_configs(configs: &[(String, Option<String>)]) -> Result<Values, Refus
             ));
         };
         key.check(value)?;
-        if values.insert(name.clone(), value.clone()).is_some() {
+        if values
+            .insert(name.clone(), crate::config::stored_value(name, value).to_owned())
+            .is_some()
+        {
             return Err(Refused::new(
                 ErrorCode::InvalidConfig,
                 format!("`{name}` is set twice"),

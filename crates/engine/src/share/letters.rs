@@ -4,10 +4,8 @@ use std::fmt::Display;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
-use anabranch_core::ordering::OrderingKey;
 use anabranch_core::share::{Letter, Letters, LogView, REDRIVE_GROUP_HEADER};
 use anabranch_wire::batch::{BatchBuilder, DecompressLimits, HeaderField, Record, records};
-use anabranch_wire::slot::Slot;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -46,11 +44,6 @@ pub(crate) fn redriven_for(batches: &[Bytes]) -> Option<String> {
         let mark = headers.find(|header| header.key == REDRIVE_GROUP_HEADER.as_bytes())?;
         String::from_utf8(mark.value?.to_vec()).ok()
     })
-}
-
-/// Returns the slot of the first record of some batches under an ordering key.
-pub(crate) fn first_slot(batches: &[Bytes], key: &OrderingKey) -> Option<Slot> {
-    with_first(batches, |first| Some(key.slot(&first?.record)))
 }
 
 /// Returns the key, or the view's ordering key, of the record at an offset; `None` if it has none or no longer exists.

@@ -5,7 +5,6 @@
 //! - Records of a second Protobuf message, in which the ordering key's field number means something else (`message_types`).
 //! - Topics that a group subscribes to after its ordering keys were set.
 //! - The signs in the next records of such a topic, and of each topic at its first split in this process.
-//! - Records without a key in a group that is split without having been enabled.
 
 mod message_types;
 
@@ -44,9 +43,6 @@ const SAMPLE_BYTES: u64 = 3 << 20;
 
 /// A smaller sample is taken again when the partition has twice as many records.
 const ENOUGH_OFFSETS: u64 = 500;
-
-/// A split group that is not enabled is sampled again after so long, until a sample has records without a key.
-const KEYLESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most samples in one round, and the most sentences on one group.
 const SAMPLES_MAX: usize = 4;
@@ -95,8 +91,6 @@ struct WatchedTopic {
     is_read: bool,
     /// The offsets of its last sample.
     sampled: u64,
-    /// When it was last searched for records without a key, and for nothing else.
-    searched_at: Option<Instant>,
     /// Whether it had been split by then.
     was_split: bool,
     /// Sentences without the last full stop.
@@ -113,8 +107,6 @@ struct Due {
     key: Option<OrderingKey>,
     is_compacted: bool,
     is_split: bool,
-    /// Whether an operator has said which order the topic needs.
-    is_declared: bool,
 }
 
 /// When the records without their ordering key were last reported, and how many there were in all.
@@ -289,7 +281,6 @@ impl OrderWatch {
         // the operator has seen and accepted unless the topic came later.
         let signs = signs
             .into_iter()
-            .filter(|sign| due.is_declared || sign.kind == SignKind::NoKey)
             .filter(|sign| state.is_later || !matches!(sign.kind, SignKind::Missing | SignKind::NoRepeats));
         let findings = Vec::from_iter(
             untried
@@ -299,7 +290,6 @@ impl OrderWatch {
         let is_news = findings.len() > state.findings.len() || due.is_split != state.was_split;
         state.findings.clone_from(&findings);
         state.sampled = offsets;
-        state.searched_at = (!due.is_declared).then(Instant::now);
         state.was_split = due.is_split;
         drop(groups);
         for text in findings.iter().filter(|_| is_news) {
@@ -365,15 +355,8 @@ impl WatchedGroup {
             let topics = node.partitions();
             let key = self.order_by.of_topic(name).cloned();
             let order = topics.record_order(id, topic);
-            let is_declared = key.is_some() || order == RecordOrder::Key;
-            let is_overdue = state.searched_at.is_some_and(|at| {
-                is_declared
-                    || (state.findings.is_empty()
-                        && at.elapsed() >= KEYLESS_INTERVAL
-                        && node.groups().has_own_state(id))
-            });
-            let is_due = is_overdue || (is_split && !state.was_split);
-            let needs_order = is_declared || (is_split && order == RecordOrder::Auto);
+            let is_due = is_split && !state.was_split;
+            let needs_order = order == RecordOrder::Key || (key.is_some() && order == RecordOrder::None);
             if (!is_due && state.sampled >= ENOUGH_OFFSETS)
                 || !needs_order
                 || topics.elastic_mode(id, topic) != Mode::Slices
@@ -389,7 +372,6 @@ impl WatchedGroup {
                 key,
                 is_compacted: topics.is_compacted(topic),
                 is_split,
-                is_declared,
             })
         })
     }

@@ -30,7 +30,7 @@ pub struct Keepers {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HeldBack {
-    /// `position`, `draining`, `lull`, `failing-record`, `slow-start`, `window`, `slow-record`, `gaps`, `drill`,
+    /// `position`, `draining`, `failing-record`, `slow-start`, `window`, `slow-record`, `drill`,
     /// `rate-limit`, `prefetch-limit`, `quota`, `suspension`, `separation` or `replay`.
     pub reason: String,
     /// Whether they got no record at all.

@@ -179,7 +179,7 @@ fn place(
             let lookup = match one.timestamp {
                 LATEST => return range.known(core.engine.list_end(now, caller, range.key, range.end)),
                 EARLIEST | EARLIEST_LOCAL => OffsetLookup::Start(range.numbering.first(range.start)),
-                _ => OffsetLookup::Time(range.end),
+                _ => OffsetLookup::Time,
             };
             core.engine.offset_listed(caller, range.key, lookup);
             range.place(one.timestamp, version)

@@ -428,7 +428,7 @@ impl Process {
             }
             Edge::Time(ms) => (
                 ctx.oracle.first_sent_since(tp, log.start()..end, ms),
-                OffsetLookup::Time(end),
+                OffsetLookup::Time,
             ),
         };
         self.engine.offset_listed(caller, tp, lookup);

@@ -380,9 +380,9 @@ impl Coordinator {
 
     /// Has the planner return the splits that have to end to log offsets, once one member has all slots at one offset.
     fn end_merged_splits(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) {
-        let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
-            let gate = &mut elastic.control.siblings;
-            gate.for_round(group, &elastic.ownership, snapshot.clone())
+        let mut snapshot = snapshot.clone();
+        self.inner.with_hooks(step, group, |elastic, group| {
+            elastic::sibling_view::combine_siblings(group, &elastic.ownership, &mut snapshot);
         });
         let mut decisions = elastic::plan(&snapshot).decisions;
         decisions.retain(|it| it.change.kind == Kind::Plain && it.change.why == elastic::Why::SwitchedOff);

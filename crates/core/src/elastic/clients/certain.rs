@@ -2,14 +2,14 @@
 //!
 //! | evidence | constructor |
 //! |---|---|
-//! | the member id in a commit that the coordinator has accepted | [`Certain::by_member_id`], [`Certain::by_commits_of`] |
+//! | the member id in a commit that the coordinator has accepted | [`Certain::by_member_id`] |
 //! | a slice id that the member was given | [`Certain::by_slice_id`] |
 //! | a connection that has shown one of those | [`Clients::by_connection`] |
 //!
 //! No constructor sees a client id, an address or a library.
 
 use super::Clients;
-use crate::cursor::{Chain, ChainState, SliceId};
+use crate::cursor::{ChainState, SliceId};
 use crate::group::Connection;
 use crate::group::hooks::Committer;
 use crate::group::model::{GroupView, Model, TopicPartition};
@@ -27,11 +27,6 @@ impl Certain {
     /// Proves the sender of an accepted commit. One that names no member speaks for the group, as an operator does.
     pub(in crate::elastic) fn by_member_id(group: &str, committer: Committer<'_>) -> Self {
         Self::new(group, committer.member_id, true)
-    }
-
-    /// Proves the sender of the commits that have led to the position of a chain.
-    pub(in crate::elastic) fn by_commits_of(group: &str, chain: &Chain) -> Self {
-        Self::new(group, chain.member(), true)
     }
 
     /// Proves the sender of a Fetch in a slice. Returns `None` if no member holds that slice.

@@ -11,7 +11,7 @@ use super::framework::{AIOKAFKA_OF_FASTSTREAM, Framework};
 use super::{Admission, Clients};
 use crate::elastic::Mode;
 use crate::elastic::caveats::{connector_hint, enable_hint};
-use crate::elastic::inference::{exclusion, split_mode};
+use crate::elastic::enabled::{exclusion, split_mode};
 use crate::elastic::programs::is_connect_task;
 use crate::group::Topics;
 use crate::group::assign::Assignor;
@@ -35,10 +35,12 @@ pub struct Ineligible {
 /// Reasons not to divide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// `elastic.mode` is `off` or `queues`.
+    /// The group is not enabled, or `elastic.mode` is `off` or `queues`.
     Mode,
-    /// The topic does not suit it: it is an internal one, or compacted, or the group has a topic with state.
+    /// The topic does not suit it, as an internal one.
     Topic,
+    /// The group has a sign that the operator has not accepted.
+    Sign,
     /// There is no such group, or it has no members.
     NoMembers,
     /// A client leads the group: Kafka Streams, Connect, an assignor that only the clients know.
@@ -296,6 +298,10 @@ impl Clients {
     ) -> Result<(), Ineligible> {
         match split_mode(group, topics, topic) {
             Mode::Slices => {}
+            Mode::Off if topics.elastic_mode(group.id, topic) == Mode::Slices => {
+                let text = format!("the group is not enabled; {}", enable_hint(group.id));
+                return Err(Ineligible::new(Reason::Mode, text));
+            }
             Mode::Off => return Err(Ineligible::new(Reason::Mode, "elastic.mode is off")),
             Mode::Queues => {
                 let hint = enable_hint(group.id);
@@ -305,6 +311,9 @@ impl Clients {
             }
         }
         super::check_stateless(group, topics)?;
+        if let Some(text) = self.objection(group, topics) {
+            return Err(Ineligible::new(Reason::Sign, text));
+        }
         if let Some(text) = exclusion(group, topics, topic) {
             let text = format!("the topic is excluded: {text}");
             return Err(Ineligible::new(Reason::Topic, text));

@@ -32,13 +32,14 @@ mod introductions;
 mod last_fetch;
 mod numbering;
 mod pending_offset_fetch;
+mod signs;
 mod stateful_groups;
 mod throttled;
 mod timeouts;
 mod transactional;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use admission::Admission;
 pub use asker::{Asker, Identity};
@@ -88,6 +89,8 @@ pub(crate) struct Clients {
     introductions: Introductions,
     pending_fetches: PendingOffsetFetches,
     pub(crate) throttled: throttled::Throttled,
+    /// The ids of the members that have committed an offset map, by group. Some may have left.
+    with_offset_maps: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +115,10 @@ impl Clients {
             pending_fetches: PendingOffsetFetches::after_restart(model),
             ..Self::default()
         }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.with_offset_maps.remove(group);
     }
 
     /// Takes the members of a group from another shard as those after a restart.

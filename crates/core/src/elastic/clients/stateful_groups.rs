@@ -1,11 +1,10 @@
-//! Groups that need whole partitions: for an assignor of their own, for their transactions, or for state by partition.
+//! Groups that need whole partitions: for an assignor of their own, or for their transactions.
 //!
 //! Such an application needs whole partitions of all its topics, so none of them is split, and splits that exist
 //! are merged as under `elastic.mode=off`. Nothing is stored: the group may be split again once the sign is gone.
 
 use super::transactional::{Obstacle, transaction_obstacle};
 use super::{Ineligible, Reason};
-use crate::elastic::inference::Inference;
 use crate::group::Topics;
 use crate::group::model::GroupView;
 
@@ -21,15 +20,7 @@ pub(in crate::elastic) fn check_stateless(
     {
         return state.member.eligibility();
     }
-    let certain = transactions(group, topics).map(|text| (Reason::Topic, text));
-    let found = certain.or_else(|| Inference::of(group, topics)?.partition_state());
-    found.map_or(Ok(()), |(reason, text)| {
-        Err(Ineligible {
-            reason,
-            member: None,
-            text,
-        })
-    })
+    transactions(group, topics).map_or(Ok(()), |text| Err(Ineligible::new(Reason::Topic, text)))
 }
 
 /// Looks for a reason not to split a group that commits in transactions, or to merge it without repeating a record.

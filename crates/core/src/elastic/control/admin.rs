@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Control, CountWanted, counts_wanted};
+use super::{CountWanted, counts_wanted};
 use crate::elastic::ownership::Ownership;
+use crate::elastic::sibling_view::combine_siblings;
 use crate::elastic::{self, Adaptive, Decision, Refusal, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 
@@ -36,14 +37,12 @@ impl Order {
     pub(crate) fn plan(
         self,
         group: &GroupEdit<'_, '_>,
-        (control, ownership): (&Control, &Ownership),
+        ownership: &Ownership,
         mut snapshot: Snapshot,
         is_drill: bool,
     ) -> Ordered {
         let is_ordered = matches!(self, Self::Split(_));
-        control
-            .siblings
-            .combine(group, ownership, &mut snapshot, is_ordered);
+        combine_siblings(group, ownership, &mut snapshot);
         let first = |tp| ownership.siblings().first(group.id, tp);
         let order = match self {
             Self::Plan => Self::Plan,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use crate::elastic::enabled::{SplitModes, is_enabled};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Gain, Mode};
 use crate::group::Topics;
@@ -45,22 +46,36 @@ impl Gains {
     }
 }
 
-/// Returns whether a member has no unread records while another has some in a topic whose mode is `off`.
-/// This is much cheaper than the snapshot that a [`Gain`] needs.
-pub(crate) fn is_idle_beside_backlog(
-    group: GroupView<'_>,
-    ownership: &Ownership,
-    topics: &dyn Topics,
-) -> bool {
+/// A member may have time for a backlog if its own unread records are at most this fraction of it.
+const LITTLE_WORK_DIVISOR: u64 = 10;
+
+/// Returns whether a group is not enabled and has one member. The planner does not watch it, but it may gain.
+pub(crate) fn is_lone_member(group: GroupView<'_>, topics: &dyn Topics) -> bool {
+    group
+        .consumer()
+        .is_some_and(|consumer| consumer.members.len() == 1)
+        && !group.is_changing_shard()
+        && !group.brakes().is_suspended
+        && !is_enabled(group, topics)
+}
+
+/// Returns whether a member has unread records in a topic that is not split, and is alone or beside one that has far
+/// fewer. This is much cheaper than the snapshot that a [`Gain`] needs.
+pub(crate) fn may_gain(group: GroupView<'_>, ownership: &Ownership, topics: &dyn Topics) -> bool {
     let positions = ownership.positions(group);
-    let has_unread = |member: &MemberState, only_off: bool| {
-        member.target.iter().any(|(topic, partitions)| {
-            (!only_off || topics.elastic_mode(group.id, *topic) == Mode::Off)
-                && partitions
-                    .iter()
-                    .any(|partition| positions.unread(topics, (*topic, *partition)) > 0)
-        })
+    let modes = SplitModes::new(group, topics);
+    let unread = |member: &MemberState, only_off: bool| {
+        let read = member.target.iter();
+        let read = read.filter(|(topic, _)| !only_off || modes.of(**topic) == Mode::Off);
+        read.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
+            .map(|tp| positions.unread(topics, tp))
+            .fold(0, u64::saturating_add)
     };
-    group.members().any(|member| !has_unread(member, false))
-        && group.members().any(|member| has_unread(member, true))
+    let most = group
+        .members()
+        .map(|member| unread(member, true))
+        .max()
+        .unwrap_or(0);
+    let has_time = |member| unread(member, false) <= most / LITTLE_WORK_DIVISOR;
+    most > 0 && (group.members().nth(1).is_none() || group.members().any(has_time))
 }

@@ -20,7 +20,6 @@ impl Control {
         *state = GroupPlanning {
             next_round_ms: before.next_round_ms,
             repeats: before.repeats,
-            has_warned: before.has_warned,
             gate: before.gate,
             revocations: before.revocations,
             ..GroupPlanning::default()

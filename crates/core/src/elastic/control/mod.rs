@@ -3,7 +3,7 @@
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
 //! - `snapshot` and `slice_view`: the planner's view of a group.
 //! - `deferred`: the plan for which a node takes a group from Kafka.
-//! - `gains`: what splitting would gain where it is switched off.
+//! - `gains`: what splitting would gain in groups that are not split.
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `layout`: what stays of all this while a group defers.
@@ -40,22 +40,21 @@ use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
 pub(crate) use deferred::DeferredPlan;
-pub(crate) use gains::is_idle_beside_backlog;
+pub(crate) use gains::{is_lone_member, may_gain};
 pub use keepers::{Separation, SeparationCause};
 pub use snapshot::Counts;
 
+use super::enabled::SplitModes;
 use super::gate::{Gate, Permitted};
-use super::inference::{Inference, Ration, SiblingGate, Surroundings, split_mode};
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::slot_schemes::slot_scheme;
 use super::{Change, Decision, DecisionLog, How, Kind, Mode, Reading, Refusal, Snapshot, StoredEntry};
-use crate::cursor::{Cursor, Pieces, SliceOffset};
+use crate::cursor::{Cursor, GuaranteeFault, Pieces};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
-use crate::group::{Caller, Effects, GroupChange, Topics};
+use crate::group::{GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
-use crate::limits::SIBLING_LINGER_MS;
 use revocations::Revocations;
 use split_check::SplitCheck;
 
@@ -78,7 +77,6 @@ pub(crate) struct Control {
     groups: BTreeMap<String, GroupPlanning>,
     splits: PartitionMap<SplitTimes>,
     pub(crate) gains: gains::Gains,
-    pub(crate) siblings: SiblingGate,
     pub(crate) traffic: traffic::Traffic,
     /// The earliest `next_round_ms` of the groups that the planner watches.
     next_round_ms: Option<u64>,
@@ -94,8 +92,6 @@ struct GroupPlanning {
     balanced_ms: Option<u64>,
     /// How often each refusal in the decision log was repeated, by its id.
     repeats: BTreeMap<u64, u64>,
-    /// Whether the operator was warned of what a split can break.
-    has_warned: bool,
     deferred: Option<Box<DeferredPlan>>,
     gate: Gate,
     moved_keys: hot_keys::MovedKeys,
@@ -131,38 +127,6 @@ impl Control {
             state.next_round_ms = None;
         }
         group.effects().plan_soon = true;
-    }
-
-    /// Notes that a group has a new target assignment.
-    pub(super) fn assigned(&mut self, group: &GroupEdit<'_, '_>, ownership: &mut Ownership) {
-        let is_start = ownership.siblings_mut().take_start(group.id);
-        self.siblings.lulls.assigned(group, ownership, is_start);
-    }
-
-    /// Returns how much a Fetch gets of records that may be split first, and makes the round due that decides.
-    pub(crate) fn ration(
-        &mut self,
-        model: &Model,
-        around: Surroundings<'_>,
-        (caller, wanted): (&Caller, (TopicPartition, SliceOffset)),
-        effects: &mut Effects,
-    ) -> Ration {
-        let screened = self.siblings.lulls.screen(model, around, caller, wanted);
-        for group in screened.to_plan {
-            self.group_mut(&group).next_round_ms = None;
-            effects.plan_soon = true;
-        }
-        effects.moved.extend(screened.released);
-        screened.ration
-    }
-
-    /// Returns the milliseconds from one planning round of a group to the next.
-    pub(crate) fn interval_ms(&self, group: &str, topics: &dyn Topics) -> u64 {
-        let interval_ms = topics.elastic_group(group).interval_ms;
-        match self.siblings.lulls.is_holding(group) {
-            true => interval_ms.min(SIBLING_LINGER_MS),
-            false => interval_ms,
-        }
     }
 
     pub(crate) fn is_due(&self, group: &str, now: Now) -> bool {
@@ -325,10 +289,6 @@ impl Control {
     ) -> Rebalance {
         let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
         let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
-        let is_guess = Inference::of(group.view(), group.topics()).is_some();
-        if is_split && is_guess && !std::mem::replace(&mut state.has_warned, true) {
-            group.warn(super::caveats::first_split_warning(group.id));
-        }
         for one in &change.moves {
             if is_split {
                 state.split_ms.insert(one.of.topic, now_ms);
@@ -336,11 +296,6 @@ impl Control {
             if one.how == How::Assign {
                 state.balanced_ms = Some(now_ms);
             }
-        }
-        for one in change.moves.iter().filter(|_| is_split) {
-            self.siblings
-                .lulls
-                .split(group.id, (one.of.topic, one.of.partition), now_ms);
         }
         for one in change.moves.iter().filter(|one| one.how == How::Grant) {
             let tp = (one.of.topic, one.of.partition);
@@ -415,7 +370,6 @@ impl Control {
         self.splits.remove_group(group);
         self.gains.set(group, None);
         self.traffic.forget_group(group);
-        self.siblings.forget_group(group);
     }
 
     fn group_mut(&mut self, group: &str) -> &mut GroupPlanning {
@@ -438,8 +392,15 @@ pub(crate) fn concerns_planner(group: GroupView<'_>, ownership: &Ownership, topi
     }
     // Every partition that is not shared is in a member's target assignment.
     let read: BTreeSet<&TopicId> = group.members().flat_map(|state| state.target.keys()).collect();
-    read.into_iter()
-        .any(|topic| split_mode(group, topics, *topic) == Mode::Slices)
+    let modes = split_modes(group, ownership, topics);
+    read.into_iter().any(|topic| modes.of(*topic) == Mode::Slices)
+}
+
+/// Returns the modes that the planner goes by.
+fn split_modes<'a>(group: GroupView<'a>, ownership: &Ownership, topics: &'a dyn Topics) -> SplitModes<'a> {
+    let mut modes = SplitModes::new(group, topics);
+    modes.is_enabled |= ownership.planted().breaks(GuaranteeFault::SplitsWithoutEnabling);
+    modes
 }
 
 /// Returns the counts that make a snapshot of these partitions and their siblings exact: one for each offset at which

@@ -13,8 +13,8 @@ use crate::elastic::clients::{
     Admission, Clients, Family, check_rights, check_stateless, member_eligibility,
 };
 use crate::elastic::delivery::Delivery;
+use crate::elastic::enabled::{SplitModes, exclusion, lasting_exclusion};
 use crate::elastic::estimator::Work;
-use crate::elastic::inference::{Inference, exclusion, lasting_exclusion, split_mode};
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::slot_schemes::{self, slot_scheme};
 use crate::elastic::{
@@ -73,6 +73,7 @@ impl Control {
             control: self,
             ownership,
             delivery,
+            modes: super::split_modes(view, ownership, group.topics()),
             largest_id: largest_usable_id(view),
         };
         let mut snapshot = sources.without_members(&subscriptions);
@@ -81,9 +82,13 @@ impl Control {
                 topic.excluded.get_or_insert(why.to_string());
             }
         }
-        if let Err(why) = check_stateless(view, group.topics()) {
+        let objection = clients.objection(view, group.topics());
+        // Moving a whole partition is a revocation too.
+        snapshot.dealt_by_number |= objection.is_some();
+        let needs_whole = check_stateless(view, group.topics()).err();
+        if let Some(why) = needs_whole.map(|why| why.text).or(objection) {
             for topic in snapshot.topics.values_mut() {
-                topic.excluded = Some(why.text.clone());
+                topic.excluded = Some(why.clone());
             }
         }
         self.traffic.describe(group, ownership, &mut snapshot);
@@ -195,6 +200,7 @@ struct Sources<'a> {
     control: &'a Control,
     ownership: &'a Ownership,
     delivery: &'a Delivery,
+    modes: SplitModes<'a>,
     largest_id: SliceId,
 }
 
@@ -208,7 +214,7 @@ impl Sources<'_> {
         // Only the assignor places queues.
         let splits_queues = ids.iter().any(|id| self.splits_queues(*id));
         let mut settings = self.topics.elastic_group(group.id);
-        settings.is_standing = settings.is_standing && Inference::of(group, self.topics).is_none();
+        settings.is_standing &= self.modes.is_enabled;
         Snapshot {
             now: self.now,
             settings,
@@ -230,7 +236,7 @@ impl Sources<'_> {
     fn splits_queues(&self, topic: TopicId) -> bool {
         self.topics.read_queues(topic).is_some()
             && self.topics.elastic_mode(self.group.id, topic) == Mode::Queues
-            && split_mode(self.group, self.topics, topic) == Mode::Slices
+            && self.modes.of(topic) == Mode::Slices
     }
 
     fn topic(&self, topic: TopicId) -> Option<TopicView> {
@@ -272,10 +278,10 @@ impl Sources<'_> {
         Some(TopicView {
             name: found.name.to_owned(),
             settings: ElasticSettings {
-                mode: split_mode(group, self.topics, topic),
+                mode: self.modes.of(topic),
                 ..self.topics.elastic(group.id, topic)
             },
-            // An exclusion ends the splits of siblings. Those only wait for a topic that is on its way: see `SiblingGate`.
+            // An exclusion ends the splits of siblings. Those only wait for a topic that is on its way: see `sibling_view`.
             excluded: match self.ownership.siblings().of_splits(group).any(|one| one == topic) {
                 true => lasting_exclusion(group, self.topics, topic),
                 false => exclusion(group, self.topics, topic),

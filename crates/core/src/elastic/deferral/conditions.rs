@@ -6,7 +6,7 @@ use super::Sources;
 use super::report::{DeferralRequest, NotDeferred};
 use crate::cursor::Pieces;
 use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
-use crate::elastic::inference::{Inference, lasting_exclusion, split_mode};
+use crate::elastic::enabled::{SplitModes, lasting_exclusion};
 use crate::elastic::names::CONNECT_PREFIX;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::programs::is_connect_task;
@@ -171,12 +171,16 @@ impl Sources<'_> {
         if let Some(reason) = group.never_split() {
             return unfit(format!("it is not split: {reason}"));
         }
-        if Inference::of(group, topics).is_some() {
+        let modes = SplitModes::new(group, topics);
+        if !modes.is_enabled {
             return Err(NotDeferred::NotEnabled);
+        }
+        if let Some(why) = self.clients.objection(group, topics) {
+            return unfit(format!("it is not split: {why}"));
         }
         for topic in found() {
             let name = topic.name;
-            if split_mode(group, topics, topic.id) != Mode::Slices {
+            if modes.of(topic.id) != Mode::Slices {
                 return unfit(format!(
                     "its elastic.mode is not slices in topic {name:?}; `anabranch group enable` sets that"
                 ));

@@ -1,7 +1,7 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
 use super::slow_records::Portion;
-use super::{Delivery, GapLimit, Limiter};
+use super::{Delivery, Limiter};
 use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
@@ -33,8 +33,6 @@ pub struct SliceRead {
     pub records_max: usize,
     /// The response ends below this offset although the slice goes on, during a search for a slow record.
     pub until: Option<Offset>,
-    /// The response ends after a few gaps in its offsets, while the group is not known to cope with them.
-    pub gap_limit: Option<GapLimit>,
 }
 
 /// A range that must be read again after a restart.
@@ -95,8 +93,7 @@ impl Delivery {
         };
         let cursor = ownership.split(group.view(), tp);
         if cursor.is_some_and(|(split, live)| split.is_beyond_delivered(live, from)) {
-            let now_ms = group.now().mono_ms;
-            self.gaps.sought(now_ms, group.id, (tp, plan.chain), from);
+            self.gaps.sought(group.id, (tp, plan.chain), from);
         }
         let reserved = ownership.edit_cursor(group, tp, |edit| edit.reserve(plan, records, end));
         // A reservation changes no member's slice, so it wakes no fetch.
@@ -122,9 +119,6 @@ impl Delivery {
             flow.limit_batches(limit, plan.chain, pace);
             flow.delivered(now_ms, before, pace);
             flow.response_records = delivered as u64;
-            if before == 0 {
-                self.gaps.started(now_ms, group.id, (tp, plan.chain));
-            }
         }
         self.suspects.delivered(now_ms, group.id, tp, records);
         Ok(reserved)
@@ -141,8 +135,7 @@ impl Delivery {
         (split, live): (&Divided, &Live),
         plan: ReadPlan,
     ) -> (SliceFetch, Limiter) {
-        // The limit keeps short what a stall at a gap repeats, and that ends no split with transactions.
-        let (may_stall, group) = (!group.has_transactional_slices(), group.id);
+        let group = group.id;
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let pace = self.estimators.pace(group, member_id);
         let mut flow = self.flows.get_or_initial(group, tp, member_id, pace);
@@ -157,10 +150,7 @@ impl Delivery {
         let portion = self
             .suspects
             .portion((group, tp), &plan, pace.steady_interval_ms(), is_uncommitted);
-        let interval_ms = pace.interval_ms.filter(|_| may_stall && !is_repeated);
-        let gap_limit = self.gaps.limit((group, tp), (split, live), &plan, interval_ms);
         let (records_max, until, limiter) = match portion {
-            _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, Limiter::Gaps),
             Portion::Nothing => (0, None, Limiter::SlowRecord),
             Portion::Until(until) => (room, Some(until), Limiter::SlowRecord),
             Portion::All => (room, None, Limiter::Window),
@@ -170,7 +160,6 @@ impl Delivery {
             plan,
             records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
             until,
-            gap_limit,
         });
         match records_max {
             0 => (SliceFetch::Full(read), limiter),

@@ -27,9 +27,9 @@ mod draining;
 mod fetch;
 mod flow_control;
 mod flow_window;
+mod gaps;
 mod last_offset_commits;
 mod long_batches;
-mod offset_maps;
 mod pacer;
 mod partition_end;
 mod prefetch_growth;
@@ -51,7 +51,6 @@ pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::Flow;
 pub(super) use long_batches::holders_of;
-pub(super) use offset_maps::{is_offset_map, portable_metadata};
 pub(crate) use partition_end::shows_end;
 pub(super) use queue_limit::QuietLimits;
 pub(crate) use ramp::{Ramp, RampPart};
@@ -62,12 +61,12 @@ pub use verdict::{FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screeni
 use std::collections::BTreeMap;
 
 use super::estimator::{Estimator, Estimators, Speed, Work, stall_after_ms};
-use super::inference::{GapLimit, GapStalls};
+use super::offset_maps::portable_metadata;
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
 use crate::cursor::{Committed, Cursor, GuaranteeFault, Note, Plain, Position, SliceId, Why};
 use crate::group::assign::Plan;
-use crate::group::hooks::{Committer, Rebalance};
+use crate::group::hooks::Committer;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
 use crate::ids::Offset;
@@ -82,7 +81,7 @@ pub(crate) struct Delivery {
     flows: FlowControl,
     batches: long_batches::LongBatches,
     queues: queue_limit::ClientQueues,
-    pub(super) gaps: GapStalls,
+    pub(crate) gaps: gaps::Gaps,
     last_offsets: LastOffsetCommits,
     pub(super) suspects: Suspects,
     pub(crate) slow_start: slow_start::SlowStart,
@@ -136,7 +135,7 @@ impl Delivery {
             false => edit.commit(member_id, epoch, slice, offset, note),
         });
         if let (Some(Committed::Nothing(Why::NotForward)), Some((name, _))) = (result, reached) {
-            self.gaps.followed(group.now().mono_ms, group.id, (tp, name), to);
+            self.gaps.followed(group.id, (tp, name), to);
         }
         if result != Some(Committed::Moved) {
             return;
@@ -161,8 +160,7 @@ impl Delivery {
         let flow = self.flows.get_or_start(now_ms, group.id, tp, member_id, pace);
         flow.committed(now_ms, before, after, pace);
         if let Some(reached) = reached {
-            self.gaps
-                .committed(now_ms, (group.id, tp), (member_id, to), reached);
+            self.gaps.committed((group.id, tp), (member_id, to), reached);
         }
         ownership.grant_pending(group, tp);
     }
@@ -307,7 +305,7 @@ impl Delivery {
         self.flows.note_settings(group.id, snapshot);
         self.flows.note_backlog(group.id, snapshot);
         self.queues.observe(group.id, snapshot);
-        self.gaps.note_settings(group, snapshot);
+        self.gaps.review(group.view());
     }
 
     /// Starts and ends the waits for the commits of members that have to revoke.
@@ -320,23 +318,6 @@ impl Delivery {
     ) {
         self.draining
             .review(group, assignment, &self.estimators, ownership, is_planned);
-    }
-
-    /// Runs [`GapStalls::check`].
-    pub(crate) fn check_gaps(
-        &mut self,
-        group: &mut GroupEdit<'_, '_>,
-        ownership: &mut Ownership,
-    ) -> Rebalance {
-        let id = group.id;
-        let step_ms = self.estimators.longest_wait_ms(id);
-        self.gaps.check(group, ownership, step_ms, |member_id| {
-            self.estimators.pace(id, member_id).interval_ms
-        })
-    }
-
-    pub(crate) fn is_stalling(&self, group: &str) -> bool {
-        self.gaps.is_stalling(group)
     }
 
     /// Returns the median of the microseconds that a record takes the members of a group.

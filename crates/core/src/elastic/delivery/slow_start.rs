@@ -11,7 +11,7 @@ use super::Delivery;
 use super::ramp::{Fetch, Ramp, RampPart};
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::{Clients, Family};
-use crate::elastic::inference::{Inference, exclusion, split_mode};
+use crate::elastic::enabled::{SplitModes, exclusion};
 use crate::elastic::{Eligibility, MemberId, MemberView, Mode, Snapshot};
 use crate::group::assign::Plan;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
@@ -35,13 +35,10 @@ impl SlowStart {
         let objects = |member: &MemberView| member.eligibility != Eligibility::Yes && member.commits.seen > 0;
         let may_split = !snapshot.paused && !snapshot.members.values().any(objects);
         let topics = snapshot.topics.iter();
-        // What keeps a node from taking a declared group ends when its members have joined, which is too late.
-        let is_expected =
-            group.view().passed().is_some() && Inference::of(group.view(), group.topics()).is_none();
+        // What keeps a node from taking a group ends when its members have joined, which is too late.
+        let is_expected = |topic| group.view().passed().is_some() && is_included(group, topic);
         let topics = topics.filter(|(id, view)| {
-            may_split
-                && view.settings.mode == Mode::Slices
-                && (view.excluded.is_none() || (is_expected && allows_splits(group, **id)))
+            may_split && view.settings.mode == Mode::Slices && (view.excluded.is_none() || is_expected(**id))
         });
         let partitions =
             topics.flat_map(|(topic, view)| view.partitions.keys().map(|partition| (*topic, *partition)));
@@ -50,13 +47,13 @@ impl SlowStart {
             .insert(group.id.to_owned(), snapshot.catching_up_alone());
     }
 
-    /// Notes an assignment that no planning round has seen yet. A declared group with one member expects more.
+    /// Notes an assignment that no planning round has seen yet. An enabled group with one member expects more.
     pub(in crate::elastic) fn assigned(&mut self, group: &GroupEdit<'_, '_>, assignment: &Plan) {
         if assignment.len() > 1 && self.is_known(group.id) {
             return;
         }
-        let expects_split = assignment.len() > 1 || Inference::of(group.view(), group.topics()).is_none();
-        let may_split = |tp: &TopicPartition| expects_split && allows_splits(group, tp.0);
+        let modes = SplitModes::new(group.view(), group.topics());
+        let may_split = |tp: &TopicPartition| modes.of(tp.0) == Mode::Slices && is_included(group, tp.0);
         let assigned = assignment.values().flatten();
         let partitions =
             assigned.flat_map(|(topic, numbers)| numbers.iter().map(|partition| (*topic, *partition)));
@@ -97,9 +94,8 @@ impl SlowStart {
     }
 }
 
-fn allows_splits(group: &GroupEdit<'_, '_>, topic: TopicId) -> bool {
-    split_mode(group.view(), group.topics(), topic) == Mode::Slices
-        && exclusion(group.view(), group.topics(), topic).is_none()
+fn is_included(group: &GroupEdit<'_, '_>, topic: TopicId) -> bool {
+    exclusion(group.view(), group.topics(), topic).is_none()
 }
 
 impl Delivery {

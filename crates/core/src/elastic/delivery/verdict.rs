@@ -29,9 +29,6 @@ pub enum Screening {
     Serve,
     /// Read at this offset instead.
     Redirect(SliceOffset),
-    /// Respond with only the record at the requested log offset, and report it to
-    /// [`Coordinator::first_record_read`](crate::group::Coordinator::first_record_read).
-    FirstRecord,
     /// Respond without records.
     Withhold {
         /// Whether the high watermark must be the requested offset, because the client can take no other.
@@ -51,8 +48,6 @@ pub enum Limiter {
     Position,
     /// The member's commits have to catch up before it revokes.
     Draining,
-    /// Co-partitioned topics may be split before these records.
-    Lull,
     /// A group with a dead-letter topic searches for a failing record.
     FailingRecord,
     /// The member is to get through the response soon.
@@ -61,8 +56,6 @@ pub enum Limiter {
     Window,
     /// The broker searches for a record that takes longer than the group waits.
     SlowRecord,
-    /// The group's commits are not known to cross gaps yet.
-    Gaps,
     /// A drill holds the slice back.
     Drill,
     /// `elastic.rate.records.per.second`.
@@ -89,12 +82,10 @@ impl Limiter {
         match self {
             Self::Position => "position",
             Self::Draining => "draining",
-            Self::Lull => "lull",
             Self::FailingRecord => "failing-record",
             Self::SlowStart => "slow-start",
             Self::Window => "window",
             Self::SlowRecord => "slow-record",
-            Self::Gaps => "gaps",
             Self::Drill => "drill",
             Self::Rate => "rate-limit",
             Self::Prefetch => "prefetch-limit",
@@ -113,12 +104,10 @@ impl Limiter {
                 "the fetches are outside the assigned slice, as after a seek or during a handover"
             }
             Self::Draining => "the commits have to catch up before a revocation",
-            Self::Lull => "co-partitioned topics may be split before these records",
             Self::FailingRecord => "it is searching for a record that fails",
             Self::SlowStart => "a short poll lets a member commit and revoke soon",
             Self::Window => "the records that it has delivered have to be processed first",
             Self::SlowRecord => "it is searching for a record that takes longer than the group waits",
-            Self::Gaps => "no commit has crossed a gap in the offsets of a slice yet",
             Self::Drill => "a drill holds the slice back",
             Self::Rate => "of the group's rate limit",
             Self::Prefetch => {
@@ -203,7 +192,7 @@ impl FetchVerdict {
     /// Returns the offset at which a member would read; `None` if it gets nothing, or the reader is no member.
     pub(crate) fn position(&self) -> Option<SliceOffset> {
         match self.screening {
-            Screening::Serve | Screening::FirstRecord => SliceOffset::from_wire(self.request.offset),
+            Screening::Serve => SliceOffset::from_wire(self.request.offset),
             Screening::Redirect(at) => Some(at),
             Screening::Withhold { .. } | Screening::WholeLog(_) | Screening::Reject => None,
         }

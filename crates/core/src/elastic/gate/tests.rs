@@ -229,15 +229,8 @@ fn every_purpose_is_held_against_every_rule() {
         let key = (id.to_owned(), TOPIC, partition);
         group.snapshot.unrevocable.insert(key, MAY_HAVE_PAUSED.to_owned());
     }
-    fn join(group: &mut Group, silence_ms: u64) {
-        group
-            .snapshot
-            .memory
-            .joined_silence_ms
-            .insert((TOPIC, 0), silence_ms);
-    }
     type Arrange = fn(&mut Group);
-    let rows: [(&str, Arrange, &[Purpose]); 12] = [
+    let rows: [(&str, Arrange, &[Purpose]); 10] = [
         ("nothing is in the way", |_| {}, &[]),
         (
             "an operator has paused the group",
@@ -280,23 +273,12 @@ fn every_purpose_is_held_against_every_rule() {
             ALL,
         ),
         (
-            "co-partitioned topics are in a stream",
+            "co-partitioned topics cannot be split together",
             |group| {
-                join(group, 0);
                 let topic = group.snapshot.topics.get_mut(&TOPIC).unwrap();
-                topic.partitions.get_mut(&0).unwrap().excluded = Some("in a stream".into());
+                topic.partitions.get_mut(&0).unwrap().excluded = Some("one has no commit".into());
             },
-            ALL,
-        ),
-        (
-            "they are in a lull",
-            |group| join(group, 3_000),
-            &[Balance, Merge, Keepers, Home],
-        ),
-        (
-            "they have long been silent",
-            |group| join(group, 3_600_000),
-            &[Keepers],
+            &[Split, Keepers, Home, EmptyQueue],
         ),
     ];
     for (name, arrange, expected) in rows {

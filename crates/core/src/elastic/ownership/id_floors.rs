@@ -10,7 +10,6 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
-use crate::elastic::inference::lasting_exclusion;
 use crate::elastic::slot_schemes::{has_outdated_slots, siblings_without_key};
 use crate::group::Topics;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -75,7 +74,9 @@ impl IdFloors {
 
 impl Ownership {
     /// Returns whether a split partition may go back to log offsets: no member's offsets would fall, or it
-    /// must not be split any more. A queue may always, so that the assignor can spread the queues evenly again.
+    /// must not have slice offsets any more. A queue may always, so that the assignor can spread the queues evenly again.
+    ///
+    /// That its group is not enabled, or has a sign, is no such reason: no operator has asked for falling offsets.
     pub(in crate::elastic) fn may_unsplit(
         &self,
         group: GroupView<'_>,
@@ -90,7 +91,6 @@ impl Ownership {
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
-                    || lasting_exclusion(group, topics, topic).is_some()
                     || has_outdated_slots(group, topics, (topic, tp.1))
                     || siblings_without_key(group, topics, self).any(|other| other == topic)
             })

@@ -186,7 +186,7 @@ impl Ownership {
     }
 
     /// Returns both halves of a split cursor.
-    pub(super) fn split<'a>(
+    pub(crate) fn split<'a>(
         &'a self,
         group: GroupView<'a>,
         tp: TopicPartition,

@@ -109,8 +109,7 @@ impl Ownership {
         group: &GroupEdit<'_, '_>,
         subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
     ) {
-        self.siblings
-            .update(group.view(), (group.topics(), group.now().mono_ms), subscriptions);
+        self.siblings.update(group.view(), group.topics(), subscriptions);
         if self.is_planted(Fault::SiblingsIgnored) {
             self.siblings.forget_group(group.id);
         }

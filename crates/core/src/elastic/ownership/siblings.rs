@@ -13,7 +13,6 @@ use crate::group::Topics;
 use crate::group::assign::Assignor;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
-use crate::limits::SIBLING_START_MS;
 use crate::node::is_internal;
 
 /// The co-partitioned topics of all groups that have some.
@@ -28,21 +27,14 @@ struct CoPartitioned {
     sets: Vec<Vec<TopicId>>,
     /// The index of each topic's set.
     set_of: BTreeMap<TopicId, usize>,
-    /// Instance ids of static members, and member ids of the others.
-    members: BTreeSet<String>,
-    changes: u64,
-    /// Until when the starting group may get further members, in monotonic milliseconds.
-    starting_until_ms: u64,
-    /// The sets have changed since the last call of [`Siblings::take_start`].
-    is_new: bool,
 }
 
 impl Siblings {
     /// Computes the sets of a group from the topics that each member subscribes to.
-    pub(super) fn update<'a>(
+    pub(crate) fn update<'a>(
         &mut self,
         group: GroupView<'_>,
-        (topics, now_ms): (&dyn Topics, u64),
+        topics: &dyn Topics,
         subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
     ) {
         let sets = match group.assignor() {
@@ -52,52 +44,12 @@ impl Siblings {
         if sets.is_empty() {
             return self.forget_group(group.id);
         }
-        let members = group.members().map(|state| &state.member);
-        let members = members.map(|member| member.instance_id.as_ref().unwrap_or(&member.member_id));
-        let members: BTreeSet<String> = members.cloned().collect();
-        let state = self.groups.entry(group.id.to_owned()).or_default();
-        if state.members != members || state.sets != sets {
-            let is_first = state.members.is_empty();
-            let is_starting = is_first || now_ms < state.starting_until_ms;
-            let indexed = sets.iter().enumerate();
-            *state = CoPartitioned {
-                set_of: indexed
-                    .flat_map(|(index, set)| set.iter().map(move |topic| (*topic, index)))
-                    .collect(),
-                is_new: state.is_new || state.sets != sets,
-                sets,
-                members,
-                changes: state.changes.saturating_add(u64::from(!is_first)),
-                starting_until_ms: match is_starting {
-                    true => now_ms.saturating_add(SIBLING_START_MS),
-                    false => 0,
-                },
-            };
-        }
-    }
-
-    /// Computes the sets of a group after a restart, which is neither its start nor a change of its membership.
-    pub(crate) fn recover(
-        &mut self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        subscriptions: &BTreeMap<String, BTreeSet<TopicId>>,
-    ) {
-        self.update(group, (topics, 0), subscriptions.iter());
-        if let Some(state) = self.groups.get_mut(group.id) {
-            (state.starting_until_ms, state.is_new) = (0, false);
-        }
-    }
-
-    /// Returns whether the group has begun to read its sets since the last call.
-    pub(in crate::elastic) fn take_start(&mut self, group: &str) -> bool {
-        let state = self.groups.get_mut(group);
-        state.is_some_and(|state| std::mem::take(&mut state.is_new))
-    }
-
-    /// Returns until when a starting group may get further members, in monotonic milliseconds.
-    pub(in crate::elastic) fn starting_until_ms(&self, group: &str) -> u64 {
-        self.groups.get(group).map_or(0, |state| state.starting_until_ms)
+        let indexed = sets.iter().enumerate();
+        let set_of = indexed
+            .flat_map(|(index, set)| set.iter().map(move |topic| (*topic, index)))
+            .collect();
+        self.groups
+            .insert(group.id.to_owned(), CoPartitioned { sets, set_of });
     }
 
     /// Returns the sets of co-partitioned topics of a group, each in the order of names.
@@ -110,11 +62,6 @@ impl Siblings {
         let sets = self.sets(group.id).iter();
         let split = sets.filter(move |set| group.split_topics().any(|topic| set.contains(&topic)));
         split.flatten().copied()
-    }
-
-    /// Counts the changes of members and of sets at which Kafka would have rebalanced a running group.
-    pub(in crate::elastic) fn membership_changes(&self, group: &str) -> u64 {
-        self.groups.get(group).map_or(0, |state| state.changes)
     }
 
     /// Returns whether a topic is co-partitioned with another.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Ownership, largest_usable_id};
 use crate::cursor::{Divided, IdUse, SliceId, SliceIdsChange};
 use crate::elastic::clients::Clients;
-use crate::elastic::inference::Inference;
+use crate::elastic::enabled::is_enabled;
 use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::{Handover, Mode};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -65,7 +65,7 @@ impl EarlyIdObstacle {
         tp: TopicPartition,
     ) -> impl Iterator<Item = Self> + use<> {
         let found = [
-            Inference::of(group, topics).map(|_| Self::NotDeclared),
+            (!is_enabled(group, topics)).then_some(Self::NotDeclared),
             (topics.handover(group.id, tp.0) != Handover::Revoke).then_some(Self::Seamless),
             group.has_transactional_slices().then_some(Self::Transactions),
         ];
@@ -258,7 +258,7 @@ impl Ownership {
     ) -> IdSupply {
         let may_fall = largest == LARGEST
             && topics.handover(group.id, tp.0) == Handover::Revoke
-            && Inference::of(group, topics).is_none();
+            && is_enabled(group, topics);
         let left = match group.model.slice_ids(tp).filter(|_| may_fall) {
             Some(pool) => pool.left(largest, now_ms) + self.count_early_ids(group, topics, tp, None, now_ms),
             None => self.ids_up_to(group, (tp, largest), now_ms),

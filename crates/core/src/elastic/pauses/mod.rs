@@ -1,4 +1,4 @@
-//! Members that may have paused are left alone, in every group.
+//! Members that may have paused are left alone.
 //!
 //! An application whose store is down pauses, polls, and retries its batch. Kafka does not rebalance then, and no move
 //! could help. A revocation would cancel the pause, and the member would later write its batch over the newer records
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use postponed::Postponed;
 
-use super::inference::{Inference, split_mode};
+use super::enabled::split_mode;
 use super::ownership::Ownership;
 use super::planner::{MAY_HAVE_PAUSED, PAUSED_OTHER, is_unresponsive};
 use super::slot_schemes::has_outdated_slots;
@@ -32,7 +32,6 @@ pub(crate) struct PauseGuard<'a> {
     ownership: &'a Ownership,
     group: GroupView<'a>,
     topics: &'a dyn Topics,
-    is_declared: bool,
     now_ms: u64,
     /// How long a commit counts as a sign that its member consumes. It spans two planning rounds.
     fresh_ms: u64,
@@ -47,7 +46,6 @@ impl<'a> PauseGuard<'a> {
             ownership: &elastic.ownership,
             group: group.view(),
             topics: group.topics(),
-            is_declared: Inference::of(group.view(), group.topics()).is_none(),
             now_ms: group.now().mono_ms,
             fresh_ms: CONSUMING_SIGN_MS.saturating_add(interval_ms / 2),
         })
@@ -180,9 +178,8 @@ impl<'a> PauseGuard<'a> {
         let has_advanced = signs
             .advanced_ms
             .is_some_and(|at_ms| self.now_ms <= at_ms.saturating_add(self.fresh_ms));
-        // It has paused at the end of the log for back-pressure, and a declared group takes the loss of such a pause.
-        let has_queue =
-            || self.is_declared && self.ownership.positions(self.group).lowest(tp) < signs.fetched_at;
+        // It has paused at the end of the log for back-pressure, and an enabled group takes the loss of such a pause.
+        let has_queue = || self.ownership.positions(self.group).lowest(tp) < signs.fetched_at;
         has_advanced && (!signs.is_drained || has_queue())
     }
 }
@@ -204,7 +201,7 @@ fn is_ended_by_operator(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPart
 }
 
 /// Returns whether a partition has uncommitted records.
-pub(super) fn has_records(snapshot: &Snapshot, tp: TopicPartition) -> bool {
+fn has_records(snapshot: &Snapshot, tp: TopicPartition) -> bool {
     let topic = snapshot.topics.get(&tp.0);
     topic
         .and_then(|topic| topic.partitions.get(&tp.1))
@@ -212,7 +209,7 @@ pub(super) fn has_records(snapshot: &Snapshot, tp: TopicPartition) -> bool {
 }
 
 /// Returns whether a member needs work, slots need an owner, or a partition has several slices.
-pub(super) fn may_move_slots(snapshot: &Snapshot) -> bool {
+fn may_move_slots(snapshot: &Snapshot) -> bool {
     snapshot.members.values().any(MemberView::could_take_work)
         || has_slices(snapshot)
         || !with_unowned_slots(snapshot).is_empty()

@@ -362,7 +362,7 @@ impl<'a> Gather<'a> {
         match &topic.partitions.get(&candidate.of.partition)?.reading {
             Reading::Plain(plain) => {
                 let counts = plain.counts.as_ref()?;
-                Some(weigh(&SlotSet::all().difference(&plain.kept), counts, sides))
+                Some(weigh(&SlotSet::all(), counts, sides))
             }
             Reading::Divided(divided) => {
                 let share = divided.shares.get(&candidate.owner)?;

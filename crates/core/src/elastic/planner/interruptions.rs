@@ -5,7 +5,7 @@
 //!
 //! | rule | a member keeps what it has |
 //! |---|---|
-//! | co-partitioned topics | while a move could separate records that it joins |
+//! | co-partitioned topics | while they cannot be split together |
 //! | pauses | while it may have paused, since a revocation would cancel that |
 //! | static members | while it is away. Its whole partitions never go to a keeper |
 //! | draining | while it has yet to commit and revoke for an earlier move |
@@ -15,7 +15,6 @@ use super::decision::{Decision, Kind};
 use super::gather::sharing;
 use super::snapshot::{MemberId, MemberState, Reading, Snapshot};
 use crate::group::model::TopicPartition;
-use crate::limits::SIBLING_LULL_MS;
 
 /// What a move is for. The rules match on this without a default, so a new purpose has to be held against each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +94,7 @@ impl Snapshot {
     pub(in crate::elastic) fn stays_with(&self, id: &MemberId, tp: TopicPartition) -> bool {
         // The application of a static member keeps state for its partitions.
         let is_static = self.members.get(id).is_some_and(|member| member.is_static);
-        (is_static && !self.has_slices(tp)) || self.memory.joined_silence_ms.contains_key(&tp)
+        is_static && !self.has_slices(tp)
     }
 
     fn stays_beside_keepers(&self, id: &MemberId, tp: TopicPartition) -> bool {
@@ -124,29 +123,20 @@ impl Snapshot {
     /// Returns whether a move now could separate the records of co-partitioned topics.
     fn could_tear_joins(&self, purpose: Purpose, tp: TopicPartition) -> bool {
         let is_excluded = self.partition(tp).is_none_or(|view| view.excluded.is_some());
-        // A move that helps nobody waits for much more than a lull.
-        let is_in_stream = || {
-            let delay_ms = self.topics.get(&tp.0).map_or(0, |it| it.settings.merge_delay_ms);
-            let silence_ms = self.memory.joined_silence_ms.get(&tp);
-            silence_ms.is_some_and(|ms| *ms < delay_ms.max(SIBLING_LULL_MS))
-        };
         match purpose {
-            Purpose::Split | Purpose::Keepers | Purpose::EmptyQueue => is_excluded,
-            Purpose::Balance | Purpose::Merge => is_in_stream(),
-            Purpose::Home => is_excluded || is_in_stream(),
-            // Only an enabled group defers, and its co-partitioned topics may move at any time.
-            Purpose::Deferral => false,
+            Purpose::Split | Purpose::Keepers | Purpose::EmptyQueue | Purpose::Home => is_excluded,
+            // These move the topics together, whatever keeps them from being split.
+            Purpose::Balance | Purpose::Merge | Purpose::Deferral => false,
         }
     }
 
     fn could_cancel_pause(&self, purpose: Purpose, id: &MemberId, tp: TopicPartition) -> bool {
-        let is_unrevocable = self.unrevocable.contains_key(&(id.clone(), tp.0, tp.1));
         match purpose {
-            Purpose::Split | Purpose::Merge | Purpose::EmptyQueue | Purpose::Deferral => is_unrevocable,
-            // The other reasons concern slices, and Kafka's assignors move whole partitions too.
-            Purpose::Balance => self.may_have_paused(id, tp),
+            Purpose::Split | Purpose::Balance | Purpose::Merge | Purpose::EmptyQueue | Purpose::Deferral => {
+                self.may_have_paused(id, tp)
+            }
             // The pause of a quiet partition shows late, so that of any other counts.
-            Purpose::Keepers | Purpose::Home => is_unrevocable || self.may_have_paused_any(id),
+            Purpose::Keepers | Purpose::Home => self.may_have_paused_any(id),
         }
     }
 

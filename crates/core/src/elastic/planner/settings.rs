@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-use crate::config::{Layers, Reader, Scope, Source, Values, lookup};
+use crate::config::{Layers, Reader, Scope, Source, Values, lookup, shown_value};
 
 /// How a topic follows the size of its groups (`elastic.mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The unread records of a partition are divided by key: what holds unless something else is set.
+    /// The unread records of a partition are divided by key, in enabled groups. It holds unless something else is set.
     Slices,
     /// The number of queues follows the largest group. Only a group with a declared order is split.
     Queues,
@@ -35,13 +35,12 @@ pub enum Handover {
     Seamless,
 }
 
-/// What the operator says that an application needs of a partition (`elastic.order`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
+/// What the operator says that an application needs of a partition (`elastic.order`), from the strictest on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordOrder {
-    /// Nothing is said, so the broker looks for signs that a split would do harm.
+    /// The order of the whole partition, as on Kafka, so the group is not split.
     #[default]
-    Auto,
+    Partition,
     /// The order of each key, and nothing else.
     Key,
     /// Nothing: records are independent of each other.
@@ -141,7 +140,9 @@ impl<'a> ElasticKeys<'a> {
 
     /// A value that an older version stored and this one refuses counts as not set.
     fn reader(&self, key: &str) -> &Reader<'a> {
-        let is_set = |value: &String| lookup(Scope::Group, key).is_some_and(|key| key.check(value).is_ok());
+        let is_set = |value: &String| {
+            lookup(Scope::Group, key).is_some_and(|key| key.check(shown_value(key.name, value)).is_ok())
+        };
         match self.group.get(key) {
             Some(value) if is_set(value) => &self.of_group,
             _ => &self.of_topic,
@@ -196,7 +197,7 @@ impl<'a> ElasticKeys<'a> {
         match self.text("elastic.order").trim() {
             "key" => RecordOrder::Key,
             "none" => RecordOrder::None,
-            _ => RecordOrder::Auto,
+            _ => RecordOrder::Partition,
         }
     }
 
@@ -337,11 +338,11 @@ mod tests {
         let none = Values::new();
         let [auto, key] = ["auto", "key"].map(|text| values(&[("elastic.order", text)]));
         for (broker, topic, group, expected) in [
-            (&none, &none, &none, RecordOrder::Auto),
+            (&none, &none, &none, RecordOrder::Partition),
             (&key, &none, &none, RecordOrder::Key),
-            (&key, &auto, &none, RecordOrder::Auto),
+            (&key, &auto, &none, RecordOrder::Partition),
             (&none, &key, &none, RecordOrder::Key),
-            (&none, &key, &auto, RecordOrder::Auto),
+            (&none, &key, &auto, RecordOrder::Partition),
             (&none, &auto, &key, RecordOrder::Key),
         ] {
             let layers = Layers {

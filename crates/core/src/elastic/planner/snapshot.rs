@@ -79,9 +79,6 @@ pub struct Memory {
     pub(in crate::elastic) stay_behind: BTreeSet<MemberId>,
     /// The members whose budgets allow no further revocation now.
     pub(in crate::elastic) out_of_budget: BTreeSet<MemberId>,
-    /// The partitions of co-partitioned topics that members may join, each with the milliseconds for which at most one
-    /// of those topics has had records.
-    pub(in crate::elastic) joined_silence_ms: BTreeMap<(TopicId, i32), u64>,
     /// The members at which quiet partitions are to merge, if not at their widest slice.
     pub(in crate::elastic) homes: BTreeMap<(TopicId, i32), MemberId>,
     pub(in crate::elastic) roles: Roles,
@@ -266,8 +263,6 @@ pub struct PlainView {
     pub without_position: bool,
     /// The same by slot, if they were counted.
     pub counts: Option<SlotCounts>,
-    /// Slots that stay with the holder in a split.
-    pub kept: SlotSet,
 }
 
 /// A partition that is divided. Every slot is in one share, one transit or one loose set.

@@ -115,7 +115,7 @@ impl WhyNot {
             Self::Waiting { left_ms } => format!("the planner waits for another {} ms", number(*left_ms)),
             Self::NotQuiet => "one member may not keep up with the partition".to_owned(),
             Self::EvenEnough => "no move would even out the load enough".to_owned(),
-            Self::Off => "elastic.mode is off".to_owned(),
+            Self::Off => format!("the group is not enabled, or elastic.mode is off; {}", enable_hint("GROUP")),
             Self::Queues => format!("elastic.mode is queues; {}", enable_hint("GROUP")),
             Self::Excluded { text } => text.clone(),
             Self::Ineligible { member, text } => format!("member {member} prevents it: {text}"),
@@ -298,7 +298,7 @@ fn calm(decision: &Decision) -> String {
     };
     match mode {
         Mode::Off => {
-            " because elastic.mode is off, the group's order has changed, or the topic is now excluded"
+            " because elastic.mode is off, the group is not enabled, its order has changed, or the topic is now excluded"
                 .to_owned()
         }
         Mode::Queues => " because elastic.mode is queues".to_owned(),

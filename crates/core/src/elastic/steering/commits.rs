@@ -23,6 +23,7 @@ use super::{Steering, name_of};
 use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
 use crate::elastic::Mode;
 use crate::elastic::clients::{Certain, Family};
+use crate::elastic::enabled::split_mode;
 use crate::elastic::ownership::Ownership;
 use crate::group::history::EventKind;
 use crate::group::hooks::{Committer, Rebalance};
@@ -94,11 +95,13 @@ impl Steering {
         }
         let by = &Certain::by_member_id(group.id, committer);
         // A slice that has to end at once would only bring the next assignment.
-        let may_split = group.view().never_split().is_none()
-            && group.topics().elastic_mode(group.id, tp.0) == Mode::Slices;
-        if may_split
-            && !group.view().is_split(tp)
+        let may_split = || {
+            group.view().never_split().is_none()
+                && split_mode(group.view(), group.topics(), tp.0) == Mode::Slices
+        };
+        if !group.view().is_split(tp)
             && self.commits_skip(group.view(), member_id, tp, commit.offset)
+            && may_split()
         {
             keep_unread(group, ownership, tp, by, commit.offset);
         }

@@ -343,22 +343,6 @@ impl Steering {
             .is_some_and(|(wait, (_, at_ms))| wait.chain >= Some(holder.name) && at_ms > wait.chain_since_ms)
     }
 
-    /// Returns whether a [`Reassignment`] has given one member all slots, and that member has not fetched them. Until
-    /// then they count as in transit: a seamless split would take them away from a member that reads the log.
-    pub(in crate::elastic) fn is_merge_unconfirmed(&self, group: GroupView<'_>, tp: TopicPartition) -> bool {
-        let is_unread = group.split_cursor(tp).is_some_and(|split| {
-            split.chains().any(|(name, chain)| {
-                group.held_chain(tp, chain.member()).is_some()
-                    && is_alone(group, tp, chain)
-                    && self.is_fresh(group.id, tp, name, chain)
-            })
-        });
-        let mut connections = group
-            .members()
-            .flat_map(|state| self.readers.like(&state.member, tp));
-        is_unread && connections.any(|(_, watched)| watched.was_merged)
-    }
-
     pub(super) fn holder<'a>(
         &self,
         fetch: &FetchContext<'_>,

@@ -1,24 +1,10 @@
-//! What a member's lookups of an end offset or a time mean beyond the connection that they came on.
+//! What a member's lookups of a time mean beyond the connection that they came on.
 
 use super::Steering;
-use super::readers::Watched;
 use crate::group::Connection;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Member;
 use crate::ids::Offset;
-
-/// Client ids that the admin clients of an application share with its consumers unless it sets others.
-const DEFAULT_CLIENT_IDS: [&str; 2] = ["rdkafka", "kafkajs"];
-
-/// The end offset that a member has looked up on connections that are closed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) enum ClosedLookup {
-    #[default]
-    None,
-    Once(Offset),
-    /// A lag monitor may open a connection for each lookup.
-    Repeated,
-}
 
 /// The offsets that the latest lookups by time have returned. A client may ask again before it commits the first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,11 +18,6 @@ impl FoundTimes {
     fn push(&mut self, offset: Offset) {
         self.0 = [self.0[1], self.0[2], Some(offset)];
     }
-}
-
-/// Returns whether a lookup on a connection that is like a member's counts as that member's.
-fn is_by(member: &Member, has_fetched: bool) -> bool {
-    has_fetched || !DEFAULT_CLIENT_IDS.contains(&member.client_id.as_str())
 }
 
 /// Returns whether a group reads a partition, or is about to.
@@ -80,12 +61,11 @@ impl Steering {
         open.chain(closed).any(|found| found.contains(offset))
     }
 
-    /// Passes what a closing connection has looked up on to its members: a job still stops at its end offset, and a
-    /// seek to a time goes on at the next connection.
+    /// Passes what a closing connection has looked up on to its members: a seek to a time goes on at the next
+    /// connection.
     pub(super) fn keep_lookups(&mut self, model: &Model, connection: Connection) {
-        let noted_end = |watched: &Watched| watched.noted_end.or(watched.renoted_end);
         let mut notes: Vec<_> = self.readers.listed_by(connection).collect();
-        notes.retain(|(_, watched)| watched.has_listed_time || noted_end(watched).is_some());
+        notes.retain(|(_, watched)| watched.has_listed_time);
         if notes.is_empty() {
             return;
         }
@@ -97,38 +77,9 @@ impl Steering {
                     for offset in watched.found_times.0.into_iter().flatten() {
                         progress.found_times.push(offset);
                     }
-                    if let Some(end) = noted_end(watched).filter(|_| is_by(member, watched.fetch.is_some())) {
-                        progress.closed_lookup = match progress.closed_lookup {
-                            ClosedLookup::None => ClosedLookup::Once(end),
-                            ClosedLookup::Once(_) | ClosedLookup::Repeated => ClosedLookup::Repeated,
-                        };
-                    }
                 }
             }
         }
-    }
-
-    /// Returns the highest end offset that a member has looked up once, and may stop at.
-    pub(in crate::elastic) fn noted_end(
-        &self,
-        group: GroupView<'_>,
-        member: &Member,
-        tp: TopicPartition,
-    ) -> Option<Offset> {
-        let open = self.readers.like(member, tp).map(|(_, watched)| watched);
-        let lookups = open.filter(|watched| watched.has_listed() && is_by(member, watched.fetch.is_some()));
-        // Each move in a split partition is an assignment, after which every lag monitor would stop the next one.
-        let noted = |watched: &Watched| {
-            watched
-                .noted_end
-                .or(watched.renoted_end.filter(|_| !group.is_split(tp)))
-        };
-        lookups.map(noted).max().unwrap_or_else(|| {
-            match self.progress.get(group.id, tp, &member.member_id)?.closed_lookup {
-                ClosedLookup::Once(end) => Some(end),
-                ClosedLookup::None | ClosedLookup::Repeated => None,
-            }
-        })
     }
 
     /// Returns whether a member's seek to a time has ended its chain, and it still waits at that log offset.

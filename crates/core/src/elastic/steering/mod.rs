@@ -6,7 +6,7 @@
 //! - `readers`: what each connection has fetched and looked up. Fetch and ListOffsets name no member.
 //! - `progress`: what each member was told and has committed.
 //! - `lookups`: end offsets and times that members have looked up.
-//! - `signs`: a member's latest requests, for `inference`.
+//! - `signs`: a member's latest requests, for `pauses`.
 //! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
 //! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
 //! - `overtaken`: the offset reset of a member whose position is deleted.
@@ -97,11 +97,6 @@ impl Steering {
                     .is_some_and(|state| self.readers.is_like(connection, &state.member))
             })
             .collect()
-    }
-
-    /// Notes that a client joins a group, or asks where to start after an assignment.
-    pub(super) fn started(&mut self, caller: &Caller) {
-        self.readers.started(caller);
     }
 
     /// Notes that a KIP-848 member has joined again. It keeps its chains, but its application has a new assignment.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lookups::{ClosedLookup, FoundTimes};
+use super::lookups::FoundTimes;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::delivery::PartitionRequest;
@@ -38,7 +38,6 @@ pub(super) struct Progress {
     pub(super) committed_in_split: bool,
     /// It has once committed beyond an `unused_start`.
     pub(super) has_sought_on_assignment: bool,
-    pub(super) closed_lookup: ClosedLookup,
     pub(super) fetched: Option<SliceRequest>,
     /// Until when its latest Fetch of any slice waits or is throttled.
     pub(super) slice_fetched_ms: u64,

@@ -23,25 +23,17 @@ pub enum OffsetLookup {
     Start(Offset),
     /// The latest offset, as an offset in the log.
     End(Offset),
-    /// The offset of a time. The value is the log end.
-    Time(Offset),
+    /// The offset of a time.
+    Time,
 }
 
 /// The connections that read, by id and by client id and address.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     connections: BTreeMap<Connection, Reader>,
-    by_client: BTreeMap<(String, String), Client>,
+    by_client: BTreeMap<(String, String), BTreeSet<Connection>>,
     /// Partitions of all connections together.
     watched: usize,
-}
-
-/// All that have one client id and address.
-#[derive(Debug, Default)]
-struct Client {
-    connections: BTreeSet<Connection>,
-    /// How often such a client has joined a group or begun an assignment.
-    starts: u64,
 }
 
 #[derive(Debug)]
@@ -86,10 +78,6 @@ pub(super) struct Watched {
     pub(super) visit: Option<Visit>,
     /// The earliest offset, if it was looked up.
     pub(super) start: Option<Offset>,
-    /// The log end when it, or a time, was looked up for the only time so far.
-    pub(super) noted_end: Option<Offset>,
-    /// The log end that was looked up once since the client last joined or began an assignment.
-    pub(super) renoted_end: Option<Offset>,
     /// The first and the last end offset that were looked up since a Fetch asked for another offset.
     pub(super) ends: Option<RangeInclusive<Offset>>,
     /// The latest offset that was looked up last.
@@ -98,8 +86,6 @@ pub(super) struct Watched {
     pub(super) bystander_since_ms: Option<u64>,
     /// The end offset at which the broker last tried to prevent that.
     pub(super) kept_unread_at: Option<Offset>,
-    /// [`Client::starts`] when the end was last looked up.
-    listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
     pub(super) found_times: FoundTimes,
     ramp: RampPart,
@@ -116,26 +102,14 @@ impl Watched {
         self.wait.map_or(self.reassigned.is_some(), |wait| !wait.is_over)
     }
 
-    /// Returns whether the end or a time was looked up.
-    pub(super) fn has_listed(&self) -> bool {
-        self.listed_end_at.is_some() || self.has_listed_time
-    }
-
-    fn listed(&mut self, listed: OffsetLookup, starts: u64) {
+    fn listed(&mut self, listed: OffsetLookup) {
         match listed {
             OffsetLookup::Start(offset) => self.start = Some(offset),
-            // An application that asks again and again reports its lag, and does not stop at one offset.
             OffsetLookup::End(end) => {
-                let before = self.listed_end_at.replace(starts);
-                self.noted_end = before.is_none().then_some(end);
-                self.renoted_end = before.is_some_and(|before| before != starts).then_some(end);
                 self.ends = Some(self.ends.as_ref().map_or(end, |ends| end.min(*ends.start()))..=end);
                 self.last_end = Some(end);
             }
-            OffsetLookup::Time(end) => {
-                self.noted_end = (!self.has_listed_time).then_some(end);
-                self.has_listed_time = true;
-            }
+            OffsetLookup::Time => self.has_listed_time = true,
         }
     }
 }
@@ -161,7 +135,6 @@ impl Readers {
             self.by_client
                 .entry(client.clone())
                 .or_default()
-                .connections
                 .insert(caller.connection);
             Reader {
                 client,
@@ -182,22 +155,9 @@ impl Readers {
         tp: TopicPartition,
         listed: OffsetLookup,
     ) {
-        let starts = self.client_of(caller).map_or(0, |client| client.starts);
         if let Some(watched) = self.watch(clients, caller, tp) {
-            watched.listed(listed, starts);
+            watched.listed(listed);
         }
-    }
-
-    /// Notes that a client joins a group or begins an assignment. A job may note its end offsets again then.
-    pub(super) fn started(&mut self, caller: &Caller) {
-        if let Some(client) = self.client_of(caller) {
-            client.starts += 1;
-        }
-    }
-
-    fn client_of(&mut self, caller: &Caller) -> Option<&mut Client> {
-        self.by_client
-            .get_mut(&(caller.client_id.clone(), caller.host.clone()))
     }
 
     pub(super) fn get(&self, connection: Connection, tp: TopicPartition) -> Option<&Watched> {
@@ -255,18 +215,14 @@ impl Readers {
         tp: TopicPartition,
     ) -> impl Iterator<Item = (&'a Reader, &'a Watched)> {
         let client = (member.client_id.clone(), member.client_host.clone());
-        let connections = self
-            .by_client
-            .get(&client)
-            .into_iter()
-            .flat_map(|client| &client.connections);
+        let connections = self.by_client.get(&client).into_iter().flatten();
         connections
             .filter_map(|connection| self.connections.get(connection))
             .filter(|reader| reader.is_like(member))
             .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
     }
 
-    /// Iterates over the partitions in which a connection has looked up the end or a time.
+    /// Iterates over the partitions in which a connection has looked up a time.
     pub(super) fn listed_by(
         &self,
         connection: Connection,
@@ -274,7 +230,7 @@ impl Readers {
         let reader = self.connections.get(&connection);
         let partitions = reader.into_iter().flat_map(|reader| &reader.partitions);
         partitions
-            .filter(|(_, watched)| watched.has_listed())
+            .filter(|(_, watched)| watched.has_listed_time)
             .map(|(tp, watched)| (*tp, watched))
     }
 
@@ -291,8 +247,8 @@ impl Readers {
         };
         self.watched -= reader.partitions.len();
         if let Some(client) = self.by_client.get_mut(&reader.client) {
-            client.connections.remove(&connection);
-            if client.connections.is_empty() {
+            client.remove(&connection);
+            if client.is_empty() {
                 self.by_client.remove(&reader.client);
             }
         }

@@ -29,8 +29,6 @@ pub(in crate::elastic) struct Signs {
     pub(in crate::elastic) fetched_ms: Option<u64>,
     /// Until when its latest Fetch of a slice waits or is throttled.
     pub(in crate::elastic) slice_fetched_ms: u64,
-    /// No client has fetched at the offset that it was told to start from.
-    pub(in crate::elastic) has_unused_start: bool,
     /// The log offset at which its latest Fetch got no records.
     pub(in crate::elastic) waits_at: Option<Offset>,
     /// The log offset of its latest Fetch. It has the records below that.
@@ -124,7 +122,6 @@ impl Steering {
             is_left_out: false,
             advanced_ms: progress.and_then(|progress| progress.advanced_ms),
             slice_fetched_ms: progress.map_or(0, |progress| progress.slice_fetched_ms),
-            has_unused_start: progress.is_some_and(|progress| progress.unused_start.is_some()),
             fetched_ms: None,
             waits_at: None,
             fetched_at: None,

@@ -76,13 +76,13 @@ fn an_offset_map_is_returned_only_with_the_unsplit_offset_that_it_describes() {
 }
 
 #[test]
-fn a_partition_is_not_split_while_its_commit_has_an_offset_map() {
+fn a_partition_whose_commit_has_an_offset_map_is_split_only_if_that_is_accepted() {
     let mut world = World::revoking(&["a", "b"], 20_000);
     let at = SliceOffset::new(None, 100).unwrap();
     commit(&mut world, "a", at, "bgABAAk=");
     world.live(5);
     assert!(world.is_plain());
-    commit(&mut world, "a", at, "");
+    world.bench.topics.accepted.push(crate::elastic::SignKind::Client);
     world.live(1);
     assert_eq!(world.kinds(), ["split"]);
 }

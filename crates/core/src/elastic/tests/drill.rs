@@ -20,7 +20,6 @@ impl World {
     fn drilled() -> Self {
         let mut world = Self::with_backlog(&["a", "b"], 5_000);
         world.bench.topics.elastic.handover = Handover::Revoke;
-        world.bench.topics.declared = vec![world.key().0];
         world.drill(DrillAction::Begin {
             order: None,
             connector: None,

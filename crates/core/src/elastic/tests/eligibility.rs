@@ -31,15 +31,18 @@ fn a_group_of_known_clients_with_a_position_may_be_divided() {
 fn the_topic_must_want_it_and_suit_it() {
     let (mut room, ..) = good();
     for (mode, text) in [
+        (Mode::Slices, "the group is not enabled"),
         (Mode::Off, "elastic.mode is off"),
         (Mode::Queues, "elastic.mode is queues"),
     ] {
         room.bench.topics.elastic.mode = mode;
+        room.bench.topics.not_enabled = vec![room.t];
         let refused = room.verdict().unwrap_err();
         assert_eq!(refused.reason, Reason::Mode);
         assert!(refused.to_string().starts_with(text), "{refused}");
     }
     room.bench.topics.elastic.mode = Mode::Slices;
+    room.bench.topics.not_enabled.clear();
     room.bench.topics.excluded = Some("it is compacted".to_owned());
     let refused = room.verdict().unwrap_err();
     assert_eq!(refused.reason, Reason::Topic);
@@ -58,18 +61,15 @@ fn a_group_without_members_is_not_divided() {
     assert_eq!(nowhere.unwrap_err().reason, Reason::NoMembers);
 }
 
-/// One member that may not keeps the whole group plain, and is named.
+/// One member that may not keeps the whole group plain, and its library is named.
 #[test]
 fn one_unknown_member_keeps_the_group_plain() {
     let (mut room, ..) = good();
     let stranger = Client::new("my-client 1.0", "app", 50);
-    let id = room.enter(&stranger.on(0), range());
+    room.enter(&stranger.on(0), range());
     room.fetch(&stranger.on(0), None, &[0, 1]);
     let refused = room.verdict().unwrap_err();
-    assert_eq!(
-        (refused.reason, refused.member.as_ref()),
-        (Reason::UnknownClient, Some(&id))
-    );
+    assert_eq!(refused.reason, Reason::Sign);
     assert!(
         refused
             .to_string()

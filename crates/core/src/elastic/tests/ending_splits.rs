@@ -29,7 +29,7 @@ fn after_seek(names: &[&'static str]) -> World {
     world.bench.topics.elastic.handover = Handover::Revoke;
     world.split("a", "b");
     world.poll();
-    world.look_up("b", OffsetLookup::Time(1_000));
+    world.look_up("b", OffsetLookup::Time);
     assert!(!world.fetch_at("b", 40));
     world
 }

@@ -42,12 +42,6 @@ impl Fleet {
         }
     }
 
-    fn declared(size: usize) -> Self {
-        let mut fleet = Self::new(size);
-        fleet.world.declare();
-        fleet
-    }
-
     fn holders(&self) -> Vec<&'static str> {
         let names = self.world.members.keys().copied();
         names.filter(|name| !self.world.slots(name).is_empty()).collect()
@@ -156,7 +150,7 @@ impl Fleet {
 }
 
 fn assert_stays_split(size: usize, deploys: usize) {
-    let mut fleet = Fleet::declared(size);
+    let mut fleet = Fleet::new(size);
     for deploy in 0..deploys {
         assert_eq!(fleet.cycle(), size, "deploy {deploy}");
     }
@@ -176,7 +170,7 @@ fn forty_members_are_split_after_any_number_of_kills_in_depth() {
 
 #[test]
 fn ids_return_although_the_broker_restarts_at_each_deploy_in_depth() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     for deploy in 0..12 {
         assert_eq!(fleet.cycle(), 16, "deploy {deploy}");
         fleet.world.restart();
@@ -189,7 +183,7 @@ fn ids_return_although_the_broker_restarts_at_each_deploy_in_depth() {
 
 #[test]
 fn the_ids_of_replaced_static_members_return_in_depth() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     let as_instance = |number: usize, request| ConsumerHeartbeat {
         instance_id: Some(format!("instance-{number}")),
         ..request
@@ -219,7 +213,7 @@ fn the_ids_of_replaced_static_members_return_in_depth() {
 
 #[test]
 fn no_id_returns_before_the_group_has_passed_what_was_delivered_under_it() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     let mut used = BTreeMap::new();
     for deploy in 0..10 {
         fleet.deploy();
@@ -248,7 +242,7 @@ fn no_id_returns_before_the_group_has_passed_what_was_delivered_under_it() {
 
 #[test]
 fn an_id_does_not_return_while_a_removed_member_reads_the_log_under_it() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     fleet.cycle();
     let old = fleet.world.position(fleet.holders()[0]);
     for deploy in 0..10 {
@@ -268,7 +262,7 @@ fn an_id_does_not_return_while_a_removed_member_reads_the_log_under_it() {
 #[test]
 fn the_fetch_of_a_woken_member_never_moves_the_group() {
     for restarts in [false, true] {
-        let mut fleet = Fleet::declared(16);
+        let mut fleet = Fleet::new(16);
         let (holder, old) = fleet.until_an_id_returns();
         fleet.world.work(holder, 10);
         if restarts {
@@ -299,7 +293,7 @@ fn the_fetch_of_a_woken_member_never_moves_the_group() {
 
 #[test]
 fn the_holder_of_a_returned_id_can_still_seek_back() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     let (holder, old) = fleet.until_an_id_returns();
     fleet.world.work(holder, 10);
     fleet.screen(holder, old);
@@ -310,7 +304,7 @@ fn the_holder_of_a_returned_id_can_still_seek_back() {
 #[test]
 fn an_old_commit_of_a_member_that_has_joined_again_neither_moves_nor_marks_the_group() {
     for restarts in [false, true] {
-        let mut fleet = Fleet::declared(16);
+        let mut fleet = Fleet::new(16);
         let (holder, old) = fleet.until_an_id_returns();
         if restarts {
             fleet.world.restart();
@@ -329,7 +323,7 @@ fn an_old_commit_of_a_member_that_has_joined_again_neither_moves_nor_marks_the_g
 
 #[test]
 fn a_returned_id_is_not_released_when_its_next_holder_leaves() {
-    let mut fleet = Fleet::declared(16);
+    let mut fleet = Fleet::new(16);
     let (holder, old) = fleet.until_an_id_returns();
     fleet.finish();
     fleet.world.leave(holder);
@@ -343,39 +337,6 @@ fn a_returned_id_is_not_released_when_its_next_holder_leaves() {
     let pool = bench.coordinator.model().slice_ids(fleet.world.key()).unwrap();
     let id = old.slice().unwrap();
     assert!(pool.is_resting(id, bench.now.wall_ms), "{:?}", pool.get(id));
-}
-
-#[test]
-fn a_group_that_is_not_declared_is_warned_in_time_and_recovers_when_it_is_enabled() {
-    let mut fleet = Fleet::new(16);
-    while fleet.warnings().is_empty() {
-        assert!(fleet.deploys < 10, "no warning");
-        assert_eq!(fleet.cycle(), 16, "the warning comes first");
-    }
-    let shared = Vec::from_iter((0..3).map(|_| fleet.cycle()));
-    assert!(shared[2] < 16, "{shared:?}");
-    let [warning] = fleet.warnings()[..] else {
-        panic!("{:?}", fleet.warnings());
-    };
-    for words in [
-        "in t-0",
-        "expired sessions",
-        "`anabranch group enable g`",
-        "client.software.name",
-    ] {
-        assert!(warning.contains(words), "{warning}");
-    }
-    assert!(!warning.contains("restart"), "{warning}");
-    fleet.world.declare();
-    assert_eq!(fleet.cycle(), 16);
-    assert!(
-        fleet
-            .world
-            .bench
-            .coordinator
-            .slice_id_shortages("g")
-            .all(|(_, found)| !found.is_lasting())
-    );
 }
 
 #[test]
@@ -394,7 +355,7 @@ fn a_declared_group_whose_ids_do_not_return_is_told_why_and_not_to_enable_it() {
         (seamless, "elastic.handover=revoke"),
         (transactional, "in transactions"),
     ] {
-        let mut fleet = Fleet::declared(16);
+        let mut fleet = Fleet::new(16);
         obstacle(&mut fleet.world);
         while fleet.warnings().is_empty() {
             assert!(fleet.deploys < 10, "no warning");

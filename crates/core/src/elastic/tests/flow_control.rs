@@ -24,10 +24,7 @@ impl World {
             let all = (read.plan.scan_from..self.end())
                 .map(|offset| (offset, slot_of(offset)))
                 .filter(|(offset, number)| sieve.keeps(slot(*number), *offset));
-            let mut found: Vec<(Offset, u16)> = all.take(read.records_max).collect();
-            if let Some(limit) = read.gap_limit {
-                found.truncate(limit.allows(found.iter().map(|(offset, _)| *offset)));
-            }
+            let found: Vec<(Offset, u16)> = all.take(read.records_max).collect();
             let Some((last, _)) = found.last().copied() else {
                 return (at, taken);
             };

@@ -1,14 +1,15 @@
-//! What the operator learns: the gain of splitting while it is off, and the warning at the first split.
+//! What the operator learns: the gain of splitting in a group that is not enabled.
 
 use super::moves::World;
 use super::planning::Uncounted;
 use crate::cursor::SliceOffset;
-use crate::elastic::{DrainTimes, Gain, Mode, split_warning};
+use crate::elastic::{DrainTimes, Gain, Mode};
+use crate::group::tests::fixture::Bench;
 
 /// `a` owns the only partition and has committed offset 100.
 fn off(names: &[&'static str], end: i64) -> World {
     let mut world = World::with_backlog(names, end);
-    world.bench.topics.elastic.mode = Mode::Off;
+    world.disable();
     world
 }
 
@@ -53,11 +54,10 @@ fn idle_members_beside_a_backlog_are_reported_with_times_once_a_rate_is_known() 
 }
 
 #[test]
-fn the_gain_goes_with_the_backlog_the_idle_member_or_the_mode() {
-    let ends: [fn(&mut World); 3] = [
+fn the_gain_goes_with_the_backlog_or_once_the_group_is_enabled() {
+    let ends: [fn(&mut World); 2] = [
         |world| world.commit("a", SliceOffset::new(None, 20_000).unwrap()),
-        |world| world.leave("b"),
-        |world| world.bench.topics.elastic.mode = Mode::Slices,
+        World::enable,
     ];
     for end in ends {
         let mut world = off(&["a", "b"], 20_000);
@@ -145,37 +145,55 @@ fn what_else_keeps_the_group_unsplit_is_named() {
 }
 
 #[test]
-fn only_the_first_split_of_a_group_warns() {
-    let warnings = |world: &World| -> Vec<String> {
-        let warnings = world.bench.notices.iter().filter(|notice| notice.is_warning);
-        warnings.map(|notice| notice.text.clone()).collect()
-    };
-    let mut world = off(&["a", "b"], 20_000);
+fn a_group_whose_mode_is_off_has_a_gain_too() {
+    let mut world = World::with_backlog(&["a", "b"], 20_000);
+    world.bench.topics.elastic.mode = Mode::Off;
     world.live(3);
-    assert!(warnings(&world).is_empty());
-    world.bench.topics.elastic.mode = Mode::Slices;
-    world.live(8);
-    assert_eq!(world.kinds(), ["split"]);
-    world.join("c");
-    for _ in 0..60 {
-        if world.kinds().len() > 1 {
-            break;
-        }
-        world.work("a", 10);
-        world.work("b", 10);
-        world.live(1);
-    }
-    assert_eq!(world.kinds(), ["split", "split"]);
-    let [warning] = &warnings(&world)[..] else {
-        panic!("{:?}", warnings(&world));
-    };
-    assert!(warning.contains("checklist; `anabranch group enable g --dry-run`"));
-    assert!(warning.ends_with("`anabranch group config g elastic.mode=off`") && !warning.contains('\n'));
+    assert_eq!(gain(&world).unwrap().idle_members, 1);
 }
 
 #[test]
-fn a_group_id_that_a_shell_would_interpret_stays_out_of_the_command() {
-    for group in ["a b", "$(x)", "a\nb", "--help"] {
-        assert!(split_warning(group).contains("config GROUP elastic"), "{group}");
+fn a_single_member_is_told_what_a_second_would_gain() {
+    let mut world = off(&["a"], 70_100);
+    work(&mut world, 1_000);
+    assert_eq!(
+        gain(&world).unwrap().sentence(),
+        "a second member could share 60,000 records: 30 s instead of 60 s"
+    );
+    world.enable();
+    world.live(2);
+    assert_eq!(gain(&world), None);
+}
+
+#[test]
+fn a_single_member_with_even_partitions_needs_no_split_to_get_help() {
+    let mut world = World::on(Bench::new(&[("t", 2)]), &["a"]).by_number(1_000);
+    world.bench.topics.ends.insert(world.key(), 20_000);
+    world.disable();
+    world.bench.topics.ends.insert((world.key().0, 1), 20_000);
+    let epoch = world.members["a"].member_epoch;
+    for (offset, has_gain) in [(100, false), (19_000, true)] {
+        assert!(world.bench.commit("a", epoch, "t", 0, 100).is_ok());
+        assert!(world.bench.commit("a", epoch, "t", 1, offset).is_ok());
+        world.live(2);
+        assert_eq!(gain(&world).is_some(), has_gain, "{offset}");
+    }
+}
+
+#[test]
+fn a_member_with_little_work_counts_in_every_round() {
+    let mut world = World::on(Bench::new(&[("t", 2)]), &["a", "b"]);
+    world.bench.topics.ends.insert(world.key(), 200_000);
+    world.disable();
+    let quiet = (world.key().0, 1);
+    for second in 1..=40 {
+        world.bench.topics.ends.insert(quiet, second * 5 + 2);
+        for (name, partition, offset) in [("a", 0, second * 100), ("b", 1, second * 5)] {
+            let epoch = world.members[name].member_epoch;
+            assert!(world.bench.commit(name, epoch, "t", partition, offset).is_ok());
+        }
+        world.live(1);
+        let helpers = gain(&world).map(|gain| gain.idle_members);
+        assert!(second < 20 || helpers == Some(1), "second {second}: {helpers:?}");
     }
 }

@@ -49,13 +49,16 @@ fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() 
         }
         commit(&mut room, 200);
 
-        let (elastic, model) = (room.bench.coordinator.elastic(), room.bench.coordinator.model());
-        let (member, now_ms) = (room.member(&id), room.bench.now.mono_ms);
-        let signs = elastic
+        // Only members that look alike are reported.
+        room.enter(&Client::new(software, client_id, 20).on(0), range());
+        let coordinator = &room.bench.coordinator;
+        let seekers = coordinator
+            .elastic()
             .steering
-            .signs(model.view("g"), &elastic.ownership, member, key, now_ms);
+            .indistinct_seekers(coordinator.model().view("g"));
         assert_eq!(
-            signs.has_unused_start, is_elsewhere,
+            !seekers.is_empty(),
+            is_elsewhere,
             "{client_id}, fetches at {fetches:?}"
         );
     }

@@ -6,7 +6,7 @@ use crate::elastic::Mode;
 use crate::group::elastic::ClientSoftware;
 use crate::group::step::Step;
 use crate::group::tests::consumer_fixture::Consumers;
-use crate::group::{Caller, Connection, OffsetLookup, Order, PartitionRequest};
+use crate::group::{Caller, Connection, Order, PartitionRequest};
 
 const BACKLOG: i64 = 50_000;
 
@@ -116,31 +116,6 @@ fn the_planner_knows_a_co_partitioned_topic_that_was_created_after_the_members_j
         group.bench.coordinator.elastic().ownership.siblings().sets("g"),
         [all]
     );
-}
-
-#[test]
-fn a_noted_end_offset_holds_at_every_point_of_a_rebalance() {
-    for protocol in ["range", "cooperative-sticky"] {
-        let mut group = Consumers::with_backlog(protocol, 2, &[0, 1]);
-        let topic = group.bench.topics.id("t");
-        group.plan();
-        for partition in 0..2 {
-            let (job, end) = (&group.all[0].caller, OffsetLookup::End(BACKLOG));
-            group
-                .bench
-                .coordinator
-                .offset_listed(job, (topic, partition), end);
-        }
-        group.add(&[protocol]);
-        group.add(&[protocol]);
-        for turn in 0..30 {
-            group.turn(turn % 3);
-            group.plan();
-            let view = group.bench.coordinator.model().view("g");
-            let is_split = |partition| view.sharers((topic, partition)).is_some_and(|all| all.len() > 1);
-            assert!(!(0..2).any(is_split), "{protocol}, turn {turn}");
-        }
-    }
 }
 
 /// It would otherwise read on in the whole log, beside the members that have slices.

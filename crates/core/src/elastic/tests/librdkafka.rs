@@ -118,7 +118,6 @@ fn the_ids_of_members_that_have_left_are_used_again_and_offsets_do_not_fall() {
 #[test]
 fn a_declared_group_never_runs_out_of_ids() {
     let mut world = committed_at(&["a"], 100);
-    world.declare();
     for round in 0..80 {
         assert_eq!(world.scale_out_and_in().len(), 8, "round {round}");
     }
@@ -175,6 +174,8 @@ fn an_old_offset_with_an_id_that_is_in_use_again_does_not_move_the_group() {
 fn slices_stay_between_bursts_once_ids_are_short_except_in_a_queue() {
     let mut world = committed_at(&["a", "b", "c", "d", "e", "f", "g", "h"], 100);
     world.bench.topics.elastic.merge_delay_ms = 1_000;
+    // Under `revoke` the ids of an enabled group return.
+    world.bench.topics.elastic.handover = crate::elastic::Handover::Seamless;
     // Only a cooldown that is set allows a split every few seconds.
     world.bench.topics.elastic.adaptive.cooldown = false;
     for round in 0..60 {

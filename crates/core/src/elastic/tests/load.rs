@@ -132,13 +132,16 @@ fn a_busy_member_takes_of_a_hot_partition_what_it_has_time_for() {
 
 #[test]
 fn a_first_response_is_short_only_in_a_group_that_may_be_split() {
-    for (names, mode, expected) in [
-        (&["a", "b"][..], Mode::Slices, Some(1)),
-        (&["a", "b"], Mode::Off, None),
-        (&["a"], Mode::Slices, None),
+    for (mode, is_enabled, expected) in [
+        (Mode::Slices, true, Some(1)),
+        (Mode::Off, true, None),
+        (Mode::Slices, false, None),
     ] {
-        let mut world = World::with_backlog(names, 130);
+        let mut world = World::with_backlog(&["a", "b"], 130);
         world.bench.topics.elastic.mode = mode;
+        if !is_enabled {
+            world.disable();
+        }
         world.live(1);
         assert_eq!(first_limit(&mut world.bench), expected);
     }

@@ -13,7 +13,6 @@ fn rule(world: &World) -> Option<SlotRule> {
 
 fn declared(needs_no_order: bool) -> World {
     let mut world = World::with_backlog(&["a", "b"], 4_000).by_number(1_000);
-    world.declare();
     world.bench.topics.needs_no_order = needs_no_order;
     world.live(3);
     world

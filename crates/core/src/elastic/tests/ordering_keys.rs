@@ -28,7 +28,7 @@ fn backlog() -> World {
 }
 
 #[test]
-fn a_split_keeps_its_ordering_key_under_auto_and_after_a_restart() {
+fn a_split_keeps_its_ordering_key_after_a_restart() {
     let mut world = backlog();
     ask_for(&mut world, "value:/id");
     world.live(3);
@@ -46,7 +46,6 @@ fn a_new_order_holds_once_one_member_has_caught_up() {
         ("header:a", "key"),
     ] {
         let mut world = backlog();
-        world.declare();
         ask_for(&mut world, before);
         world.live(3);
         world.work("a", 300);
@@ -66,9 +65,13 @@ fn a_new_order_holds_once_one_member_has_caught_up() {
 fn a_compacted_topic_is_split_only_by_its_key() {
     for (order, is_split) in [("key:/id", true), ("value:/id,key:/id", false)] {
         let mut world = backlog();
-        world.declare();
         let topic = world.key().0;
         world.bench.topics.compacted.push(topic);
+        world
+            .bench
+            .topics
+            .accepted
+            .push(crate::elastic::SignKind::Compacted);
         ask_for(&mut world, order);
         world.live(3);
         assert_eq!(scheme(&world).is_some(), is_split, "{order}");

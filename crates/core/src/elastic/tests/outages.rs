@@ -12,7 +12,6 @@ use crate::group::tests::fixture::{Bench, classic};
 /// Returns a group whose owner "a" has fetched up to offset 2,000 and paused. A backlog has grown since.
 fn paused() -> World {
     let mut world = World::revoking(&["a", "b"], 2_000).by_number(5_000);
-    world.declare();
     world.fetch_at("a", 2_000);
     world.paused.push("a");
     world.live(3);
@@ -24,7 +23,6 @@ fn paused() -> World {
 /// Returns a group whose owner "a" has paused between the decision to split and its next heartbeat.
 fn paused_after_decision() -> World {
     let mut world = World::revoking(&["a", "b"], 20_000);
-    world.declare();
     world.second_of(&[]);
     assert_eq!(world.kinds(), ["split"]);
     world.paused.push("a");
@@ -76,7 +74,6 @@ fn an_operator_merges_the_slices_of_members_that_wait() {
     ];
     for command in commands {
         let mut world = at_work();
-        world.declare();
         world.paused = vec!["a", "b"];
         world.live(60);
         assert_eq!(world.kinds(), ["split"]);
@@ -92,7 +89,6 @@ fn an_operator_merges_the_slices_of_members_that_wait() {
 fn a_member_that_has_sought_out_of_its_new_slice_is_told_of_a_move() {
     for has_sought in [false, true] {
         let mut world = World::revoking(&["a", "b"], 20_000);
-        world.declare();
         world.split("a", "b");
         let before = world.position("b");
         world.bench.pass(20_000);

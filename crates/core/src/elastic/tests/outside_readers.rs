@@ -306,7 +306,7 @@ fn a_seek_to_a_time_at_the_log_start_is_not_taken_for_the_offset_reset_before_it
     let before = world.position("b");
     world.fetch_at("b", before.to_wire());
     world.look_up("b", OffsetLookup::Start(moved(before, 1_000).to_wire()));
-    world.look_up("b", OffsetLookup::Time(END));
+    world.look_up("b", OffsetLookup::Time);
     assert_eq!(world.screened("b", 1_000), WITHHELD);
     world.calm();
     assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());

@@ -135,6 +135,7 @@ fn a_partition_that_was_divided_when_its_topic_went_to_queue_mode_is_a_queue_lik
         assert!(world.partitions("a").contains(&partition) && world.partitions("b").contains(&partition));
         world.bench.topics.read_queues = Some(2);
         world.bench.topics.elastic.mode = Mode::Queues;
+        world.disable();
         world.bench.topics_changed();
         for _ in 0..9 {
             world.poll();
@@ -190,14 +191,14 @@ fn a_placed_partition_does_not_take_its_owner_s_other_one_along() {
 }
 
 #[test]
-fn no_partition_is_revoked_from_a_collector_until_its_group_is_declared() {
+fn no_partition_is_revoked_from_a_collector_until_its_client_is_accepted() {
     let mut world = World::of_partitions(&["a"], &[10_000, 10_000, 0, 0]);
     world.bench.client_id = Some("otel-collector".to_owned());
     world.join("b");
     world.calm();
     world.let_pass(4);
     assert_eq!(world.placed(), 0);
-    world.bench.topics.declared = vec![world.key().0];
+    world.bench.topics.accepted.push(crate::elastic::SignKind::Client);
     world.let_pass(4);
     assert_eq!(world.placed(), 1);
 }

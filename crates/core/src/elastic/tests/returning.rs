@@ -81,7 +81,6 @@ fn a_calm_declared_group_keeps_its_slice_offsets_and_stays_at_the_node() {
     let mut world = World::new(&["a", "b"]);
     let key = world.key();
     let bench = &mut world.bench;
-    bench.topics.declared.extend([key.0]);
     bench.topics.elastic.handover = Handover::Revoke;
     bench.topics.elastic.merge_delay_ms = 1_000;
     bench.topics.ends.insert(key, 100);

@@ -13,7 +13,6 @@ use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatAnswer, Coordinator, GroupSettings, Order, Ordered, TopicRef,
 };
 use crate::ids::{Offset, TopicId};
-use crate::limits::SIBLING_START_MS;
 use crate::slots::SlotSet;
 
 pub(super) const BOTH: [&str; 2] = ["t", "u"];
@@ -79,13 +78,7 @@ impl Join {
         assert!(self.bench.commit(member, epoch, topic, 0, offset).is_ok());
     }
 
-    /// A member joins, too late to have started together with the others.
     pub(super) fn join(&mut self, name: &'static str, topics: &[&str]) {
-        self.bench.pass(SIBLING_START_MS);
-        self.join_at_once(name, topics);
-    }
-
-    pub(super) fn join_at_once(&mut self, name: &'static str, topics: &[&str]) {
         let request = ConsumerHeartbeat {
             assignor: Some("range".to_owned()),
             ..modern(name, topics)

@@ -3,11 +3,12 @@
 use super::sibling_fixture::{BOTH, Join};
 use super::steering::fetch_at;
 use crate::elastic::{Handover, Mode};
+use crate::group::Observed;
 use crate::group::Order;
-use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
+use crate::group::tests::fixture::{Bench, alive};
+use crate::limits::SIBLING_TOPICS_MAX;
 
-/// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic,
-/// which ends the lull.
+/// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic.
 fn burst(mut join: Join, records: [i64; 2]) -> Join {
     // The members show no speed.
     join.bench.topics.elastic.adaptive.split_records = false;
@@ -58,64 +59,23 @@ fn the_records_of_both_topics_count_towards_the_threshold() {
 }
 
 #[test]
-fn a_backlog_that_is_begun_in_both_topics_is_split_only_when_a_member_joins() {
-    let mut join = burst(Join::empty(), [20_000, 20_000]);
+fn both_topics_are_split_on_request() {
+    let mut join = burst(Join::empty(), [500, 500]);
     assert_eq!(join.holders(), 1);
-    assert!(join.has_refused("t, u are co-partitioned") && join.has_refused("`anabranch group enable g`"));
-    let mut restarted = join.crashed_after(join.bench.journal.len());
-    restarted.live(3);
-    assert_eq!(
-        restarted.holders(),
-        1,
-        "a restart of the broker is no membership change"
-    );
-    join.join("c", &BOTH);
-    join.live(3);
-    assert_eq!(join.holders(), 3);
-}
-
-#[test]
-fn members_that_start_together_split_the_backlog_that_others_have_left() {
-    let mut join = Join::with_backlog(&["b"]);
-    join.live(1);
-    for names in [["c", "d", "e"], ["f", "g", "h"]] {
-        for name in join.members.clone().into_keys() {
-            join.leave(name);
-        }
-        for name in names {
-            join.bench.pass(2_000);
-            join.join_at_once(name, &BOTH);
-        }
-        join.live(3);
-        join.fetch_both(names[0], 100);
-        join.live(2);
-        assert_eq!(join.holders(), 3);
-    }
-    join.join("i", &BOTH);
-    join.live(3);
-    assert_eq!(join.holders(), 4);
-}
-
-#[test]
-fn a_burst_in_both_topics_is_split_on_request_and_under_seamless() {
-    let mut join = burst(Join::empty(), [20_000, 20_000]);
     assert_eq!(join.order(Order::Split(join.tp("u"))).decisions.len(), 1);
     join.live(2);
     assert_eq!(join.holders(), 2);
-
-    let mut seamless = Join::empty();
-    seamless.bench.topics.elastic.handover = Handover::Seamless;
-    assert_eq!(burst(seamless, [20_000, 20_000]).holders(), 2);
 }
 
 #[test]
-fn a_declared_group_splits_both_topics_in_the_middle_of_a_backlog() {
-    let mut join = burst(Join::empty(), [20_000, 20_000]);
-    for (topic, holders) in [("t", 1), ("u", 2)] {
-        let id = join.bench.topics.id(topic);
-        join.bench.topics.declared.push(id);
+fn both_topics_are_split_in_the_middle_of_a_backlog_once_both_are_enabled() {
+    let mut join = Join::empty();
+    join.bench.topics.not_enabled = BOTH.map(|topic| join.tp(topic).0).into();
+    let mut join = burst(join, [20_000, 20_000]);
+    for holders in [1, 2] {
+        join.bench.topics.not_enabled.pop();
         join.live(3);
-        assert_eq!(join.holders(), holders, "{topic}");
+        assert_eq!(join.holders(), holders);
     }
 }
 
@@ -129,65 +89,23 @@ fn a_burst_in_one_topic_splits_its_empty_sibling_too() {
 }
 
 #[test]
-fn a_steady_stream_counts_as_caught_up_after_a_while() {
-    let mut join = Join::empty();
-    join.join("a", &BOTH);
-    for topic in BOTH {
-        join.write(topic, 110);
-        join.commit("a", topic, 100);
-    }
-    join.join("b", &BOTH);
-    join.live(SIBLING_CALM_MS / 1_000 + 2);
-    for topic in BOTH {
-        join.write(topic, 20_000);
-        join.commit("a", topic, 200);
-    }
+fn slices_merge_while_both_topics_get_records() {
+    let mut join = Join::with_backlog(&["b"]);
+    join.bench.topics.elastic.merge_delay_ms = 8_000;
     join.live(3);
-    assert_eq!(join.holders(), 1);
-    assert!(join.has_refused("in the middle of their backlog"));
-}
-
-#[test]
-fn a_backlog_in_one_topic_is_split_only_once_the_stream_in_the_other_has_stopped() {
-    let mut join = burst(Join::empty(), [100, 100]);
-    for _ in 0..2 {
-        join.write("u", 1);
-        join.commit("a", "u", join.bench.topics.ends[&join.tp("u")]);
-        join.live(1);
-    }
-    join.write("t", 20_000);
-    join.commit("a", "t", 200);
-    join.live(1);
-    assert_eq!(join.holders(), 1);
-    join.live(4);
     assert_eq!(join.holders(), 2);
-}
-
-#[test]
-fn slices_do_not_merge_while_both_topics_get_records_unless_the_group_is_enabled() {
-    for (is_enabled, holders_in_stream) in [(false, 2), (true, 1)] {
-        let mut join = Join::with_backlog(&["b"]);
-        join.bench.topics.elastic.merge_delay_ms = 8_000;
-        join.live(3);
-        if is_enabled {
-            join.bench.topics.declared = BOTH.map(|topic| join.tp(topic).0).into();
-        }
-        // Each pair is committed before the next planning round, and is followed by a lull.
-        for _ in 0..6 {
-            for topic in BOTH {
-                join.write(topic, 1);
-                for member in ["a", "b"] {
-                    if !join.slots(member, topic).is_empty() {
-                        join.drain(member, topic);
-                    }
+    for _ in 0..6 {
+        for topic in BOTH {
+            join.write(topic, 1);
+            for member in ["a", "b"] {
+                if !join.slots(member, topic).is_empty() {
+                    join.drain(member, topic);
                 }
             }
-            join.live(5);
         }
-        assert_eq!(join.holders(), holders_in_stream);
-        join.live(10);
-        assert_eq!(join.holders(), 1);
+        join.live(5);
     }
+    assert_eq!(join.holders(), 1);
 }
 
 #[test]
@@ -205,20 +123,6 @@ fn a_sibling_with_records_and_no_committed_offset_is_waited_for() {
     join.commit("a", "t", 200);
     join.live(3);
     assert_eq!(join.holders(), 2);
-}
-
-#[test]
-fn the_decision_log_shows_each_reason_in_turn() {
-    let mut join = burst(Join::empty(), [0, 0]);
-    join.write("t", 20_000);
-    join.write("u", 20_000);
-    join.live(2);
-    assert!(join.has_refused("has committed an offset in t-0"));
-    for topic in BOTH {
-        join.commit("a", topic, 100);
-    }
-    join.live(2);
-    assert!(join.has_refused("in the middle of their backlog"));
 }
 
 #[test]
@@ -421,4 +325,33 @@ fn a_split_waits_for_a_new_sibling_that_another_shard_has() {
     join.join("c", &BOTH);
     join.live(10);
     assert!(join.holders() > 1);
+}
+
+/// The range assignor of segmentio/kafka-go gives a single partition to the last member, and the broker's to the first.
+#[test]
+fn a_takeover_leaves_the_partitions_where_they_were_assigned_in_kafka() {
+    let mut join = Join::empty();
+    for name in ["a", "b", "c"] {
+        join.join(name, &BOTH);
+    }
+    join.bench.coordinator.pass_through("g");
+    let both = BOTH.map(|topic| (join.tp(topic).0, vec![0]));
+    for (member, assignment) in [("a", &both[..0]), ("c", &both[..])] {
+        let epoch = join.members[member].member_epoch;
+        let observed = Observed::ConsumerHeartbeat {
+            caller: &Bench::caller_of(member),
+            request: &alive(member, epoch, Some(Vec::new())),
+            epoch,
+            assignment: Some(assignment),
+            is_withheld: false,
+        };
+        let bench = &mut join.bench;
+        let effects = bench.coordinator.observe(bench.now, &bench.topics, "g", observed);
+        bench.take(effects);
+    }
+    let bench = &mut join.bench;
+    let effects = bench.coordinator.adopt(bench.now, &bench.topics, "g");
+    bench.take(effects);
+    let topics_of = |member| join.view().member(member).unwrap().target.len();
+    assert_eq!(["a", "b", "c"].map(topics_of), [0, 0, 2]);
 }

@@ -171,29 +171,6 @@ fn a_paused_member_without_work_gets_no_slots() {
 }
 
 #[test]
-fn an_owner_that_does_not_start_at_its_committed_offset_is_not_split() {
-    let mut world = World::revoking(&["a"], 20_000);
-    world.leave("a");
-    for name in ["b", "c"] {
-        world.join(name);
-        world.calm();
-    }
-    assert_eq!(world.position("b"), log_offset(100));
-    world.paused.push("b");
-    for offset in [5_000, 5_100, 5_200] {
-        world.fetch_at("b", offset);
-        world.commit("b", log_offset(offset + 100));
-        world.live(1);
-    }
-    assert!(
-        world.is_plain()
-            && world
-                .last_refusal()
-                .contains("did not start at the committed offset")
-    );
-}
-
-#[test]
 fn a_reader_that_looks_like_a_member_is_served_once_that_member_has_fetched_its_slice() {
     let mut world = just_split();
     assert!(!world.fetch_at("outsider", 0));
@@ -205,7 +182,7 @@ fn a_reader_that_looks_like_a_member_is_served_once_that_member_has_fetched_its_
 fn a_seek_to_a_time_before_the_split_moves_the_whole_group() {
     let mut world = at_work();
     let before = world.position("b");
-    world.look_up("b", OffsetLookup::Time(20_000));
+    world.look_up("b", OffsetLookup::Time);
     assert!(!world.fetch_at("b", 40));
     assert!(!world.fetch_at("b", 40), "not before the others have revoked");
     world.calm();
@@ -405,17 +382,6 @@ fn a_tool_that_removes_the_offset_retires_the_slice_ids() {
     }
     assert!(world.bench.commit("", -1, "t", 0, -1).is_ok());
     assert_eq!(world.bench.coordinator.largest_slice(world.key()), None);
-}
-
-#[test]
-fn a_job_that_has_noted_the_end_offset_is_not_split_and_a_lag_monitor_is() {
-    let mut world = World::revoking(&["a", "b"], 20_000);
-    world.look_up("a", OffsetLookup::End(20_000));
-    world.live(5);
-    assert!(world.is_plain() && world.last_refusal().contains("end offset"));
-    world.look_up("a", OffsetLookup::End(20_000));
-    world.live(1);
-    assert_eq!(world.kinds(), ["split"]);
 }
 
 #[test]

@@ -69,7 +69,6 @@ impl World {
 fn drained() -> World {
     let mut world = World::of_librdkafka(&["a", "b"]).by_number(1_000);
     let key = world.key();
-    world.bench.topics.declared.extend([key.0]);
     world.bench.topics.ends.insert(key, 20_000);
     world.bench.coordinator.pass_through("g");
     world.commit_in_kafka(100);

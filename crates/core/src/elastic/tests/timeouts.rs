@@ -47,7 +47,6 @@ impl World {
     fn add_backlog(&mut self) {
         let key = self.key();
         self.bench.topics.ends.insert(key, 20_000);
-        self.bench.topics.declared.push(key.0);
         self.bench.topics.elastic.handover = Handover::Revoke;
     }
 

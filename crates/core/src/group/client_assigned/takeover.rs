@@ -12,7 +12,7 @@ use anabranch_wire::ErrorCode;
 use super::{Barrier, BarrierMember, Phase};
 use crate::Refused;
 use crate::cursor::Cursor;
-use crate::elastic::Mode;
+use crate::elastic::{Mode, RecordOrder};
 use crate::group::api::{ConsumerHeartbeat, JoinGroup, SyncGroup};
 use crate::group::broker_assigned::by_name;
 use crate::group::coordinator::GroupCoordinator;
@@ -114,8 +114,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             .get(group)
             .is_some_and(|barrier| !barrier.supports(request));
         let is_on = |name: &str| {
-            let topic = topics.by_name(name).map(|topic| topic.id);
-            topics.elastic_mode(group, topic.unwrap_or_default()) != Mode::Off
+            let topic = topics.by_name(name).map(|topic| topic.id).unwrap_or_default();
+            topics.elastic_mode(group, topic) != Mode::Off
+                && topics.record_order(group, topic) != RecordOrder::Partition
         };
         self.always_assigns()
             || self.model.view(group).brakes().is_suspended

@@ -28,9 +28,11 @@ pub(crate) struct TestTopics {
     pub(crate) off: Vec<TopicId>,
     /// `elastic.split.transactional` of all groups.
     pub(crate) splits_transactional: Option<bool>,
-    /// Topics with `elastic.order=key`.
-    pub(crate) declared: Vec<TopicId>,
-    /// Whether those have `none` instead.
+    /// Topics with `elastic.order=partition`. The others have `key`.
+    pub(crate) not_enabled: Vec<TopicId>,
+    /// `elastic.accept` of all groups.
+    pub(crate) accepted: Vec<crate::elastic::SignKind>,
+    /// Whether those others have `none` instead.
     pub(crate) needs_no_order: bool,
     /// `elastic.order.by` of all groups.
     pub(crate) order_by: &'static str,
@@ -126,11 +128,16 @@ impl Topics for TestTopics {
         }
     }
     fn record_order(&self, _: &str, topic: TopicId) -> crate::elastic::RecordOrder {
-        match self.declared.contains(&topic) {
-            true if self.needs_no_order => crate::elastic::RecordOrder::None,
-            true => crate::elastic::RecordOrder::Key,
-            false => crate::elastic::RecordOrder::Auto,
+        if self.not_enabled.contains(&topic) {
+            crate::elastic::RecordOrder::Partition
+        } else if self.needs_no_order {
+            crate::elastic::RecordOrder::None
+        } else {
+            crate::elastic::RecordOrder::Key
         }
+    }
+    fn accepts(&self, _: &str, kind: crate::elastic::SignKind) -> bool {
+        self.accepted.contains(&kind)
     }
     fn ordering_key(&self, _: &str, topic: TopicId) -> Option<crate::ordering::OrderingKey> {
         crate::ordering::OrderBy::find(self.order_by, self.by_id(topic)?.name)
@@ -144,9 +151,8 @@ impl Topics for TestTopics {
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
         crate::elastic::GroupElasticSettings::default()
     }
-    fn excluded_from_division(&self, topic: TopicId) -> Option<String> {
-        let compacted = self.is_compacted(topic).then(|| "it is compacted".to_owned());
-        self.excluded.clone().or(compacted)
+    fn excluded_from_division(&self, _: TopicId) -> Option<String> {
+        self.excluded.clone()
     }
 }
 

@@ -117,7 +117,7 @@ fn a_group_that_began_at_the_end_gets_only_the_new_records_of_a_reopened_queue()
 #[test]
 fn a_group_that_may_want_old_records_gets_all_of_a_reopened_queue() {
     let requests: [fn(&mut Bench); 2] = [Bench::fetch_from_start, |bench| {
-        bench.look_up(OffsetLookup::Time(2));
+        bench.look_up(OffsetLookup::Time);
     }];
     for request in requests {
         for commits_first in [true, false] {

@@ -103,8 +103,6 @@ fn held_back(alike: &[&TopicLimit], has_stalls: bool) -> Option<HeldBack> {
         Limiter::Window
             | Limiter::SlowStart
             | Limiter::Draining
-            | Limiter::Lull
-            | Limiter::Gaps
             | Limiter::Position
             | Limiter::Rate
             | Limiter::Replay

@@ -413,7 +413,14 @@ fn add_backlog(
     facts.splitting = match fullest {
         _ if snapshot.paused => Splitting::Paused,
         Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,
-        Some((_, topic)) if logs.elastic_mode(&group, topic) == Mode::Off => Splitting::Off,
+        Some((_, topic))
+            if snapshot
+                .topics
+                .get(&topic)
+                .is_some_and(|view| view.settings.mode == Mode::Off) =>
+        {
+            Splitting::Off
+        }
         _ => Splitting::Prevented,
     };
     facts.work_ms = paces

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anabranch_core::elastic::RecordOrder;
 use anabranch_core::group::{CountWanted, Topics};
 use anabranch_core::node::Node;
 use anabranch_core::ordering::{SETTING, slot_of, unfit_for_compaction};
@@ -52,16 +51,6 @@ fn add_delivered(health: &mut Health, core: &Core, state: &Ordering) {
 fn add_warnings(health: &mut Health, node: &Node, visible: &Visibility, state: &Ordering) {
     let group = &health.group;
     let topics = node.partitions();
-    let is_split_by_default = progress::of(node, group, ..).any(|partition| {
-        partition
-            .split
-            .is_some_and(|split| split.slot_scheme().ordering_key().is_none())
-            && visible.topic(&partition.topic.name)
-            && topics.record_order(group, partition.topic.id) == RecordOrder::Auto
-    });
-    if is_split_by_default {
-        health.ordering.push("It is split by record key.".to_owned());
-    }
     for topic in state
         .topics
         .iter()

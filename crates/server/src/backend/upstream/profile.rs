@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anabranch_core::config::{Scope, lookup};
+use anabranch_core::config::{Scope, lookup, stored_value};
 use anabranch_upstream::directory::{AGREED_SETTINGS, Listener, Profile};
 use anabranch_upstream::nodes::Node;
 
@@ -41,7 +41,9 @@ pub(super) fn of(config: &Config, auth: Auth, options: &NodeOptions, node: &Node
     for (name, _) in AGREED_SETTINGS {
         let own = config.broker.get(name).map(|value| value.trim());
         if let Some(value) = own.or_else(|| lookup(Scope::Broker, name)?.default) {
-            profile.settings.insert(name.to_owned(), value.to_owned());
+            profile
+                .settings
+                .insert(name.to_owned(), stored_value(name, value).to_owned());
         }
     }
     profile

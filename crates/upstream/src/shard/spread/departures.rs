@@ -128,12 +128,11 @@ impl Departures {
     }
 }
 
-/// Returns whether a group waits for the end of a stall or of a silent member's session. A move would begin both again.
+/// Returns whether a group waits for the end of a silent member's session. A move would begin it again.
 fn awaits_timeout(shard: &Shard<impl Host>, group: &str) -> bool {
     shard.host.with(|core| {
         let now = core.group_clock.now(core.now);
-        let groups = core.node().groups();
-        groups.is_stalling(group) || groups.awaits_member(now, group)
+        core.node().groups().awaits_member(now, group)
     })
 }
 

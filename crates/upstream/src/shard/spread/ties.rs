@@ -6,8 +6,8 @@
 //! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
 //! needs the topics in which it has a partition without a commit, whose next owner looks up where to begin.
 
-use anabranch_core::elastic::{self, MemberState, RecordOrder, SlotCounts};
-use anabranch_core::group::{Counts, Effects, Topics};
+use anabranch_core::elastic::{self, MemberState, SlotCounts};
+use anabranch_core::group::{Counts, Effects};
 use anabranch_core::ids::{Offset, TopicId};
 use anabranch_core::node::Node;
 use anabranch_engine::journal::Appender;
@@ -62,11 +62,6 @@ fn worth_splitting(core: &mut Locked<'_, impl Appender>, tenure: &Tenure, id: &s
         .collect()
 }
 
-fn is_declared(node: &Node, id: &str, read: &Names) -> bool {
-    let mut topics = read.iter().filter_map(|name| node.topic_by_name(name));
-    topics.all(|topic| node.partitions().record_order(id, topic.id) != RecordOrder::Auto)
-}
-
 /// Returns the topics in which a group has a record that it has yet to skip, or searches for one.
 fn with_failing_records(node: &Node, id: &str) -> Names {
     let groups = node.groups();
@@ -106,9 +101,8 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
         if !wish.topics.iter().all(|name| tenure.has(Item::Topic(name))) {
             wish.ties.extend(worth_splitting(core, tenure, id, is_held));
         }
-        wish.is_tied = !wish.ties.is_empty() && !is_declared(core.node(), id, &(&wish.topics | &wish.ties));
         // One bucket has to see all its fetches.
-        wish.is_tied |= core.node().groups().brakes(id).rate.is_some();
+        wish.is_tied = core.node().groups().brakes(id).rate.is_some();
         // The layout of a deferral moves all its partitions, and must see which members consume.
         wish.is_tied |= core.node().groups().is_deferring(id);
         wish.ties.extend(with_failing_records(core.node(), id));

@@ -260,7 +260,7 @@ fn a_backlog_ends_with_its_records_and_remembers_its_first_owner_until_then() {
 #[test]
 fn quiet_partitions_go_to_as_few_keepers_as_have_room() {
     // The keepers before, then: the keepers, the moves, and the members that stay mixed.
-    let rows: [(&str, Arrange, &str, [&str; 3]); 8] = [
+    let rows: [(&str, Arrange, &str, [&str; 3]); 7] = [
         ("light streams", |_| {}, "", ["b", "2>b 3>b", ""]),
         ("a keeper stays one", |_| {}, "d", ["d", "1>d 2>d", ""]),
         (
@@ -274,14 +274,6 @@ fn quiet_partitions_go_to_as_few_keepers_as_have_room() {
             |group| group.member("c").is_static = true,
             "",
             ["c", "1>c 3>c", ""],
-        ),
-        (
-            "co-partitioned topics stay with their members",
-            |group| {
-                group.snapshot.memory.joined_silence_ms = (0..4).map(|n| ((TOPIC, n), u64::MAX)).collect();
-            },
-            "",
-            ["bcd", "", ""],
         ),
         (
             "no partition may move",

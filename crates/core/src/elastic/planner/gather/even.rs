@@ -45,7 +45,7 @@ impl Gather<'_> {
             .iter()
             .max_by_key(|holding| holding.share.map(|slice| slice.slots.len()))?;
         let (slots, holders) = match &widest.view.partitions.get(&place.1)?.reading {
-            Reading::Plain(unsplit) => (SlotSet::all().difference(&unsplit.kept), [].into()),
+            Reading::Plain(_) => (SlotSet::all(), [].into()),
             Reading::Divided(split) => (widest.share?.slots.clone(), super::sharing(split)),
         };
         let receivers = self.snapshot.members.iter().filter(|(id, member)| {

@@ -373,7 +373,6 @@ impl Part {
         let reading = match &self.held {
             Held::Plain(holder) => Reading::Plain(PlainView {
                 without_position: false,
-                kept: SlotSet::empty(),
                 holder: holder.clone(),
                 remaining: total(&SlotSet::all()),
                 counts: counted.then(|| counts_of(&self.records, &SlotSet::all())),

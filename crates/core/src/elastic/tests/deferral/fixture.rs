@@ -41,7 +41,6 @@ impl Incident {
     ) -> Self {
         let topics = Vec::from_iter(names.iter().map(|name| (*name, backlogs.len() as i32)));
         let mut bench = Bench::new(&topics);
-        bench.topics.declared = names.iter().map(|name| bench.topics.id(name)).collect();
         bench.topics.elastic.handover = Handover::Revoke;
         for name in names {
             for partition in 0..backlogs.len() as i32 {

@@ -369,8 +369,6 @@ fn a_topic_that_appears_during_the_start_gets_a_boundary_with_its_sibling() {
     incident.wait(1);
     incident.defer(Some(1)).unwrap();
     incident.bench.topics.create("u", 1);
-    let u = incident.bench.topics.id("u");
-    incident.bench.topics.declared.push(u);
     incident.bench.topics_changed();
     incident.wait(4);
     let report = incident.report().unwrap();
@@ -412,7 +410,10 @@ fn retention_of_the_backlog_ends_the_deferral() {
 fn each_obstacle_is_named_and_takes_the_keepers_of_a_running_deferral() {
     type Obstacle = fn(&mut Incident);
     let table: [(Obstacle, &str); 6] = [
-        (|it| it.bench.topics.declared.clear(), "not enabled"),
+        (
+            |it| it.bench.topics.not_enabled = vec![it.bench.topics.id("t")],
+            "not enabled",
+        ),
         (
             |it| it.bench.topics.compacted = vec![it.tp(0).0],
             "\"t\" is compacted",
