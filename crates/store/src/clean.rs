@@ -98,8 +98,10 @@ pub struct CleanWriter {
     name: CleanName,
     bytes: u64,
     path: PathBuf,
-    packer: Packer,
+    pub(crate) packer: Packer,
     unfinished: Unfinished,
+    /// Counts this writer in [`Shared::clean_writers`].
+    _turn: Arc<()>,
 }
 
 impl std::fmt::Debug for CleanWriter {
@@ -120,15 +122,7 @@ impl CleanWriter {
             .filter(|found| found.bytes == batch.len() && found.last_offset >= self.name.to)
             .ok_or(CleanError::Invalid("not one whole batch after the previous one"))?;
         self.unfinished.shared.check_clean_space(batch.len() as u64)?;
-        let run = Run {
-            base_offset: found.base_offset,
-            last_offset: found.last_offset,
-            max_timestamp: found.max_timestamp,
-            max_timestamp_base: found.base_offset,
-            position: 0,
-            payload_bytes: u32::try_from(batch.len()).unwrap_or(u32::MAX),
-            batches: 1,
-        };
+        let run = Run::of_batch(&found);
         // A copy, since a slice would keep the whole buffer that it was read into.
         self.packer
             .add(self.name.log, &run, Bytes::copy_from_slice(batch))
@@ -136,6 +130,10 @@ impl CleanWriter {
         self.name.to = found.last_offset.saturating_add(1);
         self.bytes += batch.len() as u64;
         Ok(())
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.name.epoch
     }
 
     /// Returns the bytes of the batches so far.
@@ -212,22 +210,54 @@ impl Store {
     /// # Errors
     /// [`CleanError`].
     pub fn begin_clean_file(&self, log: LogId, from: Offset) -> Result<CleanWriter, CleanError> {
+        let turn = Arc::clone(&lock(&self.shared.clean_writers));
+        self.shared.begin_clean_file(log, from, turn)
+    }
+
+    /// Makes a clean file durable and has it stand for the offsets up to `to`: the end of a clean file of the log, or the
+    /// end of a committed batch after the clean point. Blocks on the disk; never call it under a lock that a listener takes.
+    ///
+    /// # Errors
+    /// [`CleanError`].
+    pub fn install_clean_file(&self, writer: CleanWriter, to: Offset) -> Result<(), CleanError> {
         let shared = &self.shared;
-        let (disk, layout) = (&shared.disk, &shared.layout);
-        shared.check_clean_space(BLOCK_BYTES as u64)?;
-        shared.remove_stray_clean_files()?;
-        if self.clean_files(log).is_empty() {
+        if to < writer.name.to || to <= writer.name.from {
+            return Err(CleanError::Invalid("its range ends before its last batch"));
+        }
+        shared.check_clean_range(&CleanName { to, ..writer.name })?;
+        // The records that replace those left out here must not be lost after them.
+        let lsn = shared.committed();
+        if shared.options.durability == Durability::Relaxed && !lock(&self.committer).sync() {
+            return Err(CleanError::Stopped);
+        }
+        shared.install_clean_file(writer, to, lsn)
+    }
+}
+
+impl Shared {
+    /// Creates the file of [`Store::begin_clean_file`].
+    pub(crate) fn begin_clean_file(
+        self: &Arc<Self>,
+        log: LogId,
+        from: Offset,
+        turn: Arc<()>,
+    ) -> Result<CleanWriter, CleanError> {
+        let (disk, layout) = (&self.disk, &self.layout);
+        self.check_clean_space(BLOCK_BYTES as u64)?;
+        self.remove_stray_clean_files()?;
+        let is_first = (self.read_state().index.logs.get(&log)).is_none_or(|log| log.clean.is_empty());
+        if is_first {
             disk.create_dir_all(&layout.clean)
                 .and_then(|()| disk.sync_dir(&layout.root))
                 .map_err(failed(&layout.clean, CREATE))?;
         }
-        let epoch = shared.preparer.fresh_epoch();
+        let epoch = self.preparer.fresh_epoch();
         let path = layout.clean.join(format!("{epoch:016x}.tmp"));
         let unfinished = Unfinished {
-            shared: Arc::clone(shared),
+            shared: Arc::clone(self),
             path: Some(path.clone()),
         };
-        let access = match shared.options.direct_io {
+        let access = match self.options.direct_io {
             true => Access::Direct,
             false => Access::Write,
         };
@@ -241,61 +271,52 @@ impl Store {
             },
             bytes: 0,
             path,
-            packer: Packer::new(shared, file, SegmentKind::Clean, epoch),
+            packer: Packer::new(self, file, SegmentKind::Clean, epoch),
             unfinished,
+            _turn: turn,
         })
     }
 
-    /// Makes a clean file durable and has it stand for the offsets up to `to`: the end of a clean file of the log, or the
-    /// end of a committed batch after the clean point. Blocks on the disk; never call it under a lock that a listener takes.
-    ///
-    /// # Errors
-    /// [`CleanError`].
-    pub fn install_clean_file(&self, writer: CleanWriter, to: Offset) -> Result<(), CleanError> {
-        let shared = &self.shared;
+    /// Makes a clean file durable, and has the index use it for the offsets up to `to`. Entry `lsn` must be durable.
+    pub(crate) fn install_clean_file(
+        &self,
+        writer: CleanWriter,
+        to: Offset,
+        lsn: u64,
+    ) -> Result<(), CleanError> {
         let CleanWriter {
             name,
             path,
             packer,
             mut unfinished,
+            _turn,
             ..
         } = writer;
-        if to < name.to || to <= name.from {
-            return Err(CleanError::Invalid("its range ends before its last batch"));
-        }
         let name = CleanName { to, ..name };
-        shared.check_clean_range(&name)?;
-        // The records that replace those left out here must not be lost after them.
-        let lsn = shared.committed();
-        if shared.options.durability == Durability::Relaxed && !lock(&self.committer).sync() {
-            return Err(CleanError::Stopped);
-        }
         let range = (name.from.unsigned_abs(), to.unsigned_abs());
         let (segment, summaries) = packer
             .finish(u64::from(name.log.0), range, lsn)
             .map_err(failed(&path, "write"))?;
-        let target = shared.layout.clean_file(&name);
-        let renamed = shared.disk.rename(&path, &target);
+        let target = self.layout.clean_file(&name);
+        let renamed = self.disk.rename(&path, &target);
         if renamed.is_ok() {
             unfinished.path = None;
         }
         let durable = renamed
-            .and_then(|()| shared.disk.sync_dir(&shared.layout.clean))
+            .and_then(|()| self.disk.sync_dir(&self.layout.clean))
             .map_err(failed(&target, "rename to"));
         let installed = durable
             .map_err(CleanError::Io)
-            .and_then(|()| shared.swap_in(CleanEntry::new(name, segment, &summaries)));
+            .and_then(|()| self.swap_in(CleanEntry::new(name, segment, &summaries)));
         if installed.is_err() {
-            lock(&shared.stray_clean_files).push(target);
+            lock(&self.stray_clean_files).push(target);
         }
-        if let Err(error) = shared.remove_stray_clean_files() {
+        if let Err(error) = self.remove_stray_clean_files() {
             tracing::warn!(%error, "a file that compaction no longer needs stays for now");
         }
         installed
     }
-}
 
-impl Shared {
     fn check_clean_space(&self, bytes: u64) -> Result<(), CleanError> {
         let has_room = self.budget.has_room_to_compact(bytes);
         has_room.then_some(()).ok_or(CleanError::LowSpace)

@@ -20,6 +20,7 @@
 //!   the start fails and names the damage; what was not acknowledged may be gone from the end.
 //! - **Space.** A segment is freed when all in it is dead: batches below their log's start, and entries covered by a
 //!   snapshot. What keeps an old segment alive although it is mostly dead is packed with its like into a new one.
+//! - **Erasing.** Dead batches leave every file within a bounded time, also one that is mostly live.
 //! - **Clean files** ([`CleanWriter`]). The owner writes what compaction leaves of a log's prefix to files of that log alone.
 //!   Readers get those, and the prefix is dead in the segments.
 //!

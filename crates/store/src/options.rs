@@ -54,7 +54,7 @@ pub struct Options {
     pub spare_segments: usize,
     /// Free space below which [`Space::low`](crate::Space::low) is set, in bytes. Default: one segment.
     pub free_bytes_min: Option<u64>,
-    /// Segments whose share of live bytes is below this are packed, in percent from 0 (never) to 90. Default 50.
+    /// Segments whose share of live bytes is below this are packed, in percent up to 90; 0 turns packing and erasing off. Default 50.
     pub pack_live_percent: u32,
     /// The cluster id of a folder that is created now; `None` draws one. An existing folder keeps its own.
     pub cluster_id: Option<[u8; 16]>,
@@ -88,7 +88,7 @@ impl Default for Options {
 /// Smallest and largest segment. The upper bound keeps positions within 32 bits.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(2 << 30);
 /// A group of this size syncs in about 1.5 ms on a fast disk; more would only add to the latency.
-const GROUP_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const GROUP_BYTES_MAX: u64 = 4 << 20;
 /// Highest share of live bytes that packing may ask for: above it, copying costs more than it frees.
 const PACK_LIVE_PERCENT_MAX: u32 = 90;
 

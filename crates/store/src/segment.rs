@@ -31,6 +31,8 @@ pub(crate) struct Segment {
     pub(crate) unpackable: AtomicBool,
     /// Its live bytes when this process packed it; `u64::MAX` for other segments.
     pub(crate) packed_bytes: AtomicU64,
+    /// Set if the file has dead batches that no span of the index covers, or may have some from an earlier use.
+    has_leftovers: AtomicBool,
 }
 
 impl Segment {
@@ -55,6 +57,7 @@ impl Segment {
             retired: AtomicBool::new(false),
             unpackable: AtomicBool::new(false),
             packed_bytes: AtomicU64::new(u64::MAX),
+            has_leftovers: AtomicBool::new(false),
         }
     }
 
@@ -89,7 +92,17 @@ impl Segment {
             retired: AtomicBool::new(false),
             unpackable: AtomicBool::new(false),
             packed_bytes: AtomicU64::new(u64::MAX),
+            has_leftovers: AtomicBool::new(self.has_leftovers()),
         }
+    }
+
+    /// Returns whether the file may have dead batches outside the spans and runs of the index.
+    pub(crate) fn has_leftovers(&self) -> bool {
+        self.has_leftovers.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_leftovers(&self, has_leftovers: bool) {
+        self.has_leftovers.store(has_leftovers, Ordering::Relaxed);
     }
 
     pub(crate) fn is_retired(&self) -> bool {

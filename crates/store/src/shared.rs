@@ -86,6 +86,10 @@ pub(crate) struct Shared {
     pub(crate) snapshots: Mutex<Vec<u64>>,
     /// Files in `clean` that are not in the index and must be gone before the next one is written.
     pub(crate) stray_clean_files: Mutex<Vec<PathBuf>>,
+    /// Each writer of a clean file has a clone. Erasing holds the lock while it writes one, so it never undoes a compaction.
+    pub(crate) clean_writers: Mutex<Arc<()>>,
+    /// Files with dead batches at the last round of maintenance.
+    pub(crate) files_to_erase: AtomicU64,
     /// Somebody waits for a commit: held with `progress`.
     waiting: Mutex<usize>,
     progress: Condvar,
@@ -138,6 +142,8 @@ impl Shared {
             poisoned: OnceLock::new(),
             snapshots: Mutex::new(start.snapshots),
             stray_clean_files: Mutex::default(),
+            clean_writers: Mutex::default(),
+            files_to_erase: AtomicU64::new(0),
             waiting: Mutex::new(0),
             progress: Condvar::new(),
             commit_listener: OnceLock::new(),

@@ -7,7 +7,7 @@
 //! A round of maintenance does what needs no space first:
 //!
 //! ```text
-//! free dead segments -> remove spares -> shrink the prepared segment -> refill the reserve -> pack
+//! free dead segments -> remove spares -> shrink the prepared segment -> refill the reserve -> erase -> pack
 //! ```
 //!
 //! The goal is a disk use of at most twice the live bytes plus a floor of [`FLOOR_SEGMENTS`] of the smallest segments. Above
@@ -15,6 +15,7 @@
 //! so that small ones take their place.
 
 pub(crate) mod budget;
+pub(crate) mod erase;
 mod pack;
 pub(crate) mod packer;
 mod reserve;
@@ -54,6 +55,8 @@ pub struct Maintained {
     pub freed: usize,
     /// Segments whose live batches were copied into a packed one.
     pub packed: usize,
+    /// Files that were written again to erase their dead batches. That makes way for commits, and so can take seconds.
+    pub erased: usize,
     /// Whether another round would find something to do.
     pub more: bool,
 }
@@ -97,11 +100,12 @@ impl State {
 }
 
 impl Shared {
-    /// One round: frees all that is dead, then packs one set of segments. `roll` seals the active segment with that number.
+    /// One round: frees all that is dead, then erases and packs one set of segments each. `roll` seals the active segment
+    /// with that number.
     pub(crate) fn maintain(
-        &self,
+        self: &Arc<Self>,
         survey: &mut Survey,
-        roll: impl FnOnce(u64) -> bool,
+        roll: impl Fn(u64) -> bool,
     ) -> Result<Maintained, MaintainError> {
         self.budget.measure();
         let freed = self.free_dead()?;
@@ -111,14 +115,16 @@ impl Shared {
         self.note_live_bytes(survey);
         self.budget.refill();
         let pressure = self.pressure(survey);
-        let rolled = self.shrink_end(survey, pressure, roll);
+        let rolled = self.shrink_end(survey, pressure, &roll) || self.erase_end(survey, &roll);
+        let erased = self.erase_once(survey);
         let packed = self.pack_once(survey, pressure);
         self.budget.refill();
-        let packed = packed?;
+        let (erased, packed) = (erased?, packed?);
         Ok(Maintained {
             freed,
             packed,
-            more: packed > 0 || rolled,
+            erased,
+            more: packed + erased > 0 || rolled,
         })
     }
 
@@ -170,17 +176,22 @@ impl Shared {
         }
     }
 
+    /// Returns the size of a segment for twice the load, so that a load that wavers does not shrink segments which it soon needs.
+    fn generous_segment_bytes(&self) -> u64 {
+        self.preparer
+            .wanted_bytes(self.preparer.recent_bytes() + self.queue.bytes())
+    }
+
     /// Replaces segments at the end of the log that are larger than the load needs. Returns whether one was sealed.
     fn shrink_end(&self, survey: &Survey, pressure: Pressure, roll: impl FnOnce(u64) -> bool) -> bool {
         let percent = pressure.live_percent();
         let Some(percent) = percent.filter(|_| self.options.segment_bytes_min.is_some()) else {
             return false;
         };
-        // Sized for twice the load, so that a load that wavers does not shrink segments which it soon needs.
-        let bytes = self
-            .preparer
-            .wanted_bytes(self.preparer.recent_bytes() + self.queue.bytes());
-        self.preparer.shrink(bytes);
+        let bytes = self.generous_segment_bytes();
+        if self.preparer.ready_bytes().is_some_and(|ready| ready > bytes) {
+            self.preparer.shrink(bytes);
+        }
         let (seq, is_wasteful) = {
             let state = self.read_state();
             let active = state.active.file_bytes;
@@ -195,7 +206,7 @@ impl Shared {
         is_wasteful && roll(seq)
     }
 
-    /// Returns whether a segment could be freed or packed if both snapshots were newer.
+    /// Returns whether a segment could be freed, packed or erased if both snapshots were newer.
     pub(crate) fn is_held_by_snapshots(&self, survey: &Survey) -> bool {
         let horizon = self.horizon();
         let percent = self.pressure(survey).live_percent();
@@ -204,7 +215,9 @@ impl Shared {
             .max(1);
         let state = self.read_state();
         let mut old = state.old_segments(u64::MAX);
-        old.any(|segment| segment.lsns.1 > horizon && survey.is_sparse(segment, percent))
+        let is_wanted =
+            |segment: &Segment| survey.is_sparse(segment, percent) || survey.schedule.is_due(segment);
+        old.any(|segment| segment.lsns.1 > horizon && is_wanted(segment))
     }
 
     fn free_dead(&self) -> Result<usize, MaintainError> {

@@ -390,7 +390,7 @@ impl Store {
         space.stalled || (is_time && self.shared.is_held_by_snapshots(&lock(&self.maintenance)))
     }
 
-    /// Frees segments that hold nothing live, and packs what little is live in old ones. Does a bounded amount of work;
+    /// Frees segments that hold nothing live, packs sparse ones, and erases dead batches. Does a bounded amount of work;
     /// call it again while [`Maintained::more`] is set, and from time to time, but not under a lock that a listener takes.
     pub fn maintain(&self) -> Result<Maintained, MaintainError> {
         let mut survey = lock(&self.maintenance);
@@ -426,7 +426,7 @@ impl Store {
             .is_some_and(|available| wanted <= available)
     }
 
-    /// Measures the free space, and lets a second pass for the load that segments are sized by. Call it once a second.
+    /// Measures the free space, and lets a second pass for the sizes of segments and for erasing. Call it once a second.
     pub fn tick(&self) {
         self.shared.preparer.tick();
         self.shared.pool.tick();

@@ -293,6 +293,7 @@ pub(crate) struct Hold<'a> {
 #[derive(Default)]
 pub(crate) struct Statistics {
     pub(crate) segments: Usage,
+    pub(crate) files_to_erase: u64,
     pub(crate) clean_files: CleanUsage,
     pub(crate) cleaner: Totals,
     /// Bytes read from Kafka, and those cached in each tier.

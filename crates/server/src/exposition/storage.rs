@@ -15,6 +15,7 @@ rows! {
     SPARE: Gauge "anabranch_spare_segments" [] "Files that wait to be used again";
     SEALED: Gauge "anabranch_sealed_segment_bytes" [] "Length of the files that are full";
     LIVE: Gauge "anabranch_live_bytes" [] "Bytes in them that are still retained";
+    TO_ERASE: Gauge "anabranch_files_to_erase" [] "Files that may still have records which were deleted, have expired or were compacted away";
     TAIL_CACHE: Gauge "anabranch_tail_cache_bytes" [] "Memory that holds the newest records";
     READ_CACHE: Gauge "anabranch_read_cache_bytes" [] "Memory that holds records read from the disk";
     SCAN_CACHE: Gauge "anabranch_scan_cache_bytes" [] "Memory that holds batches with their records found, for readers of slices";
@@ -44,6 +45,7 @@ pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape, statistics: &Stati
         SPARE.with([(Vec::new(), level(usage.spare_segments))]),
         SEALED.alone(usage.sealed_bytes),
         LIVE.alone(usage.live_bytes),
+        TO_ERASE.alone(statistics.files_to_erase),
         TAIL_CACHE.with([(Vec::new(), level(usage.cache_bytes))]),
         READ_CACHE.with([(Vec::new(), level(usage.read_cache_bytes))]),
         SCAN_CACHE.with([(Vec::new(), level(broker.scans.bytes()))]),

@@ -1,5 +1,8 @@
 //! META: what the whole folder is, in lines that a person can read.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 use super::{ClusterId, FORMAT_VERSION};
 
 /// Content of the META file.
@@ -20,37 +23,13 @@ pub(crate) enum MetaError {
     Damaged(&'static str),
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 /// 16 bytes as Kafka writes uuids: URL-safe base64 without padding, 22 characters.
 pub(crate) fn uuid_text(id: &ClusterId) -> String {
-    let bits = u128::from_be_bytes(*id);
-    let digit = |index: u32| {
-        // 22 digits of 6 bits are 132: the last one carries two bits and four zeros.
-        let shifted = if index == 21 {
-            bits << 4
-        } else {
-            bits >> (122 - index * 6)
-        };
-        char::from(ALPHABET[(shifted & 63) as usize])
-    };
-    (0..22).map(digit).collect()
+    URL_SAFE_NO_PAD.encode(id)
 }
 
 pub(crate) fn parse_uuid(text: &str) -> Option<ClusterId> {
-    if text.len() != 22 {
-        return None;
-    }
-    let mut bits = 0u128;
-    for (index, byte) in text.bytes().enumerate() {
-        let digit = ALPHABET.iter().position(|&letter| letter == byte)? as u128;
-        bits = if index == 21 {
-            (bits << 2) | (digit >> 4)
-        } else {
-            (bits << 6) | digit
-        };
-    }
-    Some(bits.to_be_bytes())
+    URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()
 }
 
 /// Makes random bits a version 4 uuid whose text does not start with '-', as Kafka's own ids.

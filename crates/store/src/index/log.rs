@@ -135,6 +135,7 @@ impl LogIndex {
             span.segment
                 .live_bytes
                 .fetch_sub(span.summary.bytes, Ordering::Relaxed);
+            span.segment.set_leftovers(true);
             self.spans.pop_front();
         }
     }

@@ -10,12 +10,13 @@
 pub(crate) mod entries;
 mod log;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anabranch_ids::{LogId, Offset};
 
+use crate::format::batch::BatchView;
 use crate::format::footer::Summary;
 use crate::format::frame::{FrameKind, frame_bytes};
 use crate::format::header::SegmentKind;
@@ -38,6 +39,19 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Describes a run of one batch that has no position yet.
+    pub(crate) fn of_batch(batch: &BatchView) -> Self {
+        Run {
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset,
+            max_timestamp: batch.max_timestamp,
+            max_timestamp_base: batch.base_offset,
+            position: 0,
+            payload_bytes: u32::try_from(batch.bytes).unwrap_or(u32::MAX),
+            batches: 1,
+        }
+    }
+
     /// Length of the whole frame in a segment of that kind.
     pub(crate) fn frame_bytes(&self, kind: SegmentKind) -> usize {
         let kind = match kind {
@@ -62,6 +76,8 @@ pub(crate) struct Index {
     /// Logs with runs in the active segment.
     active_logs: Vec<LogId>,
     active_runs: usize,
+    /// Runs of dropped logs in the active segment. Its footer lists them, so that a start knows of their batches.
+    dropped_runs: BTreeMap<LogId, Vec<Run>>,
     /// Dropped logs of which entries may still be on their way, with the last entry number that can be one.
     dropped: HashMap<LogId, u64>,
     /// Clean files below their log's start, or of a dropped log, until maintenance removes them.
@@ -71,26 +87,38 @@ pub(crate) struct Index {
 impl Index {
     /// Adds a run of the active segment. Runs of a log come in offset order.
     pub(crate) fn push_active(&mut self, log: LogId, run: Run) {
+        self.active_runs += 1;
         if self.dropped.contains_key(&log) {
-            return;
+            return self.dropped_runs.entry(log).or_default().push(run);
         }
         let entry = self.logs.entry(log).or_default();
         if entry.active.is_empty() {
             self.active_logs.push(log);
+            // A footer has one summary for each log, also if its id is used again.
+            self.active_runs -= self.dropped_runs.remove(&log).map_or(0, |runs| runs.len());
         }
         entry.active.push(run);
-        self.active_runs += 1;
     }
 
     /// Runs in the active segment, and the number of logs that have some.
     pub(crate) fn active_size(&self) -> (usize, usize) {
-        (self.active_runs, self.active_logs.len())
+        (self.active_runs, self.active_logs.len() + self.dropped_runs.len())
+    }
+
+    /// Returns whether the active segment has batches of a dropped log.
+    pub(crate) fn has_dropped_runs(&self) -> bool {
+        !self.dropped_runs.is_empty()
     }
 
     /// The runs of the active segment by ascending log, for its footer.
     pub(crate) fn active_runs(&self) -> Vec<(LogId, &[Run])> {
         let runs = |log: &LogId| self.logs.get(log).map(|entry| (*log, entry.active.as_slice()));
         let mut all: Vec<_> = self.active_logs.iter().filter_map(runs).collect();
+        all.extend(
+            self.dropped_runs
+                .iter()
+                .map(|(log, runs)| (*log, runs.as_slice())),
+        );
         all.sort_unstable_by_key(|(log, _)| *log);
         all
     }
@@ -103,19 +131,24 @@ impl Index {
             }
         }
         self.active_runs = 0;
+        let dropped = std::mem::take(&mut self.dropped_runs);
         for summary in summaries {
-            self.add_span(segment, *summary);
+            if dropped.contains_key(&summary.log) {
+                segment.set_leftovers(true);
+            } else {
+                self.add_span(segment, *summary);
+            }
         }
     }
 
     /// Adds what a sealed segment holds of a log, unless all of it is dead.
     pub(crate) fn add_span(&mut self, segment: &Arc<Segment>, summary: Summary) {
         if self.dropped.contains_key(&summary.log) {
-            return;
+            return segment.set_leftovers(true);
         }
         let entry = self.logs.entry(summary.log).or_default();
         if summary.last_offset < entry.floor() {
-            return;
+            return segment.set_leftovers(true);
         }
         segment.live_bytes.fetch_add(summary.bytes, Ordering::Relaxed);
         entry.insert_span(Span {
@@ -136,7 +169,7 @@ impl Index {
     pub(crate) fn drop_log(&mut self, log: LogId, last_lsn: u64) {
         if let Some(mut entry) = self.logs.remove(&log) {
             if !entry.active.is_empty() {
-                self.active_runs -= entry.active.len();
+                self.dropped_runs.insert(log, std::mem::take(&mut entry.active));
                 self.active_logs.retain(|active| *active != log);
             }
             self.dead_clean.extend(entry.set_start(Offset::MAX));
@@ -169,6 +202,8 @@ impl Index {
             // A log that was dropped while its batches were copied is not in the index, and stays out of it.
             if self.logs.contains_key(&summary.log) {
                 self.add_span(segment, *summary);
+            } else {
+                segment.set_leftovers(true);
             }
         }
     }

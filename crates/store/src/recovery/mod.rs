@@ -37,6 +37,7 @@ use crate::shared::{Shared, SharedStart, State};
 use crate::snapshot;
 use crate::space::budget::Budget;
 use crate::wal::committer::Tail;
+use crate::wal::leftovers;
 use crate::wal::prepare::{Prepared, Preparer, PreparerStart, Wanted};
 
 pub use replay::Replay;
@@ -126,6 +127,9 @@ pub(crate) fn open(
     }
 
     let (index, sealed, lists) = rebuild.finish();
+    for Prepared { segment, .. } in end.active.iter().chain(&end.prepared) {
+        segment.set_leftovers(leftovers::may_be_reused(segment.file_bytes, &options));
+    }
     let active = active_segment(end.active, &preparer, &layout, end.next_seq)?;
     missing::mark_started(&**disk, &layout)?;
     budget.refill();

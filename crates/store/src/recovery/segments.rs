@@ -20,6 +20,7 @@ use crate::format::header::SegmentKind;
 use crate::index::{Index, Run};
 use crate::layout::Layout;
 use crate::wal::committer::write_footer;
+use crate::wal::leftovers;
 use crate::wal::prepare::Prepared;
 
 /// Run entries of one segment, by log.
@@ -197,6 +198,10 @@ impl<'a> Rebuild<'a> {
             }
         }
         let segment = Arc::new(found.segment((first, last)));
+        // The entries of a footer begin within its first block.
+        let unused_bytes = u64::from(trailer.entries_position.saturating_sub(trailer.groups_end));
+        let unused_bytes = unused_bytes - unused_bytes % BLOCK_BYTES as u64;
+        segment.set_leftovers(!leftovers::is_cleared_at_seal(unused_bytes));
         for summary in summaries {
             self.index.add_span(&segment, *summary);
         }

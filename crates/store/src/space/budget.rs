@@ -152,10 +152,10 @@ impl Budget {
         self.spare_count.store(spares.len() as u64, Ordering::Relaxed);
     }
 
-    /// Takes a freed file, if more than `keep` are kept.
+    /// Takes the file that was freed first, if more than `keep` are kept. So none keeps its dead batches for long.
     pub(crate) fn take_spare(&self, keep: usize) -> Option<u64> {
         let mut spares = self.lock_spares();
-        let spare = if spares.len() > keep { spares.pop() } else { None };
+        let spare = (spares.len() > keep).then(|| spares.remove(0));
         self.spare_count.store(spares.len() as u64, Ordering::Relaxed);
         spare
     }

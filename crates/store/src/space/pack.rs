@@ -30,9 +30,10 @@ use crate::index::Span;
 use crate::read::Stretch;
 use crate::segment::Segment;
 use crate::shared::{Event, Shared, State};
+use crate::wal::pace::Pace;
 
 /// Most segments that one packing replaces.
-const SEGMENTS_MAX: usize = 1024;
+pub(super) const SEGMENTS_MAX: usize = 1024;
 /// Most bytes that are read at a time, unless a single run is larger.
 const PACK_READ_BYTES: usize = 1 << 20;
 /// Bytes that packing may have to move for each that is committed: it reads a segment, and writes up to as much again.
@@ -55,17 +56,21 @@ struct Bounds {
 }
 
 /// Neighbouring segments to be packed, and what is live in them.
-struct Job {
-    segments: Vec<Arc<Segment>>,
+pub(super) struct Job {
+    pub(super) segments: Vec<Arc<Segment>>,
     /// By log, then by offset; each with its log's floor.
     spans: Vec<(Span, Offset)>,
 }
 
 /// Why a packing did not come about.
-enum Stop {
+pub(super) enum Stop {
     Io(MaintainError),
     /// Something in this segment cannot be read.
     Unreadable(Arc<Segment>, ReadError),
+}
+
+fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> Stop + 'a {
+    move |source| Stop::Io(failed(path.to_owned(), action)(source))
 }
 
 impl State {
@@ -100,7 +105,7 @@ impl State {
     }
 
     /// What is live in the segments from the first on, as many as can be packed at once.
-    fn job(&self, mut segments: Vec<Arc<Segment>>) -> Option<Job> {
+    pub(super) fn job(&self, mut segments: Vec<Arc<Segment>>) -> Option<Job> {
         let (first, last) = (segments.first()?.seq, segments.last()?.seq);
         let mut spans = Vec::new();
         for log in self.index.logs.values() {
@@ -126,6 +131,11 @@ impl State {
         spans.sort_by_key(|(span, _)| (span.summary.log, span.summary.first_offset));
         Some(Job { segments, spans })
     }
+}
+
+/// Returns about how long a file with `live` bytes of batches is.
+pub(super) fn packed_file_bytes(live: u64) -> u64 {
+    live + live / 16 + 4 * BLOCK_BYTES as u64
 }
 
 /// Whether replacing these files by `live` bytes of batches frees enough to be worth the copying.
@@ -166,6 +176,21 @@ impl Shared {
             state.job(state.packable(horizon, survey, &bounds))
         };
         let Some(job) = job else { return Ok(0) };
+        let pace = || match pressure {
+            Pressure::LowSpace => Pace::default(),
+            Pressure::Normal | Pressure::AboveGoal => self.preparer.pace(PACK_LEAD),
+        };
+        let packed = self.replace(&job, survey, &pace)?;
+        Ok(packed.map_or(0, |_| job.segments.len()))
+    }
+
+    /// Replaces the segments of a job by a packed one, and returns that; `None` if one of them cannot be read.
+    pub(super) fn replace(
+        &self,
+        job: &Job,
+        survey: &Survey,
+        pace: &dyn Fn() -> Pace,
+    ) -> Result<Option<Arc<Segment>>, MaintainError> {
         let path = self.layout.unfinished("pack");
         let discard = |_: &Stop| {
             // Gives the space back; the error that counts is the one that led here.
@@ -180,34 +205,37 @@ impl Shared {
             .budget
             .with_space(
                 Purpose::Reclaim,
-                live + live / 16 + 4 * BLOCK_BYTES as u64,
+                packed_file_bytes(live),
                 |stop| matches!(stop, Stop::Io(error) if is_out_of_space(&error.source)),
-                || self.pack(&job, &path, pressure).inspect_err(discard),
+                || self.pack(job, &path, pace()).inspect_err(discard),
             )
             .and_then(|(segment, summaries)| {
-                self.take_effect(&job, &path, &Arc::new(segment), &summaries)
-                    .inspect_err(discard)
+                let segment = Arc::new(segment);
+                self.take_effect(job, &path, &segment, &summaries)
+                    .inspect_err(discard)?;
+                Ok(segment)
             });
-        match result {
-            Ok(()) => Ok(job.segments.len()),
-            Err(Stop::Io(error)) => Err(error),
-            Err(Stop::Unreadable(segment, error)) => {
+        result.map(Some).or_else(|stop| self.report(stop).map(|()| None))
+    }
+
+    /// Returns an IO error. Reports a file that cannot be read, which then stays as it is.
+    pub(super) fn report(&self, stop: Stop) -> Result<(), MaintainError> {
+        match stop {
+            Stop::Io(error) => Err(error),
+            Stop::Unreadable(segment, error) => {
                 tracing::error!(%error, "a segment cannot be packed");
                 segment.unpackable.store(true, Ordering::Relaxed);
                 if let ReadError::Damaged(damage) = error {
                     self.emit(Event::Damaged(damage));
                 }
-                Ok(0)
+                Ok(())
             }
         }
     }
 
-    /// Writes and syncs the packed file. It makes way for commits unless space is low.
-    fn pack(&self, job: &Job, path: &Path, pressure: Pressure) -> Result<(Segment, Vec<Summary>), Stop> {
-        let io = |action: &'static str| -> Box<dyn FnOnce(io::Error) -> Stop> {
-            let path = path.to_owned();
-            Box::new(move |source| Stop::Io(failed(path, action)(source)))
-        };
+    /// Writes and syncs the packed file.
+    fn pack(&self, job: &Job, path: &Path, pace: Pace) -> Result<(Segment, Vec<Summary>), Stop> {
+        let io = |action| io(path, action);
         let access = if self.options.direct_io {
             Access::Direct
         } else {
@@ -215,21 +243,21 @@ impl Shared {
         };
         let file = self.disk.create(path, access).map_err(io("create"))?;
         let mut packer = Packer::new(self, file, SegmentKind::Packed, self.preparer.fresh_epoch());
-        if pressure != Pressure::LowSpace {
-            packer.pace = self.preparer.pace(PACK_LEAD);
-        }
+        packer.pace = pace;
         let mut left = job.spans.as_slice();
         while let Some((span, start)) = left.first() {
             let some = &left[..self.gatherable(left)];
             if some.is_empty() {
-                self.copy_span(span, *start, &mut packer, &io)?;
+                self.copy_span(span, *start, &mut packer, path)?;
             }
             let gathered = self
                 .gather(some, &mut packer.pace)
                 .map_err(|(segment, error)| Stop::Unreadable(segment, error))?;
-            for ((span, _), gathered) in some.iter().zip(gathered) {
+            for ((span, start), gathered) in some.iter().zip(gathered) {
                 for (run, payload) in gathered.into_runs() {
-                    packer.add(span.summary.log, &run, payload).map_err(io("write"))?;
+                    packer
+                        .add_from(*start, span.summary.log, &run, payload)
+                        .map_err(io("write"))?;
                 }
             }
             left = &left[some.len().max(1)..];
@@ -245,12 +273,13 @@ impl Shared {
         Ok((segment, summaries))
     }
 
-    fn copy_span(
+    /// Adds the batches of a span that reach `start` to a file.
+    pub(super) fn copy_span(
         &self,
         span: &Span,
         start: Offset,
         packer: &mut Packer,
-        io: &dyn Fn(&'static str) -> Box<dyn FnOnce(io::Error) -> Stop>,
+        path: &Path,
     ) -> Result<(), Stop> {
         let unreadable = |error| Stop::Unreadable(Arc::clone(&span.segment), error);
         let log = span.summary.log;
@@ -265,7 +294,9 @@ impl Shared {
             };
             let payloads = packer.pace.request(PACK_READ_BYTES, read).map_err(unreadable)?;
             for ((_, run), payload) in left.iter().zip(&payloads) {
-                packer.add(log, run, payload.clone()).map_err(io("write"))?;
+                packer
+                    .add_from(start, log, run, payload.clone())
+                    .map_err(io(path, "write"))?;
             }
             left = left.get(payloads.len().max(1)..).unwrap_or(&[]);
         }

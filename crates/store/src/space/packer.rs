@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use anabranch_ids::LogId;
+use anabranch_ids::{LogId, Offset};
 use bytes::Bytes;
 
 use crate::buffer::Pool;
@@ -12,7 +12,7 @@ use crate::format::footer::{FooterBuilder, Summary, Trailer};
 use crate::format::frame::{FRAME_PAYLOAD_MAX, FrameHeader, FrameKind, frame_bytes};
 use crate::format::group::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::format::header::{SegmentHeader, SegmentKind};
-use crate::format::{BLOCK_BYTES, ClusterId, seed, whole_blocks};
+use crate::format::{BLOCK_BYTES, ClusterId, batch, seed, whole_blocks};
 use crate::index::Run;
 use crate::read::BACKGROUND_IO_BYTES_MAX;
 use crate::segment::Segment;
@@ -81,6 +81,23 @@ impl Packer {
             log: None,
             runs: Vec::new(),
         }
+    }
+
+    /// Adds the batches of a run, without those that end below `floor`.
+    pub(super) fn add_from(
+        &mut self,
+        floor: Offset,
+        log: LogId,
+        run: &Run,
+        payload: Bytes,
+    ) -> io::Result<()> {
+        if run.base_offset >= floor {
+            return self.add(log, run, payload);
+        }
+        for (at, found) in batch::walk(&payload).filter(|(_, found)| found.last_offset >= floor) {
+            self.add(log, &Run::of_batch(&found), payload.slice(at..at + found.bytes))?;
+        }
+        Ok(())
     }
 
     /// Adds the batches of a run: to the last frame if they continue it and it has room. Only a clean file has

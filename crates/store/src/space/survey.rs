@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use anabranch_ids::{LogId, Offset};
 
+use super::erase::schedule::Schedule;
 use crate::index::Span;
 use crate::segment::Segment;
 use crate::shared::Shared;
@@ -28,11 +29,13 @@ pub(crate) struct Survey {
     dead_bytes: HashMap<u64, u64>,
     /// Live bytes in the active segment.
     pub(super) active_bytes: u64,
+    pub(super) schedule: Schedule,
 }
 
 impl Survey {
     /// Counts again. May read from the disk.
     pub(super) fn update(&mut self, shared: &Shared) {
+        self.schedule.update(shared);
         let mut partial: Vec<(Span, Offset)> = Vec::new();
         self.active_bytes = 0;
         for log in shared.read_state().index.logs.values() {

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use anabranch_ids::Lsn;
 use bytes::Bytes;
 
-use super::Entry;
 use super::overlap::DiskThread;
 use super::plan::{GroupContent, GroupPlan};
 use super::prepare::{Prepared, Wanted};
 use super::writer::GroupWriter;
+use super::{Entry, leftovers};
 use crate::buffer::Buffer;
 use crate::disk::DiskFile;
 use crate::error::is_out_of_space;
@@ -405,6 +405,10 @@ impl Committer {
             groups_end: u32::try_from(tail.position).unwrap_or(u32::MAX),
             ..Trailer::default()
         };
+        let unused = tail.position..file_bytes.saturating_sub(builder.bytes() as u64);
+        if tail.segment.has_leftovers() && leftovers::clear(&*tail.file, unused).map_err(failed("seal"))? {
+            tail.segment.set_leftovers(false);
+        }
         let summaries = write_footer(builder, trailer, &*tail.file, file_bytes).map_err(failed("seal"))?;
         tail.file.sync_data().map_err(failed("sync"))?;
         tail.durable_lsn = tail.last_lsn;

@@ -7,6 +7,7 @@
 //! ```
 
 pub(crate) mod committer;
+pub(crate) mod leftovers;
 mod overlap;
 pub(crate) mod pace;
 pub(crate) mod plan;

@@ -265,25 +265,35 @@ impl Preparer {
         }
     }
 
-    /// Returns the length of the segment that is ready; `None` if none is.
-    pub(crate) fn ready_bytes(&self) -> Option<u64> {
+    /// Returns the segment that is ready, if one is.
+    pub(crate) fn ready(&self) -> Option<Arc<Segment>> {
         match &*self.slot() {
-            Slot::Ready(prepared) => Some(prepared.segment.file_bytes),
+            Slot::Ready(prepared) => Some(Arc::clone(&prepared.segment)),
             _ => None,
         }
     }
 
-    /// Cuts the segment that is ready to `bytes`, if it is longer. Needs no free space.
+    /// Returns the length of the segment that is ready; `None` if none is.
+    pub(crate) fn ready_bytes(&self) -> Option<u64> {
+        self.ready().map(|segment| segment.file_bytes)
+    }
+
+    /// Cuts the segment that is ready to `bytes`, if it is longer, and clears what an earlier use has left in it. Needs no
+    /// free space.
     pub(crate) fn shrink(&self, bytes: u64) {
         let prepared = {
             let mut slot = self.slot();
             let prepared = match &*slot {
-                Slot::Ready(prepared) if prepared.segment.file_bytes > bytes => prepared.clone(),
+                Slot::Ready(ready) if ready.segment.file_bytes > bytes || ready.segment.has_leftovers() => {
+                    ready.clone()
+                }
                 _ => return,
             };
             *slot = Slot::Working;
+            self.hurry.store(false, Ordering::Relaxed);
             prepared
         };
+        let bytes = bytes.min(prepared.segment.file_bytes);
         let seq = prepared.segment.seq;
         let path = self.layout.unfinished("next");
         let cut = || {
@@ -291,7 +301,11 @@ impl Preparer {
             self.disk.rename(&self.layout.segment(seq), &path)?;
             self.disk.sync_dir(&self.layout.wal)?;
             prepared.file.set_len(bytes)?;
+            // Where overwriting needs space, as on a file system that copies on write, a later round tries again.
+            let has_leftovers =
+                prepared.segment.has_leftovers() && !self.fill(&*prepared.file, bytes).unwrap_or(false);
             self.finish(seq, &path, prepared.file)
+                .inspect(|made| made.segment.set_leftovers(has_leftovers))
         };
         match cut() {
             Ok(prepared) => self.set(Slot::Ready(prepared)),
@@ -372,8 +386,9 @@ impl Preparer {
     /// Makes a segment file: from a freed one or from nothing; its header and name are durable.
     fn make(&self, seq: u64, bytes: u64, fill: bool) -> io::Result<Prepared> {
         self.hurry.store(false, Ordering::Relaxed);
-        let spare = (bytes == self.segment_bytes).then(|| self.take_spare());
-        let (path, file) = match spare.flatten() {
+        let spare = (bytes == self.segment_bytes).then(|| self.take_spare()).flatten();
+        let is_reused = spare.is_some();
+        let (path, file) = match spare {
             Some(spare) => spare,
             None => self.fresh_file(bytes, fill)?,
         };
@@ -382,7 +397,7 @@ impl Preparer {
             // Whatever state it is in, it is no segment yet; the error that counts is the one above.
             let _ = self.disk.remove(&path);
         }
-        made
+        made.inspect(|made| made.segment.set_leftovers(is_reused))
     }
 
     fn finish(&self, seq: u64, path: &std::path::Path, file: Arc<dyn DiskFile>) -> io::Result<Prepared> {
@@ -429,7 +444,7 @@ impl Preparer {
         if reserved.is_ok() {
             self.budget.measure();
         }
-        let filled = reserved.and_then(|()| if fill { self.fill(&*file, bytes) } else { Ok(()) });
+        let filled = reserved.and_then(|()| if fill { self.fill(&*file, bytes) } else { Ok(false) });
         if let Err(error) = filled {
             // Gives back what was reserved; the error that counts is the one above.
             let _ = self.disk.remove(&path);
@@ -438,8 +453,8 @@ impl Preparer {
         Ok((path, file))
     }
 
-    /// Writes zeros, until a commit needs the file.
-    fn fill(&self, file: &dyn DiskFile, file_bytes: u64) -> io::Result<()> {
+    /// Writes zeros, until a commit needs the file. Returns whether they reach its end.
+    fn fill(&self, file: &dyn DiskFile, file_bytes: u64) -> io::Result<bool> {
         let zeros = Buffer::zeroed(usize::try_from(file_bytes).map_or(FILL_BYTES, |all| all.min(FILL_BYTES)));
         let (mut at, mut pace) = (0, self.pace(0));
         while at < file_bytes && !self.hurry.load(Ordering::Relaxed) {
@@ -448,7 +463,7 @@ impl Preparer {
                 file.write_at(&zeros.as_slice()[..len], at).map(|()| len as u64)
             })?;
         }
-        Ok(())
+        Ok(at >= file_bytes)
     }
 }
 

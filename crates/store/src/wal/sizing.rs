@@ -10,6 +10,10 @@ const WINDOW_TICKS: usize = 10;
 /// A segment is sized for at least this fraction of the live bytes, so that slow writers do not pile up small files.
 const LIVE_DIVISOR: u64 = 32;
 
+/// For so many ticks after erasing has sealed a segment early, only the load counts. Larger segments would be filled with
+/// zeros, and then be sealed early too. It is longer than the default time between two retention checks.
+const EARLY_SEAL_TICKS: u64 = 600;
+
 /// The recent load, and the segment size that follows from it.
 #[derive(Debug)]
 pub(crate) struct Sizing {
@@ -18,6 +22,10 @@ pub(crate) struct Sizing {
     /// Bytes written since the store was opened, at each of the last ticks, oldest first.
     marks: VecDeque<u64>,
     live_bytes: u64,
+    /// Ticks since the store was opened.
+    ticks: u64,
+    /// The tick from which the live bytes count again.
+    by_load_until: u64,
 }
 
 impl Sizing {
@@ -27,11 +35,14 @@ impl Sizing {
             max_bytes: options.segment_bytes,
             marks: VecDeque::from([0]),
             live_bytes: 0,
+            ticks: 0,
+            by_load_until: 0,
         }
     }
 
     /// Moves the window on. `written` counts from the opening of the store.
     pub(crate) fn tick(&mut self, written: u64) {
+        self.ticks += 1;
         self.marks.push_back(written);
         if self.marks.len() > WINDOW_TICKS {
             self.marks.pop_front();
@@ -41,6 +52,16 @@ impl Sizing {
     /// Returns whether a whole window has passed, so that a low load is known to be low.
     pub(crate) fn is_settled(&self) -> bool {
         self.marks.len() == WINDOW_TICKS
+    }
+
+    /// Returns the ticks since the store was opened.
+    pub(crate) fn ticks(&self) -> u64 {
+        self.ticks
+    }
+
+    /// Notes that erasing is about to seal a segment before it is full.
+    pub(crate) fn note_early_seal(&mut self) {
+        self.by_load_until = self.ticks + EARLY_SEAL_TICKS;
     }
 
     pub(crate) fn set_live_bytes(&mut self, bytes: u64) {
@@ -54,7 +75,12 @@ impl Sizing {
 
     /// Returns the size for a load of `load_bytes` per window: a power of two, or one of the two bounds.
     pub(crate) fn segment_bytes(&self, load_bytes: u64) -> u64 {
-        let wanted = load_bytes.max(self.live_bytes / LIVE_DIVISOR).min(self.max_bytes);
+        let live_bytes = if self.ticks < self.by_load_until {
+            0
+        } else {
+            self.live_bytes
+        };
+        let wanted = load_bytes.max(live_bytes / LIVE_DIVISOR).min(self.max_bytes);
         wanted.next_power_of_two().clamp(self.min_bytes, self.max_bytes)
     }
 }
@@ -75,6 +101,10 @@ mod tests {
         let sizes = [0, 5 * MIB, 70 * MIB, u64::MAX].map(|load| sizing.segment_bytes(load) / MIB);
         assert_eq!(sizes, [4, 8, 96, 96]);
         sizing.set_live_bytes(1024 * MIB);
+        assert_eq!(sizing.segment_bytes(0), 32 * MIB);
+        sizing.note_early_seal();
+        assert_eq!(sizing.segment_bytes(0), 4 * MIB);
+        (0..EARLY_SEAL_TICKS).for_each(|_| sizing.tick(0));
         assert_eq!(sizing.segment_bytes(0), 32 * MIB);
     }
 

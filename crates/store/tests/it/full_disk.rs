@@ -11,7 +11,7 @@ use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Disk, Durability, Options, Step, Store};
 
-const UNIT: u64 = 64 << 10;
+pub(crate) const UNIT: u64 = 64 << 10;
 const FREE_MIN: u64 = 2 * UNIT;
 const LARGE: u32 = 1;
 const KEPT: u32 = 2;
@@ -20,7 +20,7 @@ const BATCH_BYTES: usize = 7000;
 /// Seven of the smallest segments, and some blocks for snapshots and for the footers of packed segments.
 const FLOOR: u64 = 8 * UNIT;
 
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         segment_bytes: 8 * UNIT,
         segment_bytes_min: Some(UNIT),
@@ -41,19 +41,19 @@ fn stride(short: usize) -> usize {
 }
 
 /// The owner of a store. One call of [`Broker::second`] is a second of its background tasks.
-struct Broker {
-    disk: Arc<SimDisk>,
+pub(crate) struct Broker {
+    pub(crate) disk: Arc<SimDisk>,
     options: Options,
-    store: Store,
-    ledger: Ledger,
-    next_offsets: [i64; 3],
+    pub(crate) store: Store,
+    pub(crate) ledger: Ledger,
+    pub(crate) next_offsets: [i64; 3],
     since_snapshot: Duration,
     /// The least free space at which a batch was accepted.
     least_free_bytes: u64,
 }
 
 impl Broker {
-    fn start(disk: SimDisk, options: Options) -> Broker {
+    pub(crate) fn start(disk: SimDisk, options: Options) -> Broker {
         let (disk, mut ledger) = (Arc::new(disk), Ledger::default());
         Broker {
             store: open_checked(&disk, &options, &mut ledger),
@@ -67,7 +67,7 @@ impl Broker {
     }
 
     /// Cuts the power, starts again, and checks that all that was acknowledged is there.
-    fn restart(&mut self, seed: u64) {
+    pub(crate) fn restart(&mut self, seed: u64) {
         if self.options.durability == Durability::Relaxed {
             // Its newest entries may be lost; records are checked as far as the log goes.
             self.ledger.acked = 0;
@@ -77,7 +77,7 @@ impl Broker {
     }
 
     /// Commits what it can. Returns whether that was everything.
-    fn commit(&mut self) -> bool {
+    pub(crate) fn commit(&mut self) -> bool {
         while self.store.commit_once() == Step::Committed {}
         self.ledger.acked = self.store.committed().0;
         self.store.committed() == self.store.last()
@@ -99,7 +99,7 @@ impl Broker {
     }
 
     /// Writes a state entry, as for an offset commit. Returns whether it became durable within a few seconds.
-    fn change(&mut self, command: Vec<u8>) -> bool {
+    pub(crate) fn change(&mut self, command: Vec<u8>) -> bool {
         state(&self.store, &mut self.ledger, command);
         for _ in 0..4 {
             if self.commit() {
@@ -110,7 +110,7 @@ impl Broker {
         false
     }
 
-    fn delete(&mut self, log: u32) -> bool {
+    pub(crate) fn delete(&mut self, log: u32) -> bool {
         let is_durable = self.change([&b"d"[..], &i64::from(log).to_le_bytes()].concat());
         if is_durable {
             self.store.drop_log(LogId(log));
@@ -152,7 +152,7 @@ impl Broker {
         self.maintain();
     }
 
-    fn idle(&mut self, seconds: usize) {
+    pub(crate) fn idle(&mut self, seconds: usize) {
         for _ in 0..seconds {
             self.second();
         }

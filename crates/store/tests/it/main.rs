@@ -4,6 +4,7 @@ mod append;
 mod common;
 mod crash;
 mod damage;
+mod erasing;
 mod failed_seal;
 mod format;
 mod full_disk;

@@ -3,7 +3,7 @@
 //! | task | when | what |
 //! |---|---|---|
 //! | [`watch`] | every [`TICK`] | measures; sizes the spill of slices; logs when records are rejected; ends waits for a log that has no space |
-//! | [`keep_up`] | when a segment is sealed or something was deleted, and every [`UPKEEP_INTERVAL`] | snapshots that are due; frees and packs segments |
+//! | [`keep_up`] | when a segment is sealed or something was deleted, and every [`UPKEEP_INTERVAL`] | snapshots that are due; frees, erases and packs segments |
 //! | [`reclaim`] | every [`TICK`] while space is low | frees and packs segments, even while a snapshot waits for that space |
 
 use std::sync::Arc;
@@ -65,14 +65,16 @@ pub(crate) async fn keep_up(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
     loop {
         // At times without an occasion too: what came too early for a snapshot is to be covered by one in the end.
         let _ = tokio::time::timeout(UPKEEP_INTERVAL, upkeep.notified()).await;
-        let broker = Arc::clone(&broker);
+        let (broker, upkeep) = (Arc::clone(&broker), Arc::clone(&upkeep));
         let round = move || {
             // First what needs no space. It also tells the store what a snapshot could free.
             if broker.store.space().low {
                 maintain(&broker);
             }
             let at = write_due_snapshots(&broker, written.elapsed()).then(Instant::now);
-            maintain(&broker);
+            if maintain(&broker) {
+                upkeep.notify_one();
+            }
             at
         };
         written = on_thread(round).await.flatten().unwrap_or(written);
@@ -113,15 +115,18 @@ fn write_due_snapshots(broker: &Embedded, since_last: Duration) -> bool {
     is_due
 }
 
-fn maintain(broker: &Embedded) {
+/// Returns whether it has stopped after erasing, which may go on for long and must not hold up the snapshots.
+fn maintain(broker: &Embedded) -> bool {
     for _ in 0..ROUNDS_MAX {
         match broker.store.maintain() {
+            Ok(done) if done.erased > 0 => return true,
             Ok(done) if done.more => {}
-            Ok(_) => return,
+            Ok(_) => break,
             Err(error) => {
                 tracing::warn!(%error, "segments could not be freed; trying again later");
-                return;
+                break;
             }
         }
     }
+    false
 }

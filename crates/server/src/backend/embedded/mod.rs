@@ -139,6 +139,7 @@ impl Backend for Embedded {
     fn statistics(&self) -> Statistics {
         Statistics {
             segments: self.store.usage(),
+            files_to_erase: self.store.files_to_erase(),
             clean_files: self.store.clean_usage(),
             cleaner: self.cleaner.lock().clone(),
             ..Statistics::default()
