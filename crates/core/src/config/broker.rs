@@ -249,8 +249,8 @@ pub const KEYS: &[ConfigKey] = &[
         "A regular expression. Groups whose id it matches have no series in /metrics, and so no alerts. It may match any \
          part of the id, as --group.exclude of kafka_exporter does: ^ci- leaves out those that begin with ci-."),
     ConfigKey::new("metrics.kafka.series.enable", Boolean, Some("true"), Check::Any,
-        "Whether /metrics has the series whose names begin with kafka_, as those of kafka_exporter do. Turn it off on a \
-         node whose Kafka cluster has such an exporter, or sums over all targets count each lag twice.")
+        "Whether /metrics has the series whose names begin with kafka_, as those of kafka_exporter do. On a node the \
+         default is false: beside such an exporter, sums over all targets would count each lag twice.")
         .read_only(),
     ConfigKey::new("min.insync.replicas", Int, Some("1"), Check::AtLeast(1),
         "Accepted without effect: a single node holds the only replica, and an acknowledgement follows its \

@@ -45,7 +45,7 @@ impl Node {
 
     /// Returns the settings of a share group, which need not exist.
     pub fn share_settings(&self, group: &str) -> ShareSettings {
-        ShareSettings::new(self.state.group_configs(group), self.layers())
+        ShareSettings::new(self.shares.configs(group, &self.state).as_deref(), self.layers())
     }
 
     /// Returns the names of the topics that a group of either kind subscribes to or has a position in.

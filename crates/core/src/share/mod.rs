@@ -29,6 +29,7 @@ mod change;
 mod fault;
 mod fresh;
 mod head;
+mod inherited;
 mod letters;
 mod look_ahead;
 mod members;
@@ -52,6 +53,7 @@ pub use acquire::{Delivery, LogView, Plan, ReadTask, ScanTask, Scanned, TimeTask
 pub use admin::{Blocker, PartitionView};
 pub use change::ShareChange;
 pub use fault::ShareFault;
+pub use inherited::KafkaSettings;
 pub use letters::{Letter, Letters, REDRIVE_GROUP_HEADER};
 pub use members::{Heartbeat, HeartbeatResponse, Member};
 pub use progress::Progress;
@@ -59,7 +61,7 @@ pub use sessions::{Acknowledgement, SessionRef, SessionRequest};
 pub use settings::{Order, ShareSettings};
 pub use truncation::LeaderEpoch;
 
-use crate::config::Layers;
+use crate::config::{Layers, Values};
 use crate::group::Coordinator;
 use crate::ids::{LogId, Now, TopicId};
 use crate::log::Log;
@@ -98,6 +100,8 @@ pub struct ShareGroup {
     partitions: BTreeMap<PartitionKey, Partition>,
     /// It is about to move to another shard; volatile.
     is_leaving: bool,
+    /// In upstream mode, the settings that it takes from Kafka; volatile.
+    inherited: Values,
     deadline: Deadline,
 }
 
@@ -183,7 +187,8 @@ impl<'a> Shares<'a> {
 
     /// Returns the settings of a group, which need not exist.
     pub fn settings(&self, group: &str) -> ShareSettings {
-        ShareSettings::new(self.context.state.group_configs(group), self.context.layers)
+        let configs = self.all.configs(group, self.context.state);
+        ShareSettings::new(configs.as_deref(), self.context.layers)
     }
 
     /// Locks no further records, so that members can acknowledge theirs before a shutdown.

@@ -1,5 +1,8 @@
 //! The settings of a share group as typed values.
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::temporal::SpanParser;
+
 use super::Context;
 use crate::config::{Layers, Reader, Scope, Source, Values};
 use crate::limits::SHARE_BACKOFF_MS_MAX;
@@ -47,30 +50,11 @@ impl OffsetReset {
 
 /// Parses `PnDTnHnMn.nS` of ISO 8601.
 fn duration_ms(text: &str) -> Option<i64> {
-    let text = text.to_ascii_uppercase();
-    let text = text
-        .strip_prefix('P')
-        .filter(|text| !text.is_empty() && !text.ends_with('T'))?;
-    let (days, time) = text.split_once('T').unwrap_or((text, ""));
-    let mut seconds = 0.0;
-    for (mut rest, units) in [
-        (days, &[('D', 86_400.0)][..]),
-        (time, &[('H', 3_600.0), ('M', 60.0), ('S', 1.0)]),
-    ] {
-        for (unit, factor) in units {
-            if let Some((number, after)) = rest.split_once(*unit) {
-                let is_plain = number
-                    .chars()
-                    .all(|c| c.is_ascii_digit() || (c, *unit) == ('.', 'S'));
-                seconds += number.parse::<f64>().ok().filter(|_| is_plain)? * factor;
-                rest = after;
-            }
-        }
-        if !rest.is_empty() {
-            return None;
-        }
-    }
-    Some((seconds * 1_000.0) as i64)
+    let span = SpanParser::new().parse_span(text).ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    // Kafka takes no weeks either.
+    let is_valid = !span.is_negative() && span.get_weeks() == 0;
+    i64::try_from(duration.as_millis()).ok().filter(|_| is_valid)
 }
 
 /// The settings in force for one group.

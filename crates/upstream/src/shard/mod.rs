@@ -14,7 +14,7 @@
 //! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
 //! | [`topics`], `adoption`, `topic_settings`, `topic_usage` | Kafka's topics in the state; adding many at once; their settings; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
-//! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
+//! | [`shares`], `share_locks`, `share_mirror`, `share_settings` | what share groups need from Kafka; which have their id locked; the task of one; its settings in Kafka |
 //! | `letters` | writing dead letters, and their timestamps |
 
 mod adoption;
@@ -35,6 +35,7 @@ mod role;
 mod session_grace;
 mod share_locks;
 mod share_mirror;
+mod share_settings;
 pub mod shares;
 mod split_bounds;
 mod split_mark;

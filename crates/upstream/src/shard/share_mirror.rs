@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::Refused;
+use anabranch_core::config::Values;
 use anabranch_core::group::{FetchedOffset, InheritedOffsets};
 use anabranch_core::ids::{Lsn, Offset, TopicId};
 use anabranch_core::node::Node;
@@ -22,6 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::share_locks::{Errand, Status};
+use super::share_settings::{self, Unknown};
 use super::{Host, Shard, topics};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
@@ -34,6 +36,7 @@ const NO_OFFSET: Offset = -1;
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Records are delivered for so long after a heartbeat, which ends before Kafka lets others in.
 const HELD_FOR: Duration = SESSION.saturating_sub(Duration::from_secs(15));
@@ -89,6 +92,8 @@ pub(super) struct ShareMirror<H> {
     /// The offsets that Kafka may have. Those that are in doubt have no metadata here.
     mirrored: Offsets,
     warned_at: Option<Instant>,
+    /// When the group's settings in Kafka were last asked for.
+    settings_asked_at: Instant,
 }
 
 impl<H: Host> ShareMirror<H> {
@@ -103,6 +108,7 @@ impl<H: Host> ShareMirror<H> {
             confirmed_at: None,
             mirrored: Offsets::new(),
             warned_at: None,
+            settings_asked_at: shard.now(),
         }
     }
 
@@ -128,6 +134,7 @@ impl<H: Host> ShareMirror<H> {
                 let _ = self.placeholder.leave().await;
                 return self.shard.share_locks.remove(&self.group);
             }
+            self.follow_settings().await;
             errand = self
                 .shard
                 .runtime
@@ -169,6 +176,33 @@ impl<H: Host> ShareMirror<H> {
             return Ok(self.placeholder.leave().await?);
         }
         Ok(self.mirror().await?)
+    }
+
+    /// Takes up changes of the group's settings in Kafka, without delaying the next heartbeat for long.
+    async fn follow_settings(&mut self) {
+        if self.shard.now() < self.settings_asked_at + SETTINGS_INTERVAL {
+            return;
+        }
+        self.settings_asked_at = self.shard.now();
+        let refresh = share_settings::refresh(&self.shard, &self.group);
+        let refreshed = self.shard.runtime.within(HEARTBEAT_INTERVAL, refresh).await;
+        if let Some(Err(Unknown::Lasting(refused))) = refreshed {
+            self.warn(refused.message());
+        }
+    }
+
+    /// Returns the values that the group takes from Kafka. A group that exists is served without them, if Kafka denies them.
+    async fn settings(&mut self) -> Result<Option<Values>, Obstacle> {
+        self.settings_asked_at = self.shard.now();
+        match share_settings::fetch(&self.shard, &self.group).await {
+            Ok(values) => Ok(Some(values)),
+            Err(Unknown::Transient(failure)) => Err(Obstacle::Request(failure)),
+            Err(Unknown::Lasting(refused)) if self.exists() => {
+                self.warn(refused.message());
+                Ok(None)
+            }
+            Err(Unknown::Lasting(refused)) => Err(Obstacle::Local(refused)),
+        }
     }
 
     fn report(&mut self, obstacle: Option<&Obstacle>) {
@@ -236,6 +270,7 @@ impl<H: Host> ShareMirror<H> {
             return Err(Obstacle::Taken(who));
         }
         let before = self.committed().await?;
+        let settings = self.settings().await?;
         let listed = before
             .into_iter()
             .map(|(topic, all)| (topic, all.into_keys().collect()))
@@ -246,15 +281,18 @@ impl<H: Host> ShareMirror<H> {
         let offsets = self.committed().await?;
         let missing = topics::missing(&self.shard, offsets.keys().map(String::as_str));
         topics::adopt(&self.shard, &missing).await?;
-        self.mirrored = self.import(&offsets).map_err(Obstacle::Local)?;
+        self.mirrored = self.import(&offsets, settings).map_err(Obstacle::Local)?;
         Ok(())
     }
 
     /// Creates the group unless it exists, and takes the offsets that are newer than its own. Returns all of them.
-    fn import(&self, offsets: &InheritedOffsets) -> Result<Offsets, Refused> {
+    fn import(&self, offsets: &InheritedOffsets, settings: Option<Values>) -> Result<Offsets, Refused> {
         let (is_new, mut found) = (!self.exists(), Offsets::new());
         self.shard.share(|shares| {
             shares.ensure_group(&self.group)?;
+            if let Some(values) = settings {
+                shares.inherit(&self.group, values);
+            }
             for (name, one) in each(offsets) {
                 let Some(topic) = shares.state().topic_by_name(name) else {
                     continue;

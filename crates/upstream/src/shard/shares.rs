@@ -18,7 +18,10 @@ use anabranch_engine::share::ShareFetch;
 use anabranch_wire::ErrorCode;
 
 pub use super::letters::write_letters;
-use super::{Host, Locked, RESERVED_PREFIX, Shard, bounds, share_locks, share_mirror, topics};
+use super::share_settings::Unknown;
+use super::{
+    Host, Locked, RESERVED_PREFIX, Shard, bounds, share_locks, share_mirror, share_settings, topics,
+};
 
 /// How long a fetch waits for its group's lock in Kafka.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -55,7 +58,16 @@ pub async fn admit(shard: &Shard<impl Host>, group: &str, names: &[String]) -> R
         .await
         .map_err(|failure| share_mirror::refusal(&failure))?;
     super::spread::admit(shard, group, names, true).await?;
-    share_locks::take(shard, group).await
+    let is_new = shard.read(|node| node.shares().find(group).is_err());
+    share_locks::take(shard, group).await?;
+    if is_new {
+        return Ok(());
+    }
+    // Where the group starts in a further topic may have been set just now. The group's mirror reports a lasting failure.
+    match share_settings::refresh(shard, group).await {
+        Err(Unknown::Transient(failure)) => Err(share_mirror::refusal(&failure)),
+        Ok(()) | Err(Unknown::Lasting(_)) => Ok(()),
+    }
 }
 
 /// Deletes an empty group durably, with its offsets and its lock in Kafka.

@@ -199,3 +199,50 @@ async fn a_dead_letter_has_the_time_of_kafkas_clock() {
         assert_eq!((age_ms + HOUR_MS / 2) / HOUR_MS, 2, "{age_ms}");
     }
 }
+
+#[tokio::test]
+async fn the_settings_of_a_group_in_kafka_apply_unless_the_node_stores_others() {
+    const RESET: &str = "share.auto.offset.reset";
+    for (at_node, first) in [(None, 0), (Some("latest"), 2)] {
+        let kafka = upstream::kafka().await;
+        let mut direct = kafka.client().await;
+        direct.create_topic("t", 1, &[]).await;
+        direct.produce("t", 0, keyed("ab")).await;
+        assert_eq!(configure(&mut direct, RESET, "earliest").await, 0);
+        let node = upstream::node(&kafka).await;
+        let mut admin = upstream::client(&node).await;
+        if let Some(value) = at_node {
+            assert_eq!(configure(&mut admin, RESET, value).await, 0);
+        }
+        let mut member = Consumer::join(node.endpoint(), "1").await;
+        let mut records = member.poll(1, 0).await;
+        while position(&mut admin).await.is_none_or(|(start, _)| start < 0) {
+            records = member.poll(1, 50).await;
+        }
+        direct.produce("t", 0, keyed("c")).await;
+        if records.is_empty() {
+            records = member.take(1).await;
+        }
+        assert_eq!(records, [(first, 1)]);
+    }
+}
+
+#[tokio::test]
+async fn a_new_owner_asks_kafka_for_the_settings_before_it_delivers() {
+    let kafka = upstream::kafka().await;
+    let (node, _) = begin(&kafka).await;
+    node.shutdown().await;
+    assert_eq!(
+        configure(
+            &mut kafka.client().await,
+            "share.record.lock.duration.ms",
+            "20000"
+        )
+        .await,
+        0
+    );
+    let node = upstream::node(&kafka).await;
+    let mut member = Consumer::join(node.endpoint(), "2").await;
+    let response = member.call(&[], |request| request.max_records = 1).await;
+    assert_eq!(response.acquisition_lock_timeout_ms, 20_000);
+}

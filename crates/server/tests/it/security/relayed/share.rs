@@ -149,3 +149,40 @@ async fn a_record_waits_while_the_nodes_account_may_not_write_its_letter() {
     allow(All).await;
     until(async || committed(&mut admin).await == 2).await;
 }
+
+#[tokio::test]
+async fn a_new_share_group_is_rejected_while_the_nodes_account_may_not_read_its_settings() {
+    use anabranch_core::security::Operation::DescribeConfigs;
+    let kafka = secured::start(|config| {
+        config.security.authorizer.as_mut().unwrap().allow_without_acl = true;
+    })
+    .await;
+    let account = file(&format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=ann\nsasl.password={PASSWORD}"
+    ));
+    let upstream = UpstreamConfig {
+        properties: Some(account.path().to_owned()),
+        auth: Auth::Service,
+        ..in_front_of(kafka.running.addresses()[1])
+    };
+    let mut config = node_config();
+    config.security.authorizer = Some(AuthorizerSettings {
+        super_users: ["User:ANONYMOUS".to_owned()].into(),
+        allow_without_acl: false,
+    });
+    let node = Node::start(config, upstream).await.unwrap();
+    let mut client = Client::connect(node.endpoint()).await;
+    grant(&mut kafka.client().await, &[(Group, Read)]).await;
+    let response = client.call(1, &heartbeat("1", 0)).await;
+    let message = response.error_message.unwrap_or_default();
+    assert!(
+        response.error_code == 30 && message.contains("DescribeConfigs"),
+        "{message}"
+    );
+    grant(
+        &mut kafka.client().await,
+        &[(Group, Read), (Group, DescribeConfigs)],
+    )
+    .await;
+    until(async || client.call(1, &heartbeat("1", 0)).await.error_code == 0).await;
+}
