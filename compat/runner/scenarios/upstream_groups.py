@@ -42,7 +42,7 @@ def _mirrored(crew: Workers) -> int:
 
 def _await_members(crew: Workers, at_node: int, in_kafka: int) -> None:
     """Waits until the group is passed through, with so many members on each side."""
-    names = ("kafka_consumergroup_members", "anabranch_upstream_group_direct_members")
+    names = ("anabranch_group_members", "anabranch_upstream_group_direct_members")
 
     def is_so() -> bool:
         try:

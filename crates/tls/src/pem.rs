@@ -13,9 +13,12 @@ pub const CONVERT_STORE: &str = "only PEM is supported; convert a store with `op
 pub fn pem_sections<T: PemObject>(content: &[u8]) -> Result<Vec<T>, String> {
     // The parser would skip a section that is indented, follows a byte order mark, or begins on the last line
     // of the one before.
-    let text = String::from_utf8_lossy(content).replace('\u{feff}', "");
+    let (text, ..) = encoding_rs::UTF_8.decode(content);
     let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
-    let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+    let text = text
+        .split(['\n', '\u{feff}'])
+        .flat_map(|line| [line.trim(), "\n"]);
+    let text = String::from_iter(text);
     match T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>() {
         Ok(sections) if !sections.is_empty() => Ok(sections),
         _ if text.contains("BEGIN ENCRYPTED") || text.contains(",ENCRYPTED") => Err(

@@ -74,7 +74,11 @@ fn a_file_is_checked_without_starting_anything() {
         failed.err
     );
 
-    fs::write(&file, "listen = \"127.0.0.1:9092\"\nprocess.roles = \"broker\"\n").unwrap();
+    fs::write(
+        &file,
+        "listen = \"127.0.0.1:9092\"\nprocess.roles = \"broker,controller\"\n",
+    )
+    .unwrap();
     let checked = run(&["config", "check", path]).expect(0);
     assert!(
         checked.text().contains("no errors, 1 setting set"),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anabranch_registry::{Decoded, Part, Registry};
 use anabranch_wire::batch::Record;
 
-use super::messages::{BYTES, hexadecimal, text};
+use super::messages::{BYTES, text};
 use super::model::{DecodedText, Text};
 
 /// After so much decoding a request starts no further batch; after the second it decodes nothing more.
@@ -87,7 +87,7 @@ impl Decoder {
             }
         }
         // Binary data may happen to be UTF-8.
-        (shown.text, shown.hex) = (hexadecimal(bytes.get(..bytes_max).unwrap_or(bytes)), true);
+        (shown.text, shown.hex) = (hex::encode(bytes.get(..bytes_max).unwrap_or(bytes)), true);
         Some(shown)
     }
 }

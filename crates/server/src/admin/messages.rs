@@ -305,10 +305,6 @@ pub(super) fn text_bytes(message: &Message) -> usize {
         .sum()
 }
 
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Bytes as they are shown: UTF-8 as it is, cut at a character; anything else in hexadecimal.
 pub(super) fn text(bytes: &[u8], bytes_max: usize) -> Text {
     let cut = bytes.len() > bytes_max;
@@ -324,7 +320,7 @@ pub(super) fn text(bytes: &[u8], bytes_max: usize) -> Text {
     Text {
         text: match valid {
             Some(text) => text.to_owned(),
-            None => hexadecimal(shown),
+            None => hex::encode(shown),
         },
         hex: valid.is_none(),
         bytes: bytes.len() as u64,

@@ -179,7 +179,7 @@ async fn bind_http(
 /// Who may ask and order over HTTP, with the token from its file.
 fn guard(config: &Config) -> Result<Guard, StartError> {
     let read = |path: &PathBuf| {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+        let text = crate::support::text::read_text(path);
         text.and_then(|text| parse_token(&text))
             .map_err(|why| StartError::Token {
                 path: path.clone(),

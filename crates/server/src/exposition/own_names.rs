@@ -27,7 +27,7 @@ fn own_row(exporter_name: &str) -> Option<&'static Row> {
     })
 }
 
-/// Adds the copies, and removes the `kafka_*` families if the operator has turned them off.
+/// Adds the copies, and removes the `kafka_*` families if they are turned off, as they are on a node by default.
 pub(super) fn apply(broker: &Broker, families: &mut Vec<Family>) {
     let copies = Vec::from_iter(families.iter().filter_map(|family| {
         let series = family.series.iter().map(|series| {

@@ -9,7 +9,7 @@ const INTRODUCTION: &str = "\
 
 `http://127.0.0.1:9099/metrics` (`--http` sets the address) has them for Prometheus, in its text format or in
 OpenMetrics, as the scraper asks. Names that begin with `kafka_` are those of `kafka_exporter` and mean the same;
-`metrics.kafka.series.enable=false` leaves them out.
+a node has them only with `metrics.kafka.series.enable=true`.
 A lag is of the same moment as its committed offset: it is never negative, and a split does not change it. Beyond some
 hundreds of partitions and offsets, a scrape reads the groups first and the ends of the partitions a little later.
 Counters begin at 0 with the process. Keys of records are never in a label.

@@ -40,8 +40,8 @@ pub(crate) fn prepare(update: &mut Update<'_, impl Appender>, config: &SecurityC
         _ if security.users().names().len() > 0 => {}
         Some(path) => {
             let name = format!("{} (sasl.initial.users.file)", path.display());
-            let text =
-                std::fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+            let text = crate::support::text::read_text(path)
+                .map_err(|error| format!("cannot read {name}: {error}"))?;
             commands = initial_users(&text).map_err(|why| format!("{name}: {why}"))?;
             tracing::info!(
                 users = commands.len() / ScramMechanism::ALL.len(),
@@ -78,7 +78,7 @@ pub(crate) fn prepare(update: &mut Update<'_, impl Appender>, config: &SecurityC
 fn initial_users(text: &str) -> Result<Vec<Command>, String> {
     let mut commands = Vec::new();
     let mut names = std::collections::BTreeSet::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() || line.starts_with('#') {
             continue;
         }

@@ -53,15 +53,25 @@ impl<'a> DataDir<'a> {
         };
         warnings.extend(replaced.iter().filter_map(|weaker| self.replaced(weaker, entry)));
         let chosen = self.path(entry, warnings);
-        if let Some(why) = self.image_stays(entry, chosen.as_deref().ok()) {
+        if self.image_stays(entry, chosen.as_deref().ok()) {
             warnings.push(format!(
-                "{}: {} is not used: {why}. The data is stored in {default}",
+                "{}: {} is not used: the image's own volume already holds this broker's data. The data is stored in {default}",
                 entry.origin,
                 entry.text()
             ));
             return Ok((default.into(), Origin::Default));
         }
-        Ok((chosen?, entry.origin.clone()))
+        let chosen = chosen?;
+        if self.image.is_some()
+            && entry.name != "data"
+            && let DirectoryContents::Unusable(why) = self.contents(&chosen)
+        {
+            return Err(entry.error(&format!(
+                "{} cannot be the data directory: {why}. Mount an empty volume there that user 1000 may write to",
+                chosen.display()
+            )));
+        }
+        Ok((chosen, entry.origin.clone()))
     }
 
     fn contents(&self, path: impl AsRef<Path>) -> DirectoryContents {
@@ -87,25 +97,12 @@ impl<'a> DataDir<'a> {
         )
     }
 
-    /// Returns why the image's own volume is used instead of `chosen`. The image of release 0.1.0 used it whatever a file
-    /// or a `KAFKA_` variable said, and such a container must start again, with its data.
-    fn image_stays(&self, entry: &Entry, chosen: Option<&Path>) -> Option<String> {
-        let image = self.image?;
+    /// Returns whether the image's own volume is used instead of `chosen`. The image of release 0.1.0 used it whatever a
+    /// file or a `KAFKA_` variable said, and such a container must start again, with its data.
+    fn image_stays(&self, entry: &Entry, chosen: Option<&Path>) -> bool {
         let was_overruled = matches!(entry.origin, Origin::File { .. }) || entry.dialect != Dialect::Own;
-        let contents = chosen.map(|path| self.contents(path));
-        if !was_overruled
-            || chosen == Some(Path::new(image))
-            || contents == Some(DirectoryContents::Anabranch)
-        {
-            return None;
-        }
-        match contents {
-            _ if self.contents(image) == DirectoryContents::Anabranch => {
-                Some("the image's own volume already holds this broker's data".to_owned())
-            }
-            Some(DirectoryContents::Unusable(why)) => Some(why),
-            _ => None,
-        }
+        let has_data = |path: &Path| self.contents(path) == DirectoryContents::Anabranch;
+        was_overruled && self.image.map(Path::new).is_some_and(has_data) && !chosen.is_some_and(has_data)
     }
 
     /// Returns the directory that `entry` means.

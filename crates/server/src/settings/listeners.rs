@@ -110,17 +110,10 @@ fn check_advertised(settings: &mut Settings, advertise: &Entry, checks_names: bo
         false
     });
     for problem in problems {
-        if advertise.dialect == Dialect::Bitnami {
-            let origin = &advertise.origin;
-            report
-                .warnings
-                .push(format!("{origin}: an address is ignored: {problem}"));
-        } else {
-            report.errors.push(SettingError {
-                origin: advertise.origin.clone(),
-                message: format!("{}: {problem}", advertise.name),
-            });
-        }
+        report.errors.push(SettingError {
+            origin: advertise.origin.clone(),
+            message: format!("{}: {problem}", advertise.name),
+        });
     }
 }
 

@@ -6,7 +6,7 @@
 //!                     |  TLS and SASL of each listener; is all of it served?          (security, protocols)
 //!                     |  names: own, a broker-wide Kafka setting, or without effect   (table, kafka, no_effect)
 //!                     |  text -> value                                                (value, kafka_value)
-//!                     |  rules across settings                                        (listeners, data_dir)
+//!                     |  rules across settings                                        (listeners, data_dir, unserved)
 //!                     v
 //!   Settings for the server + origin of each value for `config list` and `explain`    (resolve, reference)
 //! ```
@@ -37,6 +37,7 @@ mod suggest;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unserved;
 mod upstream_items;
 mod value;
 
@@ -48,9 +49,10 @@ use anabranch_core::security::AuthorizerSettings;
 use crate::config::{Advertised, Config, Durability, Listener};
 use crate::security::{SaslConfig, TlsConfig};
 
+pub(crate) use crate::support::text::client_properties;
+pub use crate::support::text::{PropertyError, PropertyLine, decode_file, read_properties};
 pub use data_dir::DirectoryContents;
 pub use exposure::Exposure;
-pub use file::decode_file;
 pub use item::{Flag, Item, Kind};
 pub use kafka::{KAFKA_ENV_PREFIX, broker_keys};
 pub use limits::limits_page;
@@ -127,18 +129,6 @@ pub struct Settings {
     pub upstream: crate::config::deployment::UpstreamConfig,
     /// Further settings of upstream mode.
     pub node: crate::config::deployment::NodeOptions,
-}
-
-/// Reads the names and values in a file of client properties.
-pub(crate) fn client_properties(path: &std::path::Path) -> Result<Vec<(String, String)>, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("cannot read it: {error}"))?;
-    let text = decode_file(&bytes)?;
-    let mut pairs = Vec::new();
-    java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
-        .read_into(|name, value| pairs.push((name, value)))
-        // The error could quote a password.
-        .map_err(|error| format!("line {} is not NAME=VALUE", error.line_number().unwrap_or(0)))?;
-    Ok(pairs)
 }
 
 impl Settings {

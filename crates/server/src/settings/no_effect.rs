@@ -9,10 +9,9 @@ pub(super) const CLUSTER_ID: &str = "a new data directory gets a random cluster 
 #[rustfmt::skip] // One name a line would be three screens.
 const REASONS: &[(&str, &[&str])] = &[
     ("there is no separate controller; its listeners are not opened", &["controller.listener.names"]),
-    ("there is no separate controller; this broker is a cluster of its own and joins no other",
-        &["controller.quorum.voters", "controller.quorum.bootstrap.servers", "initial.controllers"]),
     ("there is no separate controller",
-        &["process.roles", "controller.", "broker.heartbeat.interval.ms", "broker.session.timeout.ms",
+        &["controller.quorum.voters", "controller.quorum.bootstrap.servers", "initial.controllers",
+          "process.roles", "controller.", "broker.heartbeat.interval.ms", "broker.session.timeout.ms",
           "initial.broker.registration.timeout.ms", "early.start.listeners", "server.max.startup.time.ms",
           "control.plane.listener.name", "enable.kraft", "kraft.version", "skip.kraft.storage.init"]),
     (CLUSTER_ID, &["cluster.id", "kraft.cluster.id"]),

@@ -11,6 +11,7 @@ use super::listeners::{self, Listeners};
 use super::security::Security;
 use super::source::{Dialect, Entry, Origin, Reading, SettingError, SettingErrors, Sources};
 use super::table::{self, ITEMS};
+use super::unserved::Unserved;
 use super::{LogFormat, LogLevel, Settings, environment, file, kafka, no_effect, suggest};
 use crate::config::Config;
 use crate::security::{SaslConfig, TlsConfig};
@@ -71,6 +72,7 @@ struct Building<'a> {
     security: Security,
     listeners: Listeners,
     data_dir: DataDir<'a>,
+    unserved: Unserved,
 }
 
 impl<'a> Building<'a> {
@@ -96,6 +98,7 @@ impl<'a> Building<'a> {
             report: Reading::default(),
             security: Security::default(),
             listeners: Listeners::new(),
+            unserved: Unserved::default(),
             data_dir: DataDir::new(sources, variable(environment::IMAGE_DATA)),
         };
         for item in ITEMS.iter().filter(|item| item.name != "data") {
@@ -155,6 +158,7 @@ impl<'a> Building<'a> {
             self.broker_key(key, entry);
         } else if let Some(why) = no_effect::reason(name) {
             self.listeners.note(name, entry, true);
+            self.unserved.note(entry);
             self.warn(format!("{origin}: {name} has no effect here: {why}"));
         } else {
             self.unknown(entry);
@@ -227,8 +231,7 @@ impl<'a> Building<'a> {
                 });
                 return value;
             }
-            (Dialect::Bitnami, None) => self.warn(format!("{origin} is ignored: {message}")),
-            (Dialect::Kafka, None) => self.error(origin, message),
+            (Dialect::Bitnami | Dialect::Kafka, None) => self.error(origin, message),
         }
         None
     }
@@ -305,6 +308,17 @@ impl<'a> Building<'a> {
                 origins.retain(|_, origin| *origin != Origin::Default);
             }
             Err(error) => report.errors.push(error),
+        }
+        report
+            .errors
+            .extend(self.unserved.errors(settings.upstream.is_on()));
+        if settings.upstream.is_on() {
+            // Kafka's own exporter has these series too.
+            let series = settings
+                .server
+                .broker
+                .entry("metrics.kafka.series.enable".to_owned());
+            series.or_insert_with(|| "false".to_owned());
         }
         if !report.errors.is_empty() {
             return Err(SettingErrors(report.errors));

@@ -87,7 +87,7 @@ impl fmt::Display for SettingErrors {
 /// Whose rules an entry was written for. In the environment, a later variant is stronger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dialect {
-    /// A `KAFKA_CFG_` variable. As `Kafka`, and a wrong value is a warning too, because release 0.1.0 started with any.
+    /// A `KAFKA_CFG_` variable. As `Kafka`, which replaces it.
     Bitnami,
     /// A properties file or a `KAFKA_` variable. What Kafka starts with is a warning at most.
     Kafka,

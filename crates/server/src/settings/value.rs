@@ -6,6 +6,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use bytesize::ByteSize;
+use jiff::{Span, SpanRelativeTo};
+
 /// The address of a socket as a person writes it: a host name or an IP address, and a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
@@ -114,40 +117,51 @@ impl fmt::Display for NamedAddress {
 /// A unit and how many of the base unit it is.
 type Unit = (&'static str, u64);
 
-/// Units of a size; the base unit is one byte. The first that divides a value evenly is used to print it.
+/// Units in which a size is printed; the base unit is one byte. The first that divides a value evenly is used.
 const SIZE_UNITS: &[Unit] = &[
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
     ("KiB", 1 << 10),
-    ("TB", 1_000_000_000_000),
-    ("GB", 1_000_000_000),
-    ("MB", 1_000_000),
-    ("kB", 1_000),
     ("B", 1),
 ];
 
-/// Units of a duration; the base unit is one millisecond.
+/// Units in which a duration is printed; the base unit is one millisecond.
 const DURATION_UNITS: &[Unit] = &[
     ("d", 86_400_000),
     ("h", 3_600_000),
     ("min", 60_000),
-    ("m", 60_000),
     ("s", 1_000),
     ("ms", 1),
-    // Last, so that it is read and never printed.
-    ("w", 604_800_000),
 ];
 
-/// Reads a size in bytes: a number, or a number with a unit such as `64MiB`.
+/// Reads a size in bytes: a whole number, or one with a unit such as `64MiB`.
 pub fn parse_size_bytes(text: &str) -> Result<u64, String> {
-    parse_quantity(text, SIZE_UNITS)
-        .ok_or_else(|| format!("\"{text}\" is not a size; write bytes, or a unit: 64MiB, 1GB"))
+    let plain = text.trim().replace('_', "");
+    // Other programs take `64M` for 64 MiB, and other countries `1.000 MB` for a thousand.
+    let is_clear = plain.ends_with(['B', 'b']) && !plain.contains('.');
+    let with_unit = plain.parse::<ByteSize>().ok().map(|size| size.as_u64());
+    // A size that is too large is read as the largest.
+    let with_unit = with_unit.filter(|bytes| is_clear && *bytes < u64::MAX);
+    (plain.parse().ok().or(with_unit)).ok_or_else(|| {
+        format!("\"{text}\" is not a size; write bytes, or a whole number with a unit: 64MiB, 1GB")
+    })
 }
 
-/// Reads a duration in milliseconds: a number, or a number with a unit such as `10s`.
+/// Reads a duration in milliseconds: a whole number, or one with units such as `10s`, `1m30s` or `1.5h`.
 pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
-    parse_quantity(text, DURATION_UNITS).ok_or_else(|| {
+    let plain = text.trim().replace('_', "").to_ascii_lowercase();
+    let with_units = || {
+        // In `1,500s` the comma may be a decimal point or not, and `1:30:00` is a time of day too.
+        let span = plain
+            .parse::<Span>()
+            .ok()
+            .filter(|_| !plain.contains([',', ':']))?;
+        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        let is_whole = duration.subsec_nanos() % 1_000_000 == 0;
+        u64::try_from(duration.as_millis()).ok().filter(|_| is_whole)
+    };
+    plain.parse().ok().or_else(with_units).ok_or_else(|| {
         format!("\"{text}\" is not a duration; write milliseconds, or a unit: 500ms, 10s, 5min, 1h, 7d")
     })
 }
@@ -166,35 +180,19 @@ pub fn number_without_unit(name: &str, text: &str) -> Option<u64> {
 
 /// Writes a size the way [`parse_size_bytes`] reads it.
 pub fn format_size_bytes(bytes: u64) -> String {
-    let binary = SIZE_UNITS
-        .iter()
-        .filter(|(name, _)| name.len() == 3 || *name == "B");
-    format_quantity(bytes, binary)
+    format_quantity(bytes, SIZE_UNITS)
 }
 
 /// Writes a duration the way [`parse_duration_ms`] reads it.
 pub fn format_duration_ms(ms: u64) -> String {
-    format_quantity(ms, DURATION_UNITS.iter())
+    format_quantity(ms, DURATION_UNITS)
 }
 
-fn parse_quantity(text: &str, units: &[Unit]) -> Option<u64> {
-    let text = text.trim();
-    let digits = text.len()
-        - text
-            .trim_start_matches(|c: char| c.is_ascii_digit() || c == '_')
-            .len();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.replace('_', "").parse().ok()?;
-    let unit = unit.trim();
-    if unit.is_empty() {
-        return Some(number);
-    }
-    let factor = units.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?.1;
-    number.checked_mul(factor)
-}
-
-fn format_quantity<'a>(value: u64, mut units: impl Iterator<Item = &'a Unit>) -> String {
-    match units.find(|(_, factor)| value >= *factor && value.is_multiple_of(*factor)) {
+fn format_quantity(value: u64, units: &[Unit]) -> String {
+    match units
+        .iter()
+        .find(|(_, factor)| value >= *factor && value.is_multiple_of(*factor))
+    {
         Some((name, factor)) => format!("{} {name}", value / factor),
         None => value.to_string(),
     }
@@ -246,7 +244,13 @@ mod tests {
         assert_eq!(parse_size_bytes("1 GB"), Ok(1_000_000_000));
         assert_eq!(parse_size_bytes("1_048_576"), Ok(1 << 20));
         assert!(parse_size_bytes("99999999999TiB").is_err());
-        assert!(parse_size_bytes("-1").is_err());
+        for text in ["-1", "64M", "1.5", "1.000 MB", "1,5GB"] {
+            assert!(parse_size_bytes(text).is_err(), "{text}");
+        }
+        assert_eq!(parse_duration_ms("1 D 12h"), Ok(129_600_000));
+        for text in ["-1s", "1s ago", "1mo", "1:30:00"] {
+            assert!(parse_duration_ms(text).is_err(), "{text}");
+        }
         assert_eq!(parse_duration_ms("5min"), Ok(300_000));
         assert_eq!(parse_duration_ms("250"), Ok(250));
         assert!(parse_duration_ms("5 fortnights").is_err());

@@ -1,10 +1,11 @@
-//! Small tools that know nothing of the broker: memory permits, clocks, waits for durability and for the shutdown.
+//! Small tools that know nothing of the broker: memory permits, clocks, waits for durability and for the shutdown, text files.
 
 pub(crate) mod budget;
 pub(crate) mod clock;
 pub(crate) mod durable;
 pub(crate) mod log_limit;
 pub(crate) mod shutdown;
+pub(crate) mod text;
 
 /// A future that a trait object returns, or that must be compiled in this crate.
 ///

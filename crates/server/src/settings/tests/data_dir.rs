@@ -78,11 +78,22 @@ fn a_container_of_the_released_image_starts_with_its_data() {
         assert_warns(&resolved, "already holds this broker's data");
     }
     assert_uses(sources("", &[filled, "ANABRANCH_DATA=/new"]), "/new");
-    let resolved = assert_uses(
-        sources("", &["ANABRANCH_IMAGE_DATA=/image", "KAFKA_LOG_DIRS=/locked"]),
-        "/image",
-    );
-    assert_warns(&resolved, "/locked is not used: no permission");
+    assert_uses(sources("", &[filled, "KAFKA_LOG_DIRS=/locked"]), "/ours");
+}
+
+#[test]
+fn the_image_does_not_start_without_its_mounted_volume() {
+    let image = "ANABRANCH_IMAGE_DATA=/image";
+    for sources in [
+        sources("", &[image, "KAFKA_LOG_DIRS=/locked"]),
+        sources("", &[image, "ANABRANCH_IMAGE_VOLUME=/locked"]),
+        sources("log.dirs=/locked", &[image]),
+    ] {
+        assert_rejected(
+            &on_disk(sources),
+            "/locked cannot be the data directory: no permission",
+        );
+    }
 }
 
 #[test]

@@ -165,17 +165,18 @@ fn files_are_decoded_as_editors_save_them() {
     for bytes in [
         text.as_bytes().to_vec(),
         marked.as_bytes().to_vec(),
-        text.chars().map(|c| u8::try_from(c).unwrap()).collect(),
-        utf16(text, u16::to_le_bytes),
-        utf16(text, u16::to_be_bytes),
         utf16(&marked, u16::to_le_bytes),
         utf16(&marked, u16::to_be_bytes),
     ] {
         assert_eq!(decode_file(&bytes).as_deref(), Ok(text), "{bytes:?}");
     }
     let appended = "super.users=User:ann\r\n";
+    let mixed = decode_file(&[utf16(&marked, u16::to_le_bytes), appended.into()].concat()).unwrap();
+    assert_rejected(&sources(&mixed, &[]), "save it as UTF-8");
     for bytes in [
-        [utf16(&marked, u16::to_le_bytes), appended.into()].concat(),
+        [&b"# Gr\xfc\xdfe\n"[..], "data = \"/srv/müller\"".as_bytes()].concat(),
+        utf16(appended, u16::to_le_bytes),
+        utf16(appended, u16::to_be_bytes),
         [text.into(), utf16(appended, u16::to_le_bytes)].concat(),
         marked.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
     ] {

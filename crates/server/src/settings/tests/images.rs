@@ -71,7 +71,6 @@ fn bitnamis_variables_are_read() {
         "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092,EXTERNAL://localhost:9094",
         "KAFKA_LOG_RETENTION_HOURS=1",
         "KAFKA_CFG_LOG_RETENTION_HOURS=2",
-        "KAFKA_CFG_NUM_PARTITIONS=many",
         "KAFKA_ENABLE_KRAFT=yes",
         "ALLOW_PLAINTEXT_LISTENER=yes",
     ];
@@ -89,7 +88,6 @@ fn bitnamis_variables_are_read() {
         &resolved,
         "KAFKA_CFG_LOG_RETENTION_HOURS: log.retention.hours has no effect",
     );
-    assert_warns(&resolved, "KAFKA_CFG_NUM_PARTITIONS is ignored");
     assert_warns(&resolved, "enable.kraft has no effect here");
 }
 
@@ -140,4 +138,81 @@ fn the_variables_of_any_kubernetes_service_are_skipped() {
         assert_eq!(resolved.set_by_someone().count(), 0);
     }
     assert_rejected(&sources("", &["ANABRANCH_HTTP_PORT=8080"]), "there is no setting");
+}
+
+#[test]
+fn a_wrong_value_of_a_bitnami_variable_is_an_error() {
+    for (variable, why) in [
+        ("KAFKA_CFG_LOG_RETENTION_HOURS=\"8760\"", "is not a value"),
+        ("KAFKA_CFG_NODE_ID=one", "KAFKA_CFG_NODE_ID"),
+        (
+            "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://0.0.0.0:9092",
+            "no client can connect",
+        ),
+    ] {
+        assert_rejected(&sources("", &[variable]), why);
+    }
+}
+
+#[test]
+fn the_settings_of_a_cluster_or_of_a_guarding_class_prevent_the_start() {
+    for (name, value, why) in [
+        (
+            "controller.quorum.voters",
+            "1@a:9093,2@b:9093,3@c:9093",
+            "names 3 controllers",
+        ),
+        (
+            "controller.quorum.bootstrap.servers",
+            "a:9093, b:9093",
+            "names 2 controllers",
+        ),
+        (
+            "initial.controllers",
+            "1@a:9093:x,2@b:9093:y",
+            "names 2 controllers",
+        ),
+        ("process.roles", "broker", "lacks the role controller"),
+        ("process.roles", "controller", "lacks the role broker"),
+        (
+            "principal.builder.class",
+            "com.example.Builder",
+            "other principals",
+        ),
+        (
+            "create.topic.policy.class.name",
+            "com.example.Policy",
+            "not be enforced",
+        ),
+        (
+            "alter.config.policy.class.name",
+            "com.example.Policy",
+            "not be enforced",
+        ),
+    ] {
+        let line = format!("{name}={value}");
+        assert_rejected(&sources(&line, &[]), why);
+        for prefix in ["KAFKA_", "KAFKA_CFG_"] {
+            let variable = format!("{prefix}{}=", name.to_uppercase().replace('.', "_"));
+            assert_rejected(&sources("", &[&format!("{variable}{value}")]), why);
+            accepted(&sources(&line, &[&variable]));
+        }
+    }
+    accepted(&sources(
+        "process.roles=controller, broker\ncontroller.quorum.voters=1@a:9093,\n\
+         principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+        &[],
+    ));
+}
+
+#[test]
+fn a_node_leaves_the_series_of_kafkas_exporter_out_unless_it_is_asked() {
+    let name = "metrics.kafka.series.enable";
+    let node = with_flag(sources("", &[]), "upstream", "kafka:9092");
+    assert_eq!(value(&accepted(&node), name), Some("false"));
+    assert_eq!(
+        value(&accepted(&with_flag(node, name, "true")), name),
+        Some("true")
+    );
+    assert_eq!(value(&accepted(&sources("", &[])), name), None);
 }

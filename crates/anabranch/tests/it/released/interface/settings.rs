@@ -60,7 +60,8 @@ pub(super) fn observe(server: &Server, entries: &mut Entries) {
         }
     }
     let accepts = |name: &str, value: &str| list(&["--set", &format!("{name}={value}")], &[]).is_some();
-    for name in UNLISTED.split(' ').filter(|name| accepts(name, "1")) {
+    let is_known = |name: &&str| accepts(name, "1") || accepts(name, "broker,controller");
+    for name in UNLISTED.split(' ').filter(is_known) {
         add(entries, "broker", name, None);
     }
     for (name, values) in VALUES {
