@@ -75,6 +75,9 @@ pub enum Error {
     /// Another node has claimed the shard.
     #[error("another node has taken the shard over")]
     Deposed,
+    /// The topic does not exist, and Kafka has too few brokers for it. The text says what to do.
+    #[error("{0}")]
+    Unplaceable(String),
     /// The topic is corrupt or wrongly configured. The text says what to do.
     #[error("{0}")]
     Unusable(String),
@@ -87,7 +90,7 @@ impl Error {
             // The owner has trimmed what a follower had not read yet.
             Self::Request(Failure::Rejected(anabranch_wire::ErrorCode::OffsetOutOfRange)) => true,
             Self::Request(failure) => failure.is_transient(),
-            Self::Deposed => true,
+            Self::Deposed | Self::Unplaceable(_) => true,
             Self::Unusable(_) => false,
         }
     }

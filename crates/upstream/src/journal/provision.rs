@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use anabranch_client::printable;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::CreateTopicsRequest;
-use anabranch_wire::msg::create_topics::{CreatableTopic, CreatableTopicConfig};
+use anabranch_wire::msg::create_topics::{CreatableTopic, CreatableTopicConfig, CreatableTopicResult};
 use anabranch_wire::prim::Uuid;
 
 use super::Error;
@@ -18,6 +18,9 @@ use crate::topics::{self, Configs};
 
 /// The numbers of partitions that are tried after the wanted one.
 const FEWER_PARTITIONS: [u16; 4] = [32, 16, 10, 4];
+
+/// The replication factor that stands for `default.replication.factor`.
+const DEFAULT_REPLICAS: i16 = -1;
 
 /// The topic that has the journals of all shards, one in each partition.
 #[derive(Clone, Debug)]
@@ -43,10 +46,10 @@ impl StateTopic {
         TopicSpec::exact(name, shards).find(cluster).await
     }
 
-    /// Looks the topic up, and creates it with up to three replicas if it does not exist.
+    /// Looks the topic up, and creates it if it does not exist.
     ///
     /// # Errors
-    /// [`Error`]. It is transient while the brokers have not heard of the new topic.
+    /// [`Error`]. It is transient while Kafka has too few brokers, or they have not heard of the new topic.
     pub async fn find_or_create(cluster: &Cluster, name: &str, shards: u16) -> Result<Self, Error> {
         TopicSpec::exact(name, shards).find_or_create(cluster).await
     }
@@ -86,6 +89,8 @@ pub enum Inspection {
     Usable(StateTopic),
     /// It does not exist, and a node can create it, with this retention as far as Kafka reports it.
     Creatable(NewTopic, Retention),
+    /// It does not exist, and Kafka has too few brokers for it. The text says what to do.
+    Unplaceable(String),
     /// A node cannot use it.
     Unusable(Vec<Remedy>),
 }
@@ -126,9 +131,12 @@ impl TopicSpec {
         Ok(match self.look_up(cluster).await? {
             Some(Ok(topic)) => Inspection::Usable(topic),
             Some(Err(remedies)) => Inspection::Unusable(remedies),
-            None => match self.negotiate(cluster, self.wanted(cluster).await?).await? {
-                Ok((topic, retention)) => Inspection::Creatable(topic, retention),
-                Err(remedy) => Inspection::Unusable(vec![remedy]),
+            None => match self.wanted(cluster).await? {
+                Ok(wanted) => match self.negotiate(cluster, wanted).await? {
+                    Ok((topic, retention)) => Inspection::Creatable(topic, retention),
+                    Err(remedy) => Inspection::Unusable(vec![remedy]),
+                },
+                Err(why) => Inspection::Unplaceable(why),
             },
         })
     }
@@ -162,7 +170,7 @@ impl TopicSpec {
         if let Some(found) = self.find(cluster).await? {
             return Ok(found);
         }
-        let wanted = self.wanted(cluster).await?;
+        let wanted = self.wanted(cluster).await?.map_err(Error::Unplaceable)?;
         if !matches!(self.ask(cluster, &wanted, false).await?, Verdict::Accepted(_)) {
             let unusable = |remedy| Error::Unusable(self.explain(&[remedy]));
             let (allowed, _) = self.negotiate(cluster, wanted).await?.map_err(unusable)?;
@@ -219,13 +227,41 @@ impl TopicSpec {
         }))
     }
 
-    async fn wanted(&self, cluster: &Cluster) -> Result<NewTopic, Failure> {
-        let replicas = cluster.describe(&[]).await?.brokers.len().clamp(1, 3);
-        Ok(NewTopic {
+    /// Returns the topic to ask for, or why Kafka cannot place it now. Its replicas stay for good, so they are never fewer
+    /// than Kafka's default, however many brokers are up.
+    async fn wanted(&self, cluster: &Cluster) -> Result<Result<NewTopic, String>, Failure> {
+        let with_replicas = |replicas| NewTopic {
             partitions: *self.partitions.end(),
             replicas,
             configs: best_values(settings(replicas)),
-        })
+        };
+        let by_brokers = with_replicas(cluster.describe(&[]).await?.brokers.len().clamp(1, 3));
+        let bare = NewTopic {
+            partitions: *self.partitions.start(),
+            configs: Configs::new(),
+            ..by_brokers
+        };
+        // A topic policy may reject either request.
+        for topic in [&bare, &with_replicas(3)] {
+            let result = self.send(cluster, topic, DEFAULT_REPLICAS, true).await?;
+            match cluster.check(Target::Controller, result.error_code) {
+                Ok(()) => {
+                    let default = usize::try_from(result.replication_factor).unwrap_or(0);
+                    return Ok(Ok(with_replicas(default.max(by_brokers.replicas))));
+                }
+                Err(failure @ Failure::Rejected(ErrorCode::InvalidReplicationFactor)) => {
+                    return Ok(Err(format!(
+                        "Kafka cannot give the topic {} as many replicas as its default.replication.factor asks for: {}; \
+                         start its other brokers, or create the topic yourself",
+                        self.name,
+                        reason(&result, &failure)
+                    )));
+                }
+                Err(failure) if failure.is_transient() => return Err(failure),
+                Err(_) => {}
+            }
+        }
+        Ok(Ok(by_brokers))
     }
 
     /// Finds the request nearest to `wanted` that Kafka accepts, and checks the settings that would result.
@@ -297,16 +333,14 @@ impl TopicSpec {
         Ok(Ok((topic, result)))
     }
 
-    /// Sends CreateTopics. A topic that another node has just created counts as accepted.
-    async fn ask(
+    /// Sends CreateTopics with a replication factor of its own.
+    async fn send(
         &self,
         cluster: &Cluster,
         topic: &NewTopic,
+        replication_factor: i16,
         validate_only: bool,
-    ) -> Result<Verdict, Failure> {
-        use ErrorCode::{
-            InvalidConfig, InvalidPartitions, InvalidRequest, PolicyViolation, TopicAlreadyExists,
-        };
+    ) -> Result<CreatableTopicResult, Failure> {
         let configs = topic.configs.iter().map(|(name, value)| CreatableTopicConfig {
             name: name.clone(),
             value: Some(value.clone()),
@@ -315,7 +349,7 @@ impl TopicSpec {
             topics: vec![CreatableTopic {
                 name: self.name.clone(),
                 num_partitions: topic.partitions.into(),
-                replication_factor: topic.replicas as i16,
+                replication_factor,
                 configs: configs.collect(),
                 ..Default::default()
             }],
@@ -325,7 +359,22 @@ impl TopicSpec {
         let mut response = cluster
             .call(Target::Controller, 2..=7, &request, 2 * TIMEOUT)
             .await?;
-        let result = response.topics.pop().unwrap_or_default();
+        Ok(response.topics.pop().unwrap_or_default())
+    }
+
+    /// Asks for a topic. One that another node has just created counts as accepted.
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        topic: &NewTopic,
+        validate_only: bool,
+    ) -> Result<Verdict, Failure> {
+        use ErrorCode::{
+            InvalidConfig, InvalidPartitions, InvalidRequest, PolicyViolation, TopicAlreadyExists,
+        };
+        let result = self
+            .send(cluster, topic, topic.replicas as i16, validate_only)
+            .await?;
         let failure = match cluster.check(Target::Controller, result.error_code) {
             Ok(()) => {
                 if !validate_only {
@@ -346,9 +395,7 @@ impl TopicSpec {
             Err(failure) if failure.is_transient() => return Err(failure),
             Err(failure) => failure,
         };
-        let why = result
-            .error_message
-            .map_or(failure.to_string(), |text| printable(text.trim_end_matches('.')));
+        let why = reason(&result, &failure);
         Ok(match failure {
             Failure::Rejected(PolicyViolation | InvalidConfig | InvalidPartitions | InvalidRequest) => {
                 Verdict::Restricted(why)
@@ -356,4 +403,10 @@ impl TopicSpec {
             _ => Verdict::Denied(why),
         })
     }
+}
+
+/// Returns Kafka's own words for a failure, if it has sent any.
+fn reason(result: &CreatableTopicResult, failure: &Failure) -> String {
+    let text = result.error_message.as_ref();
+    text.map_or(failure.to_string(), |text| printable(text.trim_end_matches('.')))
 }

@@ -337,11 +337,15 @@ impl Inspector<'_> {
                     "the topic {name} has {} partitions and replication factor {}",
                     topic.partitions, topic.replicas
                 );
-                self.found.push(if topic.replicas < self.brokers.min(3) {
-                    Checked::Warning(text, "raise it to 3, or groups stop while one broker is down")
+                if topic.replicas < self.brokers.min(3) {
+                    let text = format!("{text}, so groups stop while one broker is down");
+                    self.found.push(Checked::Warning(text, SEE_COMMANDS));
+                    if let Ok(described) = self.cluster.describe(std::slice::from_ref(name)).await {
+                        self.commands.add_replicas(name, &described);
+                    }
                 } else {
-                    Checked::Good(text)
-                });
+                    self.found.push(Checked::Good(text));
+                }
                 self.found.extend(retention(name, topic.retention));
                 return Some(topic);
             }
@@ -352,6 +356,12 @@ impl Inspector<'_> {
                 );
                 self.found.push(Checked::Good(text));
                 self.found.extend(retention(name, limits));
+            }
+            Ok(Inspection::Unplaceable(why)) => {
+                self.found.push(fault(
+                    why,
+                    "upstream.start.wait=true has a node wait for the brokers",
+                ));
             }
             Ok(Inspection::Unusable(remedies)) => {
                 self.found.push(fault(spec.explain(&remedies), SEE_COMMANDS));

@@ -3,6 +3,9 @@
 use anabranch_client::{Address, Config, Credentials};
 use anabranch_core::security::Operation;
 use anabranch_upstream::journal::{Remedy, setting_list};
+use anabranch_wire::msg::MetadataResponse;
+use anabranch_wire::msg::metadata::MetadataResponseBroker;
+use serde_json::json;
 
 /// The commands so far.
 pub(super) struct Commands {
@@ -44,6 +47,25 @@ impl Commands {
         self.push("kafka-acls.sh", &arguments);
     }
 
+    /// Gives each partition of the described topic three replicas, or one on every broker.
+    pub(super) fn add_replicas(&mut self, topic: &str, described: &MetadataResponse) {
+        let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+        let plan = Vec::from_iter(partitions.enumerate().map(|(turn, partition)| {
+            let replicas = with_more_replicas(&partition.replica_nodes, &described.brokers, turn);
+            json!({"topic": topic, "partition": partition.partition_index, "replicas": replicas})
+        }));
+        let plan = json!({"version": 1, "partitions": plan}).to_string();
+        let file = quoted(&format!("{topic}.json"));
+        self.lines.push(format!("echo {} > {file}", quoted(&plan)));
+        let arguments = format!("--execute --additional --reassignment-json-file {file}");
+        self.push("kafka-reassign-partitions.sh", &arguments);
+        if described.brokers.len() > 2 {
+            // No node starts on three replicas without it.
+            let configs = [("min.insync.replicas".to_owned(), "2".to_owned())];
+            self.apply(&Remedy::Configure(configs.into()), topic);
+        }
+    }
+
     pub(super) fn apply(&mut self, remedy: &Remedy, topic: &str) {
         let topic = quoted(topic);
         match remedy {
@@ -79,6 +101,22 @@ impl Commands {
     }
 }
 
+/// Adds brokers to `replicas` until it has three, those of another rack first. `turn` spreads the partitions over them.
+fn with_more_replicas(replicas: &[i32], brokers: &[MetadataResponseBroker], turn: usize) -> Vec<i32> {
+    let mut replicas = replicas.to_vec();
+    while replicas.len() < 3 {
+        let has_replica = |broker: &&MetadataResponseBroker| replicas.contains(&broker.node_id);
+        let racks = Vec::from_iter(brokers.iter().filter(has_replica).map(|broker| &broker.rack));
+        let candidates = brokers.iter().cycle().skip(turn).take(brokers.len());
+        let free = candidates.filter(|broker| !has_replica(broker));
+        let Some(next) = free.min_by_key(|broker| racks.contains(&&broker.rack)) else {
+            break;
+        };
+        replicas.push(next.node_id);
+    }
+    replicas
+}
+
 /// Quotes a word for a POSIX shell if it needs that.
 fn quoted(word: &str) -> String {
     if word
@@ -88,4 +126,22 @@ fn quoted(word: &str) -> String {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_replicas_go_to_other_racks() {
+        let broker = |(node_id, rack): (i32, &str)| MetadataResponseBroker {
+            node_id,
+            rack: Some(rack.to_owned()),
+            ..Default::default()
+        };
+        let brokers = [(1, "a"), (2, "a"), (3, "b"), (4, "b"), (5, "c")].map(broker);
+        assert_eq!(with_more_replicas(&[2], &brokers, 0), [2, 3, 5]);
+        assert_eq!(with_more_replicas(&[2], &brokers, 3), [2, 4, 5]);
+        assert_eq!(with_more_replicas(&[2], &brokers[..2], 0), [2, 1]);
+    }
 }

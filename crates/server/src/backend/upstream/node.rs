@@ -123,9 +123,9 @@ impl Node {
                 .filter(|_| options.waits_for_kafka)
                 .filter_map(Sockets::serve_unready),
         );
+        let waits = options.waits_for_kafka;
         let described =
-            super::first_contact::describe(&cluster, options.waits_for_kafka, &sockets[0].certificates)
-                .await?;
+            super::first_contact::describe(&cluster, &upstream, waits, &sockets[0].certificates).await?;
         let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
         // Nodes that share a settings file with the default id get ids of their own.
         if config.node_id == Config::default().node_id

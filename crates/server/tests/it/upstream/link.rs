@@ -64,6 +64,8 @@ pub(crate) struct Faults {
     pub(super) held_requests: usize,
     /// The newest version of an API.
     pub(super) newest: Option<(ApiKey, i16)>,
+    /// The `default.replication.factor` that CreateTopics reports, as if brokers were registered and down.
+    pub(super) default_replicas: Option<i16>,
     /// Returns whether a topic policy allows a new topic.
     pub(super) policy: Option<fn(&create_topics::CreatableTopic) -> bool>,
 }
@@ -296,6 +298,14 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                     });
                 },
             )
+            .await
+        }
+        (ApiKey::CreateTopics, _) if faults.default_replicas.is_some() => {
+            let factor = faults.default_replicas?;
+            let single = |request: &mut CreateTopicsRequest| request.topics[0].replication_factor = 1;
+            exchange(kafka, incoming, single, |response| {
+                response.topics[0].replication_factor = factor;
+            })
             .await
         }
         (ApiKey::CreateTopics, _) => {

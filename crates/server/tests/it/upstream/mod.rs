@@ -17,6 +17,7 @@ mod owners;
 mod passage;
 mod reads;
 mod records;
+mod replicas;
 mod requests;
 mod restrictions;
 pub(crate) mod spread;

@@ -192,7 +192,8 @@ impl Kafka {
         match request {
             Request::Metadata(request) => ticket.respond(&topics::describe(ctx, request, &self.absent), ctx),
             Request::CreateTopics(request) => {
-                self.absent.retain(|name| *name != request.topics[0].name);
+                self.absent
+                    .retain(|name| request.validate_only || *name != request.topics[0].name);
                 ticket.respond(&CreateTopicsResponse::default(), ctx);
             }
             Request::DescribeConfigs(request) => {
