@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use anabranch_wire::ErrorCode;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
-use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header as KafkaHeader, Headers, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
@@ -85,7 +85,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "all|1|0", default_value = "all", hide_possible_values = true,
           value_parser = ["all", "-1", "1", "0"], allow_hyphen_values = true)]
     acks: String,
-    /// Use an idempotent producer: retries write no duplicates.
+    /// Insist on an idempotent producer, which is the default unless --acks or a property rules it out.
     #[arg(long)]
     idempotent: bool,
     /// Send all records in one transaction of this id: all are committed, or none.
@@ -133,6 +133,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let summary = Summary::new(&args.topic, producer.context(), begin.elapsed());
     if let Err(error) = flushed {
         producer.context().refused(&error);
+    }
+    if let Some((code, _)) = producer.client().fatal_error() {
+        producer.context().note_fatal(code);
     }
     let sent = producer
         .context()
@@ -210,7 +213,6 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
     let own = [
         ("acks", args.acks.as_str()),
         ("compression.type", args.compression.as_str()),
-        ("enable.idempotence", if is_idempotent { "true" } else { "false" }),
         ("queue.buffering.max.kbytes", QUEUE_KIB),
         ("debug", DEBUG_PRODUCE),
         // In a cluster not every broker has heard of a new topic; one that is not there after this will not come.
@@ -225,6 +227,9 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
             config.set(name, value);
         }
     }
+    if config.get("enable.idempotence").is_none() {
+        config.set("enable.idempotence", allows_idempotence(&config).to_string());
+    }
     // In a transaction the default is its timeout.
     if config.get("message.timeout.ms").is_none() && args.transactional_id.is_none() {
         config.set("message.timeout.ms", DELIVERY_TIMEOUT.as_millis().to_string());
@@ -233,6 +238,16 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
     config
         .create_with_context(Tally::default())
         .map_err(|error| Failure::usage(setup_error(&error)))
+}
+
+/// Returns whether no property rules idempotence out. Without it, a retry after a broken connection repeats records.
+fn allows_idempotence(config: &ClientConfig) -> bool {
+    let values = |names: [&'static str; 2]| names.into_iter().filter_map(|name| config.get(name));
+    let numbers = |names| values(names).filter_map(|value| value.parse::<i64>().ok());
+    values(["acks", "request.required.acks"]).all(|acks| matches!(acks, "all" | "-1"))
+        && numbers(["retries", "message.send.max.retries"]).all(|retries| retries > 0)
+        && numbers(["max.in.flight", "max.in.flight.requests.per.connection"]).all(|requests| requests <= 5)
+        && config.get("queuing.strategy") != Some("lifo")
 }
 
 /// Ends it before anything is read if the listener or the login is wrong, or if the topic is not there and nothing will change
@@ -397,6 +412,25 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_property_that_contradicts_idempotence_turns_it_off() {
+        for (name, allowing, contradicting) in [
+            ("acks", "-1", "1"),
+            ("request.required.acks", "all", "0"),
+            ("retries", "3", "0"),
+            ("max.in.flight.requests.per.connection", "5", "6"),
+        ] {
+            assert!(
+                allows_idempotence(ClientConfig::new().set(name, allowing)),
+                "{name}"
+            );
+            assert!(
+                !allows_idempotence(ClientConfig::new().set(name, contradicting)),
+                "{name}"
+            );
+        }
+    }
 
     #[test]
     fn separators_may_be_escaped() {

@@ -3,30 +3,15 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use anabranch_server::settings::{self, format_duration_ms};
+use anabranch_server::settings::format_duration_ms;
+pub(crate) use anabranch_server::settings::parse_duration_ms;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{SignedDuration, Span, Timestamp};
+use jiff::{Span, Timestamp};
 
 /// The time of the wall clock, milliseconds since 1970 (UTC).
 pub(crate) fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
-}
-
-/// Reads a duration in milliseconds: as in a setting, or like `1m30s` and `1.5s`.
-pub(crate) fn parse_duration_ms(text: &str) -> Result<u64, String> {
-    settings::parse_duration_ms(text).or_else(|why| {
-        // In `1,500s` the comma may be a decimal point or not.
-        let duration = text
-            .trim()
-            .parse::<SignedDuration>()
-            .ok()
-            .filter(|_| !text.contains(','));
-        let whole = duration.filter(|duration| duration.subsec_nanos() % 1_000_000 == 0);
-        whole
-            .and_then(|duration| u64::try_from(duration.as_millis()).ok())
-            .ok_or(why)
-    })
 }
 
 /// Reads a duration within a range of milliseconds.
@@ -98,9 +83,10 @@ pub(crate) fn check_timestamp_ms(ms: i64) -> Result<i64, String> {
 }
 
 fn before(now_ms: i64, ago: &str) -> Option<i64> {
-    if let Ok(ago_ms) = settings::parse_duration_ms(ago) {
+    if let Ok(ago_ms) = parse_duration_ms(ago) {
         return now_ms.checked_sub(i64::try_from(ago_ms).ok()?);
     }
+    // Months and years have no fixed length.
     let span = ago.parse::<Span>().ok().filter(|span| !span.is_negative())?;
     let now = Timestamp::from_millisecond(now_ms)
         .ok()?

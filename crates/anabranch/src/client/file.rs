@@ -3,8 +3,9 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use anabranch_server::settings::{COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE, decode_file};
-use java_properties::{LineContent, PropertiesIter};
+use anabranch_server::settings::{
+    COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE, PropertyError, PropertyLine, decode_file, read_properties,
+};
 
 use super::properties::Property;
 use crate::failure::{Failure, Outcome, reason};
@@ -108,7 +109,7 @@ fn profile(directory: &Path, name: &str) -> Outcome<PathBuf> {
     )
 }
 
-/// Reads a small text file, in any encoding that the broker's configuration may have.
+/// Reads a small text file, as the broker reads its configuration.
 pub(crate) fn read_text(source: std::io::Result<impl Read>, name: &str) -> Outcome<String> {
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -152,61 +153,20 @@ fn is_quoted(value: &str) -> bool {
 type Line = (usize, String, String);
 
 /// Parses properties. An error has a line's number and never its text, which may be a password.
-fn parse(text: &str) -> Result<Vec<Line>, (usize, &'static str)> {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut lines = text.lines().zip(1..);
-    let mut found = Vec::new();
-    while let Some((line, number)) = lines.next() {
-        let line = line.trim_start_matches(is_blank);
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        let literal = line
-            .split_once('=')
-            .filter(|(name, _)| LITERAL.contains(&name.trim_matches(is_blank)));
-        let (name, value) = match literal {
-            Some((name, value)) => (name.to_owned(), value.to_owned()),
-            None => {
-                let mut joined = line.to_owned();
-                while joined.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
-                    joined.pop();
-                    joined.push_str(lines.next().map_or("", |(line, _)| line.trim_start()));
-                }
-                unescape(&joined).map_err(|reason| (number, reason))?
-            }
-        };
-        let name = name.trim_matches(is_blank);
+fn parse(text: &str) -> Result<Vec<Line>, (usize, String)> {
+    let checked = |line: Result<PropertyLine, PropertyError>| {
+        let PropertyLine { number, name, value } = line.map_err(|error| (error.line(), error.to_string()))?;
         let is_name = name
             .chars()
             .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c));
-        if name.is_empty() || !is_name {
-            return Err((
-                number,
-                "expected NAME=VALUE, with a name in lower case such as security.protocol",
-            ));
-        }
-        found.push((number, name.to_owned(), value.trim_matches(is_blank).to_owned()));
-    }
-    Ok(found)
-}
-
-/// White space, and what editors and web pages leave in its place.
-fn is_blank(c: char) -> bool {
-    c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')
-}
-
-/// Splits one line as Java does.
-fn unescape(line: &str) -> Result<(String, String), &'static str> {
-    let parsed = PropertiesIter::new_with_encoding(line.as_bytes(), encoding_rs::UTF_8).next();
-    match parsed.map(|parsed| parsed.map(java_properties::Line::consume_content)) {
-        Some(Ok(LineContent::KVPair(name, value))) if !value.is_empty() || line.contains(['=', ':']) => {
-            Ok((name, value))
-        }
-        Some(Err(_)) => {
-            Err("\\u is not followed by the four hex digits of a character; write a backslash as \\\\")
-        }
-        _ => Err("expected NAME=VALUE; a value goes on in the next line only after a backslash"),
-    }
+        let why = match value {
+            None => "expected NAME=VALUE; a value goes on in the next line only after a backslash",
+            Some(value) if is_name && !name.is_empty() => return Ok((number, name, value)),
+            Some(_) => "expected NAME=VALUE, with a name in lower case such as security.protocol",
+        };
+        Err((number, why.to_owned()))
+    };
+    read_properties(text, &LITERAL).into_iter().map(checked).collect()
 }
 
 #[cfg(test)]

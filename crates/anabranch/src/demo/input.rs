@@ -12,7 +12,7 @@ use crate::number::number;
 use crate::output::plural;
 use crate::produce::json_stream::JsonStream;
 use crate::produce::{json, unescape};
-use crate::text::{Column, Decoded, HeaderRow, Lines, Options, Table, unreadable, wrong_line};
+use crate::text::{Column, HeaderRow, Lines, Options, Table, decoded, unreadable, wrong_line};
 
 /// The longest line that is taken, bytes: what a broker takes by default.
 const LINE_BYTES_MAX: usize = 1_000_000;
@@ -28,7 +28,7 @@ pub(super) struct InputFile {
     /// What separates columns: \t is a tab, ' ' any run of spaces. If the file has no commas between its columns, ; | or \t is detected.
     #[arg(long, value_name = "TEXT", default_value = ",")]
     delimiter: String,
-    /// Whether the first row names the columns; detected by default.
+    /// Whether the first row names the columns; by default only if the key column is given by name.
     #[arg(
         long,
         value_enum,
@@ -79,15 +79,11 @@ impl InputFile {
     }
 
     fn parse(&self, name: &str, source: impl BufRead, records_max: usize) -> Outcome<Contents> {
-        let mut source = Decoded::new(source, None).map_err(|error| unreadable(name, &error))?;
+        let source = decoded(source, None).map_err(|error| unreadable(name, &error))?;
         if let Some(key_field) = &self.key_field {
             return parse_objects(name, source, key_field, records_max);
         }
-        if self.key_column.is_some() {
-            source = source.for_table();
-        }
-        let mut lines = Lines::new(name, source);
-        while lines.number() < self.skip_lines.unwrap_or(0) && lines.next_exact()?.is_some() {}
+        let skip_lines = self.skip_lines.unwrap_or(0);
         let mut contents = Contents::default();
         let mut add = |line: u64, key: &[u8], value: &[u8]| -> Outcome<bool> {
             check_length(name, line, value)?;
@@ -99,16 +95,14 @@ impl InputFile {
                 let options = Options {
                     delimiter: Some(*delimiter).filter(|delimiter| *delimiter != b','),
                     header: self.csv_header.unwrap_or_default(),
-                    known_name: match column {
-                        Column::Name(name) => Some(name.clone()),
-                        Column::Number(_) => None,
-                    },
-                    ..Options::default()
+                    skip_lines,
+                    names: Vec::from_iter(column.name()),
+                    is_strict: false,
                 };
-                let mut table = Table::open(lines, &options)?;
+                let mut table = Table::open(name, source, &options)?;
                 let mut warnings = BTreeMap::new();
-                while let Some(row) = table.next()? {
-                    let key = table.cell(&row, table.index(column)?)?;
+                while let Some((row, index)) = table.next()?.zip(table.index(column)) {
+                    let key = table.cell(&row, index)?;
                     let no_key = key
                         .is_empty()
                         .then_some("the key column is empty; all such rows have one key");
@@ -126,6 +120,8 @@ impl InputFile {
             }
             (_, delimiter) => {
                 let key_of = self.key_of(delimiter)?;
+                let mut lines = Lines::new(name, source);
+                while lines.number() < skip_lines && lines.next_text()?.is_some() {}
                 let mut is_header = self.csv_header == Some(HeaderRow::Yes);
                 while let Some(line) = lines.next_text()? {
                     if line.trim_ascii().is_empty() || std::mem::take(&mut is_header) {
@@ -250,35 +246,11 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_are_no_data_are_warned_of() {
-        for (rows, expected) in [
-            ("name,EUR\nann,1\nbob,2", "line 2: it looks like a row of units"),
-            (",[m2]\nann,1\nbob,2", "line 2: it looks like a row of units"),
-            (
-                "ann,1\nbob,2\nSubtotal:,3",
-                "line 4: it looks like a row of totals",
-            ),
-            ("ann,1\ncustomer,amount\nbob,2", "line 3: it repeats the header"),
-            ("ann,\nbob,2\nsummer,3", ""),
-        ] {
-            let file = format!("customer,amount\n{rows}");
-            let said = parse(&["--key-column", "customer"], file.as_bytes(), 9)
-                .unwrap()
-                .warnings
-                .concat();
-            assert!(
-                said.contains(expected) && said.is_empty() == expected.is_empty(),
-                "{rows}: {said}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_row_of_totals_and_an_empty_key_are_each_warned_of_once() {
-        let file = b"id,customer\n1,ann\n2,\n3,\nTotal,3\n";
+    fn a_repeated_header_and_an_empty_key_are_each_warned_of_once() {
+        let file = b"id,customer\n1,ann\n2,\n3,\nid,customer\n";
         let warnings = parse(&["--key-column", "customer"], file, 10).unwrap().warnings;
         assert_eq!(warnings.len(), 2, "{warnings:?}");
-        assert!(warnings[0].contains("row of totals") && warnings[1].contains("is empty"));
+        assert!(warnings[0].contains("repeats the header") && warnings[1].contains("is empty"));
     }
 
     #[test]
@@ -297,9 +269,12 @@ mod tests {
             (&["1"], utf16.clone()),
             (&["1", "--delimiter", "\\t"], utf16),
             (&["2"], numbered.replace('\n', "\r\n\r\n").into()),
-            (&["3"], format!("id,name,customer\n{quoted}").into()),
             (
-                &["2"],
+                &["3", "--csv-header", "yes"],
+                format!("id,name,customer\n{quoted}").into(),
+            ),
+            (
+                &["2", "--csv-header", "yes", "--skip-lines", "1"],
                 format!("Orders January\n\nid,customer\n{numbered}").into(),
             ),
             (

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
-use super::input::{ENCODING_HINT, Notes};
+use super::input::{Notes, checked_text};
 use crate::failure::Outcome;
 use crate::output::plural;
 use crate::record::Record;
@@ -38,14 +38,10 @@ impl<R: BufRead> CsvRecords<R> {
             }
             names = Some(texts.into_iter().map(str::to_owned).collect::<Vec<_>>());
         }
-        // An empty file has no columns, and no record needs one.
-        let index = |column: Option<&Column>| match column {
-            Some(Column::Name(_)) if table.is_empty() => Ok(None),
-            column => column.map(|column| table.index(column)).transpose(),
-        };
+        let index = |column: Option<&Column>| table.index(column?);
         Ok(CsvRecords {
-            key: index(key)?,
-            value: index(value)?,
+            key: index(key),
+            value: index(value),
             width: names.as_ref().map(Vec::len),
             names,
             table,
@@ -107,6 +103,6 @@ impl<R: BufRead> CsvRecords<R> {
 }
 
 fn texts<'a>(table: &Table<impl BufRead>, line: u64, cells: &'a [Vec<u8>]) -> Outcome<Vec<&'a str>> {
-    let texts: Result<_, _> = cells.iter().map(|cell| std::str::from_utf8(cell)).collect();
-    texts.map_err(|_| table.wrong(line, "it is not UTF-8").hint(ENCODING_HINT))
+    let checked = |cell: &'a Vec<u8>| checked_text(cell, |why| table.wrong(line, why));
+    cells.iter().map(checked).collect()
 }

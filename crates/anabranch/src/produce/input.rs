@@ -18,7 +18,8 @@ use crate::text::{self, Column, Decoded, HeaderRow, Lines, Table, unreadable};
 pub(super) const JSON_HINT: &str = "a record is like {\"key\":\"k\",\"value\":\"v\",\"headers\":{\"h\":\"x\"}}; \
     to send whole objects as values, use --key-field NAME or --input lines";
 
-pub(super) const ENCODING_HINT: &str = "name its encoding, for example --encoding windows-1252";
+pub(super) const ENCODING_HINT: &str =
+    "save it as UTF-8, or name its encoding, for example --encoding windows-1252";
 
 /// The format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -67,7 +68,7 @@ pub(super) struct Reading {
     /// The character between columns; by default , ; | or \t is detected [csv only].
     #[arg(long, value_name = "CHAR", value_parser = delimiter, help_heading = "Input")]
     delimiter: Option<u8>,
-    /// Whether the first row names the columns; detected by default [csv only].
+    /// Whether the first row names the columns; needed unless a column is given by name [csv only].
     #[arg(
         long,
         value_enum,
@@ -79,7 +80,7 @@ pub(super) struct Reading {
     /// Skip this many lines at the top of each file [csv only].
     #[arg(long, value_name = "N", value_parser = number("a whole number of lines", 0u64..), help_heading = "Input")]
     skip_lines: Option<u64>,
-    /// The encoding, if not UTF-8 or UTF-16: windows-1252, shift_jis, ... [kv, json, csv].
+    /// The encoding, if not UTF-8 and without a byte order mark: windows-1252, shift_jis, ... [kv, json, csv].
     #[arg(long, value_name = "NAME", value_parser = text::encoding, help_heading = "Input")]
     encoding: Option<&'static Encoding>,
 }
@@ -122,7 +123,7 @@ impl Reading {
 
     /// Starts to read `source`, which messages call `name`.
     pub(super) fn records<R: BufRead>(&self, name: &str, source: R) -> Outcome<Records<R>> {
-        let decoded = |source| Decoded::new(source, self.encoding).map_err(|error| unreadable(name, &error));
+        let decoded = |source| text::decoded(source, self.encoding).map_err(|error| unreadable(name, &error));
         let mut notes = Notes::default();
         let format = match self.input {
             Input::Lines => {
@@ -140,10 +141,7 @@ impl Reading {
             Input::Kv => Format::Kv(Lines::new(name, decoded(source)?), unescape(&self.key_separator)),
             Input::Json => Format::Json(JsonStream::new(name, decoded(source)?), self.key_field.clone()),
             Input::Csv => {
-                let table = Table::open(
-                    Lines::new(name, decoded(source)?.for_table()),
-                    &self.table_options(),
-                )?;
+                let table = Table::open(name, decoded(source)?, &self.table_options())?;
                 notes.once("layout", || format!("note: {}", table.layout()));
                 let records = CsvRecords::new(table, self.key_column.as_ref(), self.value_column.as_ref())?;
                 Format::Csv(Box::new(records))
@@ -153,15 +151,12 @@ impl Reading {
     }
 
     fn table_options(&self) -> text::Options {
-        let mut columns = self.key_column.iter().chain(&self.value_column);
+        let columns = self.key_column.iter().chain(&self.value_column);
         text::Options {
             delimiter: self.delimiter,
             header: self.csv_header.unwrap_or_default(),
             skip_lines: self.skip_lines.unwrap_or(0),
-            known_name: columns.find_map(|column| match column {
-                Column::Name(name) => Some(name.clone()),
-                Column::Number(_) => None,
-            }),
+            names: columns.filter_map(Column::name).collect(),
             is_strict: true,
         }
     }
@@ -213,7 +208,7 @@ impl<R: BufRead> Records<R> {
                     ..Record::default()
                 }
             })),
-            Format::Kv(lines, separator) => next_pair(lines, separator, &mut self.notes),
+            Format::Kv(lines, separator) => next_pair(lines, separator),
             Format::Csv(records) => records.next(&mut self.notes),
             Format::Json(stream, key_field) => {
                 let Some((line, object)) = stream.next()? else {
@@ -240,12 +235,19 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }
 
-fn next_pair(
-    lines: &mut Lines<impl BufRead>,
-    separator: &[u8],
-    notes: &mut Notes,
-) -> Outcome<Option<Record>> {
+/// Returns a line or a cell as text. `wrong` makes the failure for its place.
+pub(super) fn checked_text(bytes: &[u8], wrong: impl Fn(&str) -> Failure) -> Outcome<&str> {
+    let text = std::str::from_utf8(bytes).map_err(|_| wrong("it is not UTF-8").hint(ENCODING_HINT))?;
+    if text.starts_with('\u{feff}') {
+        return Err(wrong("it has a byte order mark, as where two files were joined")
+            .hint("name each file by itself, or save the text as UTF-8 without such marks"));
+    }
+    Ok(text)
+}
+
+fn next_pair(lines: &mut Lines<impl BufRead>, separator: &[u8]) -> Outcome<Option<Record>> {
     while let Some(line) = lines.next_text()? {
+        checked_text(&line, |why| lines.wrong(why))?;
         let Some(at) = find(&line, separator) else {
             if line.trim_ascii().is_empty() {
                 continue;
@@ -261,10 +263,6 @@ fn next_pair(
             return Err(lines
                 .wrong("the key is in quotation marks and contains the separator")
                 .hint("--input csv --key-column 1 --value-column 2 reads quoted cells"));
-        }
-        if std::str::from_utf8(&line).is_err() {
-            let why = "it is not UTF-8 and is sent as it is; --encoding converts text";
-            notes.once("encoding", || format!("warning: {}", lines.wrong(why)));
         }
         return Ok(Some(Record {
             key: Some(key.to_vec()),

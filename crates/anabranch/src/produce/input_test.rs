@@ -72,20 +72,19 @@ fn pairs_are_the_same_however_they_were_saved() {
     for bytes in saved("alice:1\nzoë:a:b\n") {
         assert_eq!(shown("kv", &bytes), ["alice=1", "zoë=a:b"], "{bytes:?}");
     }
-    assert_eq!(
-        shown("kv", "\u{feff}a:1\n\u{feff}a:2\n"),
-        ["a=1", "a=2"],
-        "two files in one"
-    );
+    assert_eq!(shown("kv", "a:1\rb:2\nc:3\r4"), ["a=1\rb:2", "c=3\r4"]);
     assert_eq!(shown("kv -K ::", "a::b::c\n::\n"), ["a=b::c", "="]);
     assert_eq!(shown("kv", "\"a\":\"b\":c"), ["\"a\"=\"b\":c"]);
     assert_eq!(shown("kv --encoding windows-1252", b"zo\xeb:1"), ["zoë=1"]);
-    let (records, notes) = read("kv", b"zo\xeb:1\nzo\xeb:2").unwrap();
-    assert_eq!(records[0].key.as_deref(), Some(&b"zo\xeb"[..]));
-    assert!(
-        matches!(&notes[..], [note] if note.contains("line 1: it is not UTF-8")),
-        "{notes:?}"
-    );
+    assert_rejected("kv", b"zo\xeb:1", "line 1: it is not UTF-8 / save it as UTF-8");
+    for (flags, text) in [
+        ("kv", "a:1\n"),
+        ("csv --csv-header no", "a,1\n"),
+        ("json", "{\"value\":1}\n"),
+    ] {
+        let joined = format!("\u{feff}{text}").repeat(2);
+        assert_rejected(flags, joined, "line 2: it has a byte order mark");
+    }
     assert_rejected(
         "kv -K \\t",
         "a\tb\nc\n",
@@ -175,25 +174,36 @@ fn a_table_is_the_same_however_it_was_exported() {
         format!("Orders January,\n,\n{table}"),
     ] {
         for bytes in saved(&text) {
-            assert_eq!(shown("csv --key-column 1", &bytes), expected, "{text}");
+            if !text.starts_with("Orders") {
+                assert_eq!(
+                    shown("csv --key-column 1 --csv-header yes", &bytes),
+                    expected,
+                    "{text}"
+                );
+            }
             assert_eq!(shown("csv --key-column Customer", &bytes), expected, "{text}");
         }
     }
     assert_eq!(
-        shown("csv --key-column 1", format!("sep=;\n{semicolons}")),
+        shown("csv --key-column customer", format!("sep=;\n{semicolons}")),
         expected
     );
     assert_eq!(
-        shown("csv --key-column 1 --skip-lines 1", format!("1,2\n{table}")),
+        shown(
+            "csv --key-column 1 --csv-header yes --skip-lines 1",
+            format!("1,2\n{table}")
+        ),
         expected
     );
-    let notes = read("csv", format!("Orders\n{semicolons}")).unwrap().1;
+    let notes = read("csv --key-column customer", format!("Orders\n{semicolons}"))
+        .unwrap()
+        .1;
     assert_eq!(
         notes,
         ["note: input: delimiter ';', header in line 2, 1 row above it skipped"]
     );
     assert_eq!(
-        shown("csv --key-column 1", "a,1\n,2\n"),
+        shown("csv --key-column 1 --csv-header no", "a,1\n,2\n"),
         [r#"a=["a","1"]"#, r#"null=["","2"]"#]
     );
     assert_eq!(
@@ -210,10 +220,9 @@ fn a_table_is_the_same_however_it_was_exported() {
         .1
         .join("\n");
     assert!(notes.contains("line 2: the key column is empty"), "{notes}");
-    assert!(notes.contains("line 4: it looks like a row of totals"), "{notes}");
     let long: String = (0..100).map(|i| format!("{i},{}\n", "x".repeat(600))).collect();
     assert_eq!(
-        shown("csv --value-column 2", long),
+        shown("csv --value-column 2 --csv-header no", long),
         vec![format!("null={}", "x".repeat(600)); 100]
     );
 }
@@ -226,12 +235,12 @@ fn a_table_that_is_unclear_is_rejected_with_the_flag_that_settles_it() {
     assert_eq!(pairs, ["Smith, Anna=apple", "Smith, Bob=pear"]);
     assert_rejected("csv", "a;1,5\nb;2,5\n", "the delimiter may be ',' or ';'");
     assert_rejected(
-        "csv",
+        "csv --csv-header yes",
         "a,b\n1,2\n3,4,5\n6,7\n",
         "line 3: it has 3 columns, and the header has 2",
     );
     assert_rejected(
-        "csv",
+        "csv --csv-header yes",
         "a,b\n1,2\n3,\"4\n5,6\n",
         "line 3: a quotation mark opens a cell",
     );
@@ -241,9 +250,47 @@ fn a_table_that_is_unclear_is_rejected_with_the_flag_that_settles_it() {
         "a,a\n1,2\n",
         "two columns are named \"a\"",
     );
-    assert_rejected("csv", b"a,b\n1,zo\xeb\n", "--encoding windows-1252");
+    assert_rejected(
+        "csv --csv-header yes",
+        b"a,b\n1,zo\xeb\n",
+        "--encoding windows-1252",
+    );
     assert_rejected("kv --key-column 1", "", "--key-column needs --input csv");
     assert_rejected("csv -K ;", "", "--delimiter");
+}
+
+#[test]
+fn no_guess_leaves_a_row_out() {
+    let table =
+        "anna,,,\nben,sales,berlin,pending\ncarl,support,paris,2026-01-04\ndora,legal,rome,2026-01-09\n";
+    assert_rejected("csv --key-column 1", table, "--csv-header");
+    assert_rejected("csv", "customer,amount\nann,1\n", "--csv-header");
+    assert_eq!(shown("csv --key-column 1 --csv-header no", table).len(), 4);
+    assert_rejected(
+        "csv --csv-header yes",
+        table,
+        "line 2: it has 4 columns, and the header has 1",
+    );
+}
+
+#[test]
+fn quoted_cells_stay_as_written() {
+    let flags = "csv --key-column id --value-column text";
+    let table = "id , text\r\n\"17 \",\"  a \"\"b\"\"\"\r\n 17 , c \r\n\" \",\"\"\r\n";
+    assert_eq!(shown(flags, table), ["17 =  a \"b\"", "17=c", " ="]);
+    for (row, why) in [
+        ("1, \"a\"", "there is a space before"),
+        ("\"1\" ,a", "a quotation mark opens a cell"),
+        ("1,\"a\"b\"", "a quotation mark opens a cell"),
+        ("1,\"", "a quotation mark opens a cell"),
+    ] {
+        let table = format!("skipped\r\nid,text\r\n\r\n{row}");
+        assert_rejected(
+            &format!("{flags} --skip-lines 1"),
+            table,
+            &format!("line 4: {why}"),
+        );
+    }
 }
 
 proptest! {
@@ -260,7 +307,7 @@ proptest! {
 
     /// Every row that is written with quotes comes back cell for cell.
     #[test]
-    fn quoted_cells_may_hold_anything(rows in proptest::collection::vec(["x[a,;\"\n\t|]{0,6}x", "x[a,;\"\n]{0,6}x"], 1..50)) {
+    fn quoted_cells_may_hold_anything(rows in proptest::collection::vec(["[a ,;\"\r\n\t|]{1,6}", "[a ,;\"\n]{0,6}"], 1..50)) {
         let quoted = |cell: &String| format!("\"{}\"", cell.replace('"', "\"\""));
         let text: String = rows.iter().map(|[key, value]| format!("{};{}\n", quoted(key), quoted(value))).collect();
         let expected: Vec<String> = rows.iter().map(|row| row.join("=")).collect();

@@ -77,7 +77,7 @@ impl<'a> Visitor<'a> for Members<'a> {
 impl<'a> Members<'a> {
     fn parse(object: &'a [u8]) -> Result<Members<'a>, Wrong> {
         let text = std::str::from_utf8(object)
-            .map_err(|_| "it is not UTF-8; --encoding names its encoding".to_owned())?;
+            .map_err(|_| format!("it is not UTF-8; {}", super::input::ENCODING_HINT))?;
         serde_json::from_str(text.trim_end()).map_err(|error| {
             let whole = error.to_string();
             let reason = whole.split(" at line ").next().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Finds the objects in a stream of JSON: one a line, pretty-printed, or the elements of an array. `record` parses each.
 
-use std::io::BufRead;
+use std::io::{BufRead, Read};
 
 use crate::failure::{Failure, Outcome};
 use crate::text::{LINE_BYTES_MAX, unreadable, wrong_line};
@@ -98,15 +98,16 @@ impl<R: BufRead> JsonStream<R> {
                 (Some(b'\n'), _) => self.line += 1,
                 (Some(b'['), None) => self.array = Some(self.line),
                 (Some(b']'), Some(_)) => self.array = None,
-                // With the three bytes of the byte order mark of a file that was appended.
-                (Some(b' ' | b'\t' | b'\r' | b',' | 0xef | 0xbb | 0xbf), _) => {}
+                (Some(b' ' | b'\t' | b'\r' | b','), _) => {}
                 _ => {
-                    let shown = bytes.iter().copied().take_while(|byte| !b"\r\n".contains(byte));
-                    let shown: Vec<u8> = shown.take(24).collect();
-                    let why = format!(
-                        "expected a JSON object, found `{}`",
-                        String::from_utf8_lossy(&shown)
-                    );
+                    let mut shown = Vec::new();
+                    let read = Read::take(&mut self.source, 24).read_until(b'\n', &mut shown);
+                    read.map_err(|error| unreadable(&self.name, &error))?;
+                    let shown = String::from_utf8_lossy(shown.trim_ascii_end());
+                    super::input::checked_text(shown.as_bytes(), |why| {
+                        wrong_line(&self.name, self.line, why)
+                    })?;
+                    let why = format!("expected a JSON object, found `{shown}`");
                     return Err(self.wrong(self.line, &why).hint(super::input::JSON_HINT));
                 }
             }

@@ -42,6 +42,12 @@ impl Tally {
             .get_or_insert_with(|| error.clone());
     }
 
+    /// Takes the error that has ended an idempotent producer as the cause. Its records only say that they were dropped.
+    pub(crate) fn note_fatal(&self, code: RDKafkaErrorCode) {
+        *self.first_error.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(KafkaError::MessageProduction(code));
+    }
+
     /// Whether so much has failed that reading on is no use.
     pub(crate) fn is_hopeless(&self) -> bool {
         self.failed.load(Ordering::Relaxed) >= FAILURES_MAX
@@ -84,6 +90,11 @@ impl Tally {
             Some(RDKafkaErrorCode::InvalidRequiredAcks) => {
                 Failure::usage(format!("{what}: the broker knows no such acks"))
                     .hint("acks is 0, 1 or all: --acks, or -X acks=all")
+            }
+            Some(code @ RDKafkaErrorCode::ClusterAuthorizationFailed) => {
+                Failure::failed(format!("{what}: {}", as_clause(&text_of(code)))).hint(
+                    "the user needs Write on the topic; before Kafka 2.8 also IdempotentWrite on the cluster, or -X enable.idempotence=false",
+                )
             }
             Some(RDKafkaErrorCode::MessageTimedOut) => self.timed_out(&what, broker),
             Some(code) => Failure::failed(format!("{what}: {}", as_clause(&text_of(code)))),

@@ -1,5 +1,6 @@
 //! Splits a stream into numbered lines of bounded length.
 
+use std::collections::VecDeque;
 use std::io::{BufRead, Read};
 
 use super::{unreadable, wrong_line};
@@ -13,6 +14,10 @@ pub(crate) struct Lines<R> {
     name: String,
     source: R,
     number: u64,
+    /// Whether the line that was read last ended in an LF.
+    had_lf: bool,
+    /// The remaining lines of a text whose lines end in CR alone.
+    rest: VecDeque<Vec<u8>>,
 }
 
 impl<R: BufRead> Lines<R> {
@@ -22,6 +27,8 @@ impl<R: BufRead> Lines<R> {
             name: name.to_owned(),
             source,
             number: 0,
+            had_lf: false,
+            rest: VecDeque::new(),
         }
     }
 
@@ -42,28 +49,28 @@ impl<R: BufRead> Lines<R> {
             return Ok(None);
         }
         self.number += 1;
-        if line.pop_if(|last| *last == b'\n').is_none() && line.len() == LINE_BYTES_MAX {
+        self.had_lf = line.pop_if(|last| *last == b'\n').is_some();
+        if !self.had_lf && line.len() == LINE_BYTES_MAX {
             return Err(self.wrong("it is longer than 256 MiB"));
         }
         Ok(Some(line))
     }
 
-    /// Returns the next line without the CR of its end, and without the byte order mark of a file that was appended.
+    /// Returns the next line without the CR of its end. In a text without any LF, a CR ends each line.
     pub(crate) fn next_text(&mut self) -> Outcome<Option<Vec<u8>>> {
-        Ok(self.next_with_cr()?.map(|mut line| {
-            line.pop_if(|last| *last == b'\r');
-            line
-        }))
-    }
-
-    /// Like [`Self::next_text`], but keeps the CR, which is data inside quotes.
-    pub(crate) fn next_with_cr(&mut self) -> Outcome<Option<Vec<u8>>> {
-        Ok(self.next_exact()?.map(|mut line| {
-            if line.starts_with("\u{feff}".as_bytes()) {
-                line.drain(..3);
-            }
-            line
-        }))
+        if let Some(line) = self.rest.pop_front() {
+            self.number += 1;
+            return Ok(Some(line));
+        }
+        let Some(mut line) = self.next_exact()? else {
+            return Ok(None);
+        };
+        line.pop_if(|last| *last == b'\r');
+        if self.had_lf || self.number > 1 {
+            return Ok(Some(line));
+        }
+        self.rest = line.split(|byte| *byte == b'\r').map(<[u8]>::to_vec).collect();
+        Ok(self.rest.pop_front())
     }
 
     /// Returns the failure for the line that was read last.

@@ -1,15 +1,15 @@
 //! Reads text as editors, shells and spreadsheets save it, for `produce` and `demo --input`.
 //!
 //! ```text
-//! bytes -> decode (byte order mark, UTF-16, CR line ends) -> lines -> table (CSV; sniff finds its layout)
+//! bytes -> decode (byte order mark, --encoding) -> lines, or rows (CSV) -> table (delimiter, header)
 //! ```
 
 mod decode;
 mod lines;
-mod sniff;
+mod rows;
 mod table;
 
-pub(crate) use decode::{Decoded, encoding};
+pub(crate) use decode::{Decoded, decoded, encoding};
 pub(crate) use lines::{LINE_BYTES_MAX, Lines};
 pub(crate) use table::{Column, HeaderRow, Options, Table};
 

@@ -1,19 +1,21 @@
-//! Reads CSV: quoted cells, any of the usual delimiters, a header, and a title above it.
+//! Reads a table: finds its delimiter and the header that the user has named. No row is left out on a guess.
 
-use std::collections::VecDeque;
-use std::io::BufRead;
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Chain, Cursor, Read};
 use std::str::FromStr;
 
 use clap::ValueEnum;
-use csv_core::{ReadFieldResult, ReaderBuilder, Terminator};
 
-use super::sniff::{self, Cells, DELIMITERS};
-use super::{LINE_BYTES_MAX, Lines, wrong_line};
+use super::rows::{Misquoting, Row, Rows, is_line_end};
+use super::{LINE_BYTES_MAX, unreadable, wrong_line};
 use crate::failure::{Failure, Outcome};
 use crate::output::plural;
 
-/// How many lines are read before the layout is decided.
+/// In how many lines the delimiter is looked for, and in how many rows the header.
 const SAMPLE_LINES: usize = 32;
+
+/// The delimiters that are tried. The first wins a tie.
+const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// A column as the user names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +38,17 @@ impl FromStr for Column {
     }
 }
 
-/// Whether the first row names the columns.
+impl Column {
+    /// Returns its name, if the user has given that.
+    pub(crate) fn name(&self) -> Option<String> {
+        match self {
+            Column::Name(name) => Some(name.clone()),
+            Column::Number(_) => None,
+        }
+    }
+}
+
+/// Whether the first row names the columns. With `Auto`, the header is the row that has the columns which the user has named.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum HeaderRow {
     #[default]
@@ -52,165 +64,148 @@ pub(crate) struct Options {
     pub(crate) header: HeaderRow,
     /// Lines to skip at the top.
     pub(crate) skip_lines: u64,
-    /// A name that the header must have.
-    pub(crate) known_name: Option<String>,
+    /// The names that the header must have.
+    pub(crate) names: Vec<String>,
     /// Whether an unclear layout is an error. If not, it means commas and no header.
     pub(crate) is_strict: bool,
 }
 
-/// A row that has a cell with something in it.
-pub(crate) struct Row {
-    /// The line where it begins.
-    pub(crate) line: u64,
-    /// Without quotes and the spaces around them.
-    pub(crate) cells: Cells,
-    /// The row as it was written.
-    pub(crate) text: Vec<u8>,
-}
-
-type Line = (u64, Vec<u8>);
-
 /// The data rows of one source.
 pub(crate) struct Table<R> {
-    lines: Lines<R>,
-    /// Lines that were read to find the layout.
-    sample: VecDeque<Line>,
+    name: String,
+    rows: Rows<Chain<Cursor<Vec<u8>>, R>>,
     delimiter: u8,
-    parser: csv_core::Reader,
     header: Option<Row>,
     title_rows: usize,
-    is_empty: bool,
-    /// The row below the header, if it seems to have units.
-    units: Option<Cells>,
 }
 
 impl<R: BufRead> Table<R> {
-    /// Finds the layout, and reads up to the first data row.
-    pub(crate) fn open(mut lines: Lines<R>, options: &Options) -> Outcome<Table<R>> {
-        while lines.number() < options.skip_lines && lines.next_exact()?.is_some() {}
-        let is_known = options.delimiter.is_some() && options.header != HeaderRow::Auto;
-        let mut sample = VecDeque::new();
-        while sample.len() < if is_known { 1 } else { SAMPLE_LINES }
-            && let Some(line) = lines.next_with_cr()?
-        {
-            sample.push_back((lines.number(), line));
+    /// Finds the layout, and reads up to the first data row. `name` is what messages call the source.
+    pub(crate) fn open(name: &str, mut source: R, options: &Options) -> Outcome<Table<R>> {
+        let cannot = |error| unreadable(name, &error);
+        skip_lines(&mut source, options.skip_lines).map_err(cannot)?;
+        let mut sample = Vec::new();
+        let mut bounded = Read::take(&mut source, LINE_BYTES_MAX as u64);
+        for _ in 0..if options.delimiter.is_some() {
+            1
+        } else {
+            SAMPLE_LINES
+        } {
+            if bounded.read_until(b'\n', &mut sample).map_err(cannot)? == 0 {
+                break;
+            }
         }
         // Excel reads the delimiter from such a line.
-        let declared = match sample.front().map(|(_, line)| line.as_slice()) {
-            Some([b's', b'e', b'p', b'=', delimiter] | [b's', b'e', b'p', b'=', delimiter, b'\r'])
-                if *delimiter != b'\r' =>
-            {
-                Some(*delimiter)
+        let declared = match sample[..] {
+            [b's', b'e', b'p', b'=', delimiter, end, ..] if is_line_end(end) && !is_line_end(delimiter) => {
+                sample.drain(..5);
+                Some(delimiter)
             }
             _ => None,
         };
-        sample.drain(..usize::from(declared.is_some()));
         let delimiter = match options.delimiter.or(declared) {
             Some(delimiter) => delimiter,
-            None => find_delimiter(lines.name(), &sample, options.is_strict)?,
+            None => find_delimiter(name, &sample, options.is_strict)?,
         };
-        let rows = rows_of(&sample, delimiter);
-        let named = options
-            .known_name
-            .as_ref()
-            .filter(|_| options.header != HeaderRow::No);
-        let named = named.map(|name| rows.iter().position(|row| position(row, name).is_some()));
-        let title_rows = match (options.header, named.flatten()) {
-            (HeaderRow::No, _) => 0,
-            (_, Some(above)) => above,
-            _ => sniff::title_rows(&rows),
-        };
-        let has_header = match (options.header, sniff::has_header(&rows[title_rows..])) {
-            (HeaderRow::No, _) => false,
-            (HeaderRow::Yes, _) => true,
-            _ if named.is_some() => true,
-            (_, Some(has_header)) => has_header,
-            (_, None) if options.is_strict => {
-                let message = format!("{}: the first row may be a header or data", lines.name());
-                return Err(
-                    Failure::failed(message).hint("say which with --csv-header yes or --csv-header no")
-                );
-            }
-            (_, None) => false,
-        };
+        let first_line = options.skip_lines.saturating_add(1);
         let mut table = Table {
-            lines,
-            sample,
+            name: name.to_owned(),
+            rows: Rows::new(Cursor::new(sample).chain(source), delimiter, first_line),
             delimiter,
-            parser: parser(delimiter),
             header: None,
-            title_rows,
-            is_empty: rows.is_empty(),
-            units: rows
-                .get(title_rows + 1..)
-                .filter(|_| has_header)
-                .and_then(sniff::units)
-                .cloned(),
+            title_rows: 0,
         };
-        for _ in 0..title_rows {
-            table.next()?;
-        }
-        if has_header {
-            table.header = table.next()?;
+        match (options.header, &options.names[..]) {
+            (HeaderRow::No, []) => {}
+            (HeaderRow::No, [column, ..]) => {
+                return Err(Failure::usage(format!(
+                    "with --csv-header no, no column is named \"{column}\"; give its number"
+                )));
+            }
+            (HeaderRow::Yes, []) => table.header = table.next()?,
+            (HeaderRow::Auto, []) if options.is_strict && table.next()?.is_some() => {
+                return Err(Failure::failed(format!("{name}: the first row may be a header or data")).hint(
+                    "say which with --csv-header yes or --csv-header no, or give --key-column a name from the header",
+                ));
+            }
+            (HeaderRow::Auto, []) => {}
+            (_, names) => table.find_header(names)?,
         }
         Ok(table)
     }
 
+    /// Takes the first row that has all these names for the header. A source without rows needs none.
+    fn find_header(&mut self, names: &[String]) -> Outcome {
+        let missing = |row: &Row| names.iter().find(|name| position(&row.cells, name).is_none());
+        let mut above: Vec<Row> = Vec::new();
+        while above.len() < SAMPLE_LINES
+            && let Some(row) = self.next_unchecked()?
+        {
+            if missing(&row).is_none() {
+                self.header = Some(self.checked(row)?);
+                self.title_rows = above.len();
+                return Ok(());
+            }
+            above.push(row);
+        }
+        let filled = |row: &&Row| row.cells.iter().filter(|cell| !cell.is_empty()).count();
+        let Some((row, name)) = above
+            .iter()
+            .rev()
+            .max_by_key(filled)
+            .and_then(|row| Some((row, missing(row)?)))
+        else {
+            return Ok(());
+        };
+        let cells = Vec::from_iter(row.cells.iter().map(|cell| String::from_utf8_lossy(cell)));
+        let hint = match std::str::from_utf8(&row.text) {
+            Ok(_) => "--delimiter names another delimiter, and --skip-lines skips lines above the header",
+            Err(_) => "the line is not UTF-8; save the file as UTF-8",
+        };
+        let why = format!("no column is named \"{name}\"; it has {cells:?}");
+        Err(self.wrong(row.line, &why).hint(hint))
+    }
+
+    fn next_unchecked(&mut self) -> Outcome<Option<Row>> {
+        self.rows.next().map_err(|error| unreadable(&self.name, &error))
+    }
+
+    fn checked(&self, row: Row) -> Outcome<Row> {
+        let why = match row.misquoting {
+            None => return Ok(row),
+            Some(Misquoting::Unclosed) => {
+                "a quotation mark opens a cell, and none closes it at the cell's end"
+            }
+            Some(Misquoting::Indented) => "there is a space before the quotation mark that opens a cell",
+        };
+        Err(self.wrong(row.line, why).hint(
+            "put nothing between a quotation mark and the delimiter, and write a quotation mark inside a cell twice",
+        ))
+    }
+
     /// Returns the next row; `None` at the end.
     pub(crate) fn next(&mut self) -> Outcome<Option<Row>> {
-        let (sample, lines) = (&mut self.sample, &mut self.lines);
-        let next_line = || match sample.pop_front() {
-            Some(line) => Ok(Some(line)),
-            None => Ok(lines.next_with_cr()?.map(|line| (lines.number(), line))),
-        };
-        read_row(&mut self.parser, next_line)?
-            .map_err(|line| self.wrong(line, "a quotation mark opens a cell, and none closes it"))
+        self.next_unchecked()?.map(|row| self.checked(row)).transpose()
     }
 
-    /// Returns a warning if a row may not be meant as data.
+    /// Returns a warning if a row is the header once more.
     pub(crate) fn doubt(&self, row: &Row) -> Option<&'static str> {
-        if self.units.as_ref() == Some(&row.cells) {
-            Some("it looks like a row of units, and is sent as a record")
-        } else if self
+        let is_header = self
             .header
             .as_ref()
-            .is_some_and(|header| header.cells == row.cells)
-        {
-            Some("it repeats the header, and is sent as a record")
-        } else {
-            sniff::is_totals(&row.cells).then_some("it looks like a row of totals, and is sent as a record")
-        }
-    }
-
-    /// Returns whether the source has no row at all.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.is_empty
+            .is_some_and(|header| header.cells == row.cells);
+        is_header.then_some("it repeats the header, and is sent as a record")
     }
 
     pub(crate) fn header(&self) -> Option<&Row> {
         self.header.as_ref()
     }
 
-    /// Returns the index of a column, from 0.
-    pub(crate) fn index(&self, column: &Column) -> Outcome<usize> {
-        match (column, &self.header) {
-            (Column::Number(number), _) => Ok(number.saturating_sub(1)),
-            (Column::Name(name), Some(header)) => position(&header.cells, name).ok_or_else(|| {
-                let names: Vec<_> = header
-                    .cells
-                    .iter()
-                    .map(|cell| String::from_utf8_lossy(cell))
-                    .collect();
-                self.wrong(
-                    header.line,
-                    &format!("no column is named \"{name}\"; it has {names:?}"),
-                )
-                .hint("--delimiter names another delimiter, and --skip-lines skips lines above the header")
-            }),
-            (Column::Name(name), None) => Err(Failure::failed(format!(
-                "{} has no header, so no column is named \"{name}\"",
-                self.lines.name()
-            ))),
+    /// Returns the index of a column, from 0; `None` for a name if the source has no rows.
+    pub(crate) fn index(&self, column: &Column) -> Option<usize> {
+        match column {
+            Column::Number(number) => Some(number.saturating_sub(1)),
+            Column::Name(name) => position(&self.header.as_ref()?.cells, name),
         }
     }
 
@@ -233,23 +228,52 @@ impl<R: BufRead> Table<R> {
             0 => String::new(),
             rows => format!(", {} above it skipped", plural(rows as u64, "row")),
         };
-        let (name, delimiter) = (self.lines.name(), char::from(self.delimiter));
+        let (name, delimiter) = (&self.name, char::from(self.delimiter));
         format!("{name}: delimiter {delimiter:?}, {header}{skipped}")
     }
 
     pub(crate) fn wrong(&self, line: u64, why: &str) -> Failure {
-        wrong_line(self.lines.name(), line, why)
+        wrong_line(&self.name, line, why)
     }
 }
 
-fn position(cells: &Cells, name: &str) -> Option<usize> {
+fn position(cells: &[Vec<u8>], name: &str) -> Option<usize> {
     let folded = |cell: &Vec<u8>| String::from_utf8_lossy(cell).to_lowercase() == name.to_lowercase();
     let exact = cells.iter().position(|cell| cell == name.as_bytes());
     exact.or_else(|| cells.iter().position(folded))
 }
 
-fn find_delimiter(name: &str, sample: &VecDeque<Line>, is_strict: bool) -> Outcome<u8> {
-    let fits = DELIMITERS.map(|delimiter| sniff::fit(&rows_of(sample, delimiter)));
+/// Skips lines that end in CR, LF or both.
+fn skip_lines(source: &mut impl BufRead, mut count: u64) -> io::Result<()> {
+    let mut previous = 0;
+    while let Some(byte) = source.fill_buf()?.first().copied() {
+        let ends_pair = [previous, byte] == *b"\r\n";
+        if count == 0 && !ends_pair {
+            break;
+        }
+        count -= u64::from(is_line_end(byte) && !ends_pair);
+        previous = byte;
+        source.consume(1);
+    }
+    Ok(())
+}
+
+/// Returns how many rows have the most frequent number of cells above 1, and that number. A higher pair is a better fit.
+fn fit(sample: &[u8], delimiter: u8) -> (usize, usize) {
+    let mut rows = Rows::new(sample, delimiter, 1);
+    let rows = Vec::from_iter(std::iter::from_fn(|| rows.next().ok()?).take(SAMPLE_LINES));
+    let mut counts = BTreeMap::new();
+    for row in rows.iter().filter(|row| row.cells.len() > 1) {
+        *counts.entry(row.cells.len()).or_insert(0) += 1;
+    }
+    let best = counts.into_iter().map(|(width, count)| (count, width)).max();
+    // A delimiter that most rows lack is text in a table of one column.
+    let is_common = |(count, _): &(usize, usize)| count * 2 >= rows.len() || *count > 2;
+    best.filter(is_common).unwrap_or((0, 1))
+}
+
+fn find_delimiter(name: &str, sample: &[u8], is_strict: bool) -> Outcome<u8> {
+    let fits = DELIMITERS.map(|delimiter| fit(sample, delimiter));
     let best = fits.iter().copied().max().unwrap_or_default();
     let tied: Vec<u8> = DELIMITERS
         .into_iter()
@@ -267,66 +291,4 @@ fn find_delimiter(name: &str, sample: &VecDeque<Line>, is_strict: bool) -> Outco
         }
         _ => Ok(tied.first().copied().unwrap_or(b',')),
     }
-}
-
-fn parser(delimiter: u8) -> csv_core::Reader {
-    ReaderBuilder::new()
-        .delimiter(delimiter)
-        .terminator(Terminator::Any(b'\n'))
-        .build()
-}
-
-/// Returns the complete rows of a sample.
-fn rows_of(sample: &VecDeque<Line>, delimiter: u8) -> Vec<Cells> {
-    let (mut parser, mut lines) = (parser(delimiter), sample.iter().cloned());
-    std::iter::from_fn(|| Some(read_row(&mut parser, || Ok(lines.next())).ok()?.ok()??.cells)).collect()
-}
-
-/// Reads lines until a row is complete, and skips empty rows. The inner error is the line of a quote that is not closed.
-fn read_row(
-    parser: &mut csv_core::Reader,
-    mut next_line: impl FnMut() -> Outcome<Option<Line>>,
-) -> Outcome<Result<Option<Row>, u64>> {
-    let (mut open, mut cell, mut chunk) = (None::<Row>, Vec::new(), [0; 256]);
-    while let Some((number, mut line)) = next_line()? {
-        let has_cr = line.pop_if(|last| *last == b'\r').is_some();
-        if open.is_none() && line.is_empty() {
-            continue;
-        }
-        line.push(b'\n');
-        let mut row = open.take().unwrap_or(Row {
-            line: number,
-            cells: Vec::new(),
-            text: Vec::new(),
-        });
-        row.text.extend_from_slice(&line);
-        let (mut rest, mut is_complete) = (line.as_slice(), false);
-        while !rest.is_empty() {
-            let (result, read, written) = parser.read_field(rest, &mut chunk);
-            rest = &rest[read..];
-            cell.extend_from_slice(&chunk[..written]);
-            if let ReadFieldResult::Field { record_end } = result {
-                row.cells.push(cell.trim_ascii().to_vec());
-                cell.clear();
-                is_complete = record_end;
-            }
-        }
-        match is_complete {
-            true if row.cells.iter().all(Vec::is_empty) => {}
-            true => {
-                row.text.pop();
-                return Ok(Ok(Some(row)));
-            }
-            false if row.text.len() > LINE_BYTES_MAX => return Ok(Err(row.line)),
-            false => {
-                // The line has ended inside quotes.
-                for text in [&mut cell, &mut row.text].into_iter().filter(|_| has_cr) {
-                    text.pop();
-                    text.extend_from_slice(b"\r\n");
-                }
-                open = Some(row);
-            }
-        }
-    }
-    Ok(open.map_or(Ok(None), |row| Err(row.line)))
 }

@@ -9,6 +9,8 @@ mod addressing;
 mod advise;
 #[cfg(test)]
 mod brakes;
+#[cfg(test)]
+mod broken_connection;
 mod broker;
 #[cfg(test)]
 mod care;

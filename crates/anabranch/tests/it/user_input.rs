@@ -160,13 +160,14 @@ fn configuration_files_are_read_as_they_were_saved_or_rejected_with_the_cause() 
         let said = list(text.as_bytes()).expect(2).err;
         assert!(said.contains(why), "{said}");
     }
+    let said = list(b"# Gr\xf6\xdfe\nnum.partitions = 6\n").expect(2).err;
+    assert!(said.contains("save it as UTF-8"), "{said}");
     let utf16: Vec<u8> = "\u{feff}num.partitions = 6\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
     for (bytes, shown) in [
         (&utf16[..], " 6 "),
-        (b"# Gr\xf6\xdfe\nnum.partitions = 6\n", " 6 "),
         (b"data = \"~/kafka\"", " /nowhere/ann/kafka "),
         (b"\"log.retention.bytes\" = \"10GB\"", " 10000000000 "),
     ] {
