@@ -17,8 +17,9 @@ def directly(context: Context) -> Context:
     return direct
 
 
-def workers(context: Context, enabled: bool = True, **options: Any) -> Workers:
+def workers(context: Context, **options: Any) -> Workers:
     """Returns a group at the node, on a topic that is created and written in Kafka itself."""
+    enabled = options.pop("enabled", True)
     crew = Workers(directly(context), enabled=False, **options)
     crew.context = context
     if enabled:
