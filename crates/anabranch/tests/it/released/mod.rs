@@ -13,6 +13,7 @@ mod format_8;
 mod format_9;
 mod interface;
 mod no_order;
+mod not_enabled;
 mod share_groups;
 mod state_topic;
 mod stored_data;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anabranch_peer::{Member, Told};
 use anabranch_testkit::Wait;
-use anabranch_wire::batch::BatchIter;
+use anabranch_wire::batch::{self, BatchIter};
 use anabranch_wire::msg::{
     ConsumerGroupDescribeRequest, FetchRequest, OffsetFetchRequest, ProduceRequest, fetch, offset_fetch,
     produce,
@@ -102,48 +102,56 @@ pub(super) fn assert_splits_go_on(fixture: &Fixture, groups: [(&str, &str); 2]) 
 }
 
 /// Checks the splits on a broker that `start` returns, and their committed offsets on a second one.
-pub(super) fn assert_splits_go_on_at(
+pub(super) fn assert_splits_go_on_at<const N: usize>(
     start: impl Fn() -> Server,
     fixture: &Fixture,
-    groups: [(&str, &str); 2],
+    groups: [(&str, &str); N],
 ) {
     let server = start();
     for (group, topic) in groups {
-        let uncommitted = uncommitted(&fixture.expected, group, topic);
-        let offset = |record: &Value| record["offset"].as_u64().unwrap();
-        assert!(
-            uncommitted
-                .windows(2)
-                .any(|pair| offset(pair[1]) > offset(pair[0]) + 1),
-            "one offset could describe what {group} committed"
-        );
-        let uncommitted: Vec<Record> = uncommitted
-            .iter()
-            .map(|record| {
-                (
-                    record["key"].as_str().map(str::to_owned),
-                    text(&record["value"]).to_owned(),
-                )
-            })
-            .collect();
-
         server.remove_members(group);
-        let delivered = consume_all(&server, group, topic);
-        let (delivered, uncommitted) = (by_key(delivered), by_key(uncommitted));
-        assert!(
-            delivered.keys().eq(uncommitted.keys()),
-            "{group} got the keys {:?}",
-            delivered.keys()
+        assert_delivered(
+            &fixture.expected,
+            group,
+            topic,
+            consume_all(&server, group, topic),
         );
-        for (key, values) in &uncommitted {
-            assert_eq!(&delivered[key], values, "{group}, key {key:?}");
-        }
     }
     drop(server);
     let server = start();
     for (group, topic) in groups {
         let log_end = elements(&fixture.expected["records"][topic][0]).len();
-        wait_for_committed_offset(&server, group, log_end as u64);
+        wait_for_committed_offset(&server, group, topic, log_end as u64);
+    }
+}
+
+/// Checks that a group got exactly the records of a topic that it had not committed, in order per key.
+pub(super) fn assert_delivered(expected: &Value, group: &str, topic: &str, delivered: Vec<Record>) {
+    let uncommitted = uncommitted(expected, group, topic);
+    let offset = |record: &Value| record["offset"].as_u64().unwrap();
+    assert!(
+        uncommitted
+            .windows(2)
+            .any(|pair| offset(pair[1]) > offset(pair[0]) + 1),
+        "one offset could describe what {group} committed"
+    );
+    let uncommitted: Vec<Record> = uncommitted
+        .iter()
+        .map(|record| {
+            (
+                record["key"].as_str().map(str::to_owned),
+                text(&record["value"]).to_owned(),
+            )
+        })
+        .collect();
+    let (delivered, uncommitted) = (by_key(delivered), by_key(uncommitted));
+    assert!(
+        delivered.keys().eq(uncommitted.keys()),
+        "{group} got the keys {:?}",
+        delivered.keys()
+    );
+    for (key, values) in &uncommitted {
+        assert_eq!(&delivered[key], values, "{group}, key {key:?}");
     }
 }
 
@@ -217,7 +225,7 @@ fn idempotent_producers_are_remembered() {
 fn assert_whole(server: &Server, expected: &Value) {
     for (group, topic) in SPLIT_GROUPS {
         let lowest = uncommitted(expected, group, topic)[0]["offset"].as_u64().unwrap();
-        wait_for_committed_offset(server, group, lowest);
+        wait_for_committed_offset(server, group, topic, lowest);
     }
     let mut responses = expected["responses"].clone();
     correct_owner(server, &mut responses["groups/billing"]);
@@ -348,7 +356,12 @@ pub(super) fn assert_contains(current: &Value, released: &Value, path: &str) {
 }
 
 /// The key and value of a record.
-type Record = (Option<String>, String);
+pub(super) type Record = (Option<String>, String);
+
+pub(super) fn record_of(record: &batch::Record<'_>) -> Record {
+    let string = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    (record.key.map(string), string(record.value.unwrap()))
+}
 
 /// Groups values by key, in order. Records without a key have no order, so they are sorted.
 fn by_key(records: Vec<Record>) -> BTreeMap<Option<String>, Vec<String>> {
@@ -360,21 +373,22 @@ fn by_key(records: Vec<Record>) -> BTreeMap<Option<String>, Vec<String>> {
     groups
 }
 
-/// Returns the records of partition 0 that the members of a group had not committed, in the order of the log.
+/// Returns the records of partition 0 that the members of a group had not committed, in the order of the log. A record
+/// that an operator has skipped is left out.
 fn uncommitted<'a>(expected: &'a Value, group: &str, topic: &str) -> Vec<&'a Value> {
     let committed: BTreeSet<_> = elements(&expected["committed"][group]).iter().map(text).collect();
     let log = elements(&expected["records"][topic][0]).iter();
     log.filter(|record| !committed.contains(text(&record["value"])))
+        .filter(|record| record["offset"] != expected["skipped"][group])
         .collect()
 }
 
 /// Waits until a split group has this committed offset. Right after a start it may be lower, but never
 /// higher.
-fn wait_for_committed_offset(server: &Server, group: &str, offset: u64) {
+fn wait_for_committed_offset(server: &Server, group: &str, topic: &str, offset: u64) {
     let wait = Wait::begin(format!("{group} to have committed {offset}"));
     loop {
-        let offsets = server.api(&format!("groups/{group}/offsets"));
-        let committed = offsets["places"][0]["committed"].as_u64().unwrap();
+        let committed = offsets_of(server, group, topic)["committed"].as_u64().unwrap();
         if committed == offset {
             return;
         }
@@ -387,24 +401,28 @@ fn wait_for_committed_offset(server: &Server, group: &str, offset: u64) {
     }
 }
 
-/// Returns a group's lag in partition 0 of its topic.
-fn lag(server: &Server, group: &str) -> u64 {
-    server.api(&format!("groups/{group}/offsets"))["places"][0]["lag"]
-        .as_u64()
-        .unwrap()
+/// Returns a group's offsets in partition 0 of a topic.
+fn offsets_of(server: &Server, group: &str, topic: &str) -> Value {
+    let offsets = server.api(&format!("groups/{group}/offsets"));
+    let mut places = elements(&offsets["places"]).iter();
+    places.find(|place| place["topic"] == topic).unwrap().clone()
+}
+
+/// Returns a group's lag in partition 0 of a topic.
+pub(super) fn lag(server: &Server, group: &str, topic: &str) -> u64 {
+    offsets_of(server, group, topic)["lag"].as_u64().unwrap()
 }
 
 /// Has a new member read and commit partition 0 until the group has no lag there. Returns what it was given.
 fn consume_all(server: &Server, group: &str, topic: &str) -> Vec<Record> {
     let mut member = Member::connect(&server.kafka, group, topic, "successor").unwrap();
-    let string = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let wait = Wait::begin(format!("{group} to have no lag"));
     let mut delivered = Vec::new();
-    while lag(server, group) > 0 {
+    while lag(server, group, topic) > 0 {
         wait.check();
         let must_revoke = member.beat().unwrap() == Told::GiveUp;
         let fetched = member.read(1 << 20, Duration::from_millis(20), |offset, record| {
-            Some((offset, (record.key.map(string), string(record.value.unwrap()))))
+            Some((offset, record_of(record)))
         });
         for (offset, record) in fetched.unwrap() {
             delivered.push(record);
