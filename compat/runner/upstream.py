@@ -16,6 +16,7 @@ from .setup import Environment
 PREFIX = "upstream-"
 # The pairs of `--sample`.
 SAMPLE = (
+    ("librdkafka", "elastic-not-enabled"),
     ("librdkafka", "elastic-split"),
     ("librdkafka", "upstream-move"),
     ("librdkafka", "upstream-release"),

@@ -35,7 +35,7 @@ def run_drill(context: Context, group: str, *options: str) -> dict[str, Any]:
 
 
 @elastic("drill", variants=("-kip848",), short=(), seamless=True, who=("librdkafka",))
-@elastic("drill", short=(), settings={"elastic.mode": "off"})
+@elastic("drill", short=())
 def drill(context: Context, **options: Any) -> None:
     """Three members pass a drill, and get each record once and in key order."""
     crew = Workers(context, enabled=False, **options)

@@ -213,7 +213,7 @@ def _drill_in_staging(context: Context, page: Runbook, group: str) -> None:
     crew.check()
 
 
-@scenario("upstream-runbook", who=("librdkafka",), settings={"elastic.mode": "off"})
+@scenario("upstream-runbook", who=("librdkafka",))
 def runbook(context: Context) -> None:
     """The commands of docs/upstream.md split a group and give it back, and print what the page shows."""
     crew = direct.workers(context, enabled=False, **_family(context))
@@ -239,7 +239,7 @@ def runbook(context: Context) -> None:
     crew.join("old", bootstrap=in_kafka)
     crew.until_committed("old", FENCED_SECONDS)
     page.run("doctor")
-    # The runner has started the node with these settings.
+    # The runner has started the node.
     page.take(f"serve --upstream {in_kafka} --listen {node}")
     crew.join("first")
     _await_members(crew, 1, 1)

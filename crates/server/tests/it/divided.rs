@@ -57,12 +57,17 @@ pub(crate) async fn split_backlog_of(mut a: Member, server: &impl Endpoint) -> [
     assert_eq!(a.position().await, Some(-1));
     a.commit(0).await;
     a.client.fetch("t", 0, 0, 0).await;
-    let mut b = a.admit(server).await;
+    let b = a.admit(server).await;
+    until_split([a, b], 0).await
+}
+
+/// Lets two members follow the broker until each has a slice. The first has the partition, and has committed `committed`.
+pub(crate) async fn until_split([mut a, mut b]: [Member; 2], committed: i64) -> [(Member, SliceOffset); 2] {
     soon(async {
         loop {
             // The partition is revoked only from an owner that shows that it consumes.
-            if a.position().await == Some(0) {
-                a.client.fetch("t", 0, 0, 0).await;
+            if a.position().await == Some(committed) {
+                a.client.fetch("t", 0, committed, 0).await;
             }
             a.follow().await;
             b.follow().await;

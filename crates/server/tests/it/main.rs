@@ -34,6 +34,7 @@ mod kept_offsets;
 mod like_kafka;
 mod losses;
 mod metrics;
+mod not_enabled;
 mod ordering_keys;
 mod other_codec;
 mod peer;

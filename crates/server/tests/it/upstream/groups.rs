@@ -38,7 +38,7 @@ pub(super) async fn join_error(at: &impl Endpoint) -> Option<ErrorCode> {
     ErrorCode::from_i16(joined.error_code)
 }
 
-pub(super) async fn members_in(kafka: &TestServer) -> Vec<describe_groups::DescribedGroupMember> {
+pub(crate) async fn members_in(kafka: &TestServer) -> Vec<describe_groups::DescribedGroupMember> {
     let request = DescribeGroupsRequest {
         groups: vec!["g".to_owned()],
         ..Default::default()

@@ -9,7 +9,7 @@ mod data_format;
 mod defer_route;
 mod empty_groups;
 mod fitness;
-mod groups;
+pub(crate) mod groups;
 mod journal;
 pub(crate) mod link;
 mod mirror;
