@@ -1,4 +1,4 @@
-//! The tools around `elastic.mode=off`: setting it, what it costs, and the warnings that lead to it.
+//! The tools around `elastic.mode=off`: setting it, and what it costs.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::support::{Process, Run, finish, observed, program, serve};
 
 /// A broker. Dropping it kills it.
 struct Server {
-    process: Process,
+    _process: Process,
     kafka: String,
     http: String,
     started: Value,
@@ -27,7 +27,7 @@ impl Server {
     fn start(data: &Path, flags: &[&str]) -> Server {
         let (process, started) = serve(data, flags);
         Server {
-            process,
+            _process: process,
             kafka: started["kafka"][0]["address"].as_str().unwrap().to_owned(),
             http: format!("http://{}", started["http"].as_str().unwrap()),
             started,
@@ -194,10 +194,9 @@ fn a_standing_group_is_split_without_a_backlog() {
 }
 
 #[test]
-fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
+fn the_gain_is_shown_until_the_group_is_enabled() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path(), &[]);
-    server.run("cluster config elastic.mode=off").expect(0);
     server.run("topic create jobs -p 1").expect(0);
     let jobs = "a job\n".repeat(20_000);
     server
@@ -231,17 +230,10 @@ fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
         assert!(text.contains(part), "{part}: {text}");
     }
 
-    server.run("group config billing elastic.mode=slices").expect(0);
+    server.run("group config billing elastic.order=none").expect(0);
     let group = || server.get("/api/v1/groups/billing");
     work_until(&mut members, "the split", || group().contains("\"divided\""));
     assert!(!group().contains("\"gain\"") && !server.get("/metrics").contains(metric));
-    server.process.signal("-TERM");
-    drop(members);
-    let (_, log) = server.process.end();
-    let warnings = log
-        .lines()
-        .filter(|line| line.contains("WARN") && line.contains("group config billing"));
-    assert_eq!(warnings.count(), 1, "{log}");
 }
 
 /// Returns a member of the group "billing" that has joined and subscribes to "prices".

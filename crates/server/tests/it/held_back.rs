@@ -88,7 +88,7 @@ fn assert_gets_nothing(entry: &Value, member: &Member) {
 
 #[tokio::test]
 async fn a_member_that_gets_all_it_asks_for_has_no_entry() {
-    let server = server_with(&[]).await;
+    let server = server_with(&[("elastic.order", "key")]).await;
     let mut member = alone_behind(&server, LIBRDKAFKA, "range").await;
     read_on(&mut member.client, &mut 0).await;
     let health = health(&server).await;

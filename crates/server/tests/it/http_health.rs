@@ -11,8 +11,9 @@ use crate::common::*;
 use crate::divided::{RECORDS, divided, values_at};
 use crate::upstream;
 
-/// Returns a member at offset 100 of 1,100 records, of which the last 900 have one key.
+/// Returns a member of an enabled group at offset 100 of 1,100 records, of which the last 900 have one key.
 pub(crate) async fn behind_a_hot_key(server: &impl Endpoint) -> Member {
+    enable(server).await;
     let mut client = Client::connect(server.endpoint()).await;
     client.create_topic("t", 1, &[("retention.ms", "-1")]).await;
     let mut hot = BatchBuilder::new();

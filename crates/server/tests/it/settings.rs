@@ -14,6 +14,10 @@ use crate::common::*;
 /// Settings that change no typed value, and what reads each of them.
 const READ_ELSEWHERE: &[(&str, &str)] = &[
     (
+        "elastic.accept",
+        "the coordinator, when it sees a sign against a split",
+    ),
+    (
         "elastic.quiet.wait.ms",
         "the coordinator, when it chooses keepers",
     ),
@@ -25,10 +29,7 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "elastic.connector",
         "the coordinator, when it admits members to slices",
     ),
-    (
-        "elastic.order",
-        "the coordinator, before it infers anything of a group",
-    ),
+    ("elastic.order", "the coordinator, before it splits a group"),
     (
         "elastic.rate.ahead.ms",
         "the coordinator, at a Fetch of a limited group",

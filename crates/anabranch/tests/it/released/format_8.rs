@@ -16,7 +16,7 @@ fn splits_by_ordering_keys_go_on_with_exactly_their_uncommitted_records() {
 #[test]
 fn history_skip_and_explain_know_the_stored_ordering_key() {
     let fixture = unpack();
-    let server = fixture.serve();
+    let server = fixture.serve_with(&["elastic.order=key"]);
     // The record at offset 1982 has the id 42.
     for question in ["offset=1982", "key=42"] {
         let owners = server.api(&format!("groups/analytics/owners?{question}"));

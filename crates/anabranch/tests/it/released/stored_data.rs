@@ -81,14 +81,16 @@ fn the_fixture_has_the_hard_cases() {
 #[test]
 fn everything_is_there_also_after_restarts() {
     let fixture = Fixture::unpack();
-    let server = fixture.serve();
+    // The splits of groups that are not enabled would begin to merge.
+    let serve = || fixture.serve_with(&["elastic.order=key"]);
+    let server = serve();
     assert_whole(&server, &fixture.expected);
     // Killed, the broker replays the release's log again; stopped, it writes a snapshot of its own.
     drop(server);
-    let server = fixture.serve();
+    let server = serve();
     assert_whole(&server, &fixture.expected);
     server.stop();
-    assert_whole(&fixture.serve(), &fixture.expected);
+    assert_whole(&serve(), &fixture.expected);
 }
 
 #[test]

@@ -163,6 +163,7 @@ async fn a_passed_group_outlives_its_node_and_is_taken_by_the_next() {
 #[tokio::test]
 async fn a_members_first_assignment_and_offset_fetch_are_journaled_before_their_responses() {
     let (link, node) = start().await;
+    enable(&node).await;
     let lag = std::time::Duration::from_millis(300);
     link.set(|faults| faults.write_lag = Some(lag));
     let mut client = LIBRDKAFKA.connect(&node).await;

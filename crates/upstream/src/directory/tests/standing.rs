@@ -78,8 +78,9 @@ fn the_most_cautious_value_of_the_serving_nodes_holds() {
 
 #[test]
 fn each_agreed_setting_lists_values_that_it_can_have_with_its_default() {
-    use anabranch_core::config::{Scope, lookup};
-    for (name, values) in AGREED_SETTINGS {
+    use anabranch_core::config::{Scope, lookup, shown_value};
+    for (name, stored) in AGREED_SETTINGS {
+        let values = Vec::from_iter(stored.iter().map(|value| shown_value(name, value)));
         let key = lookup(Scope::Broker, name).unwrap();
         assert!(
             values.iter().all(|value| key.check(value).is_ok()) && values.contains(&key.default.unwrap()),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anabranch_core::config::shown_value;
 use anabranch_core::node::Node;
 use tokio::time::Instant;
 
@@ -58,12 +59,14 @@ async fn follow(shard: Shard<impl Host>, tenure: Arc<Tenure>) {
             .iter()
             .filter(|(name, value)| cautious.get(*name) != Some(*value))
         {
+            let value = shown_value(name, value);
             tracing::warn!(
                 "another node was started with {name}={value}, which is more cautious, and holds here too until that node returns \
                  with another value or has been gone for 30 minutes; `anabranch cluster config {name}=VALUE` overrides it"
             );
         }
         for (name, value) in cautious.iter().filter(|(name, _)| !values.contains_key(*name)) {
+            let value = shown_value(name, value);
             tracing::warn!("another node's {name}={value} no longer holds here");
         }
         if !Arc::ptr_eq(&settings, &table.settings) || values != cautious {

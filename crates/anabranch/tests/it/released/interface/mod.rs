@@ -22,6 +22,11 @@ const RELEASED: &str = include_str!("../../../released/interface.txt");
 #[test]
 fn nothing_of_the_released_interface_is_gone() {
     let fixture = Fixture::unpack();
+    // Only an enabled group has the fields of a plan.
+    fixture
+        .serve_with(&["elastic.order=key"])
+        .run("group config billing elastic.order=key")
+        .expect(0);
     let server = fixture.serve();
     let mut current = Entries::new();
     flags::observe(&mut current);

@@ -28,7 +28,7 @@ const VALUES: &[(&str, &str)] = &[
     ("log.level", "error warn info debug trace"),
     ("log.format", "text json"),
     ("elastic.mode", "slices queues off"),
-    ("elastic.order", "auto key none"),
+    ("elastic.order", "partition key none"),
     ("elastic.handover", "revoke seamless"),
     ("elastic.commit.evidence", "previous latest"),
     ("group.consumer.assignors", "uniform range"),
