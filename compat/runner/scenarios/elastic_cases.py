@@ -18,7 +18,7 @@ def several(context, count, **options):
 
 @scenario("elastic-mixed", who=RAW, others=(*MIXED, "aiokafka"), beyond_kafka=PLAIN)
 def mixed(context):
-    """Three libraries divide a partition; a member of an unknown one joins: what is divided stays, and the reason is shown."""
+    """Three libraries divide a partition; a member of an unknown one joins: the slices merge at a known one, and the reason is shown."""
     crew = Workers(context)
     crew.write(30_000)
     for name in MIXED:
@@ -31,11 +31,13 @@ def mixed(context):
     crew.join("stranger", driver=context.driver_of(stranger), client=stranger, client_id="somebody")
     crew.until(FENCED_SECONDS, "the group is not divided any further", lambda: not crew.shown()["elastic"]["eligible"])
     reason = crew.shown()["elastic"]["reason"]
-    check("does not say what it is" in reason, f"the reason is said to be {reason!r}")
-    before = crew.moves()
+    check("does not say what it is" in reason and "--accept client" in reason, f"the reason is said to be {reason!r}")
+    splits = lambda: len(crew.decisions("split", done=True) + crew.decisions("steal", done=True))
+    before = splits()
+    crew.feed_until("the slices merge", lambda: crew.holders() == 1)
     crew.drain()
     crew.check()
-    check(crew.moves() == before, lambda: f"moved after the stranger came: {crew.story()}")
+    check(splits() == before, lambda: f"split after the stranger came: {crew.story()}")
     check(crew.done_by("stranger") == 0, "the stranger was given records")
 
 
