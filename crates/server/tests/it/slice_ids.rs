@@ -33,7 +33,7 @@ async fn health_and_metrics_show_a_shortage_before_the_ids_are_gone() {
         })
         .await;
         let action = health["action"].as_str().unwrap();
-        assert!(action.contains("`anabranch group enable g`"), "{health}");
+        assert!(action.contains("ids return by themselves"), "{health}");
         until(async || {
             let metrics = http_get(http, "/metrics").await;
             let left = metrics.lines().find_map(|line| line.strip_prefix(series));

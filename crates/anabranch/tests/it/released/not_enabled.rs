@@ -6,7 +6,7 @@ use std::time::Duration;
 use anabranch_peer::{Member, Told};
 use anabranch_testkit::Wait;
 
-use super::fixture::{Fixture, Server, elements};
+use super::fixture::{Fixture, Server, elements, text};
 use super::stored_data::{assert_delivered, assert_splits_go_on_at, lag, record_of};
 use crate::switching_off::work_until;
 
@@ -51,9 +51,14 @@ impl Deployment {
 const BACK_ENDS: [fn() -> Deployment; 2] = [Deployment::own_log, Deployment::node];
 
 fn order_of(server: &Server, group: &str) -> String {
-    let mut settings = server.settings(32, group).into_iter();
-    let (_, value) = settings.find(|(name, _)| name == "elastic.order").unwrap();
-    value.unwrap()
+    let settings = server
+        .run(&format!("group config {group} --format json"))
+        .expect(0)
+        .json();
+    let order = elements(&settings)
+        .iter()
+        .find(|row| row["name"] == "elastic.order");
+    text(&order.unwrap()["value"]).to_owned()
 }
 
 #[test]
@@ -100,8 +105,10 @@ fn a_mark_for_a_gap_stays_until_the_group_is_enabled() {
         let mark = || server.api("groups/gaps")["elastic"]["never_split"].take();
         assert_eq!(mark(), deployment.fixture.expected["marks"]["gaps"]);
         server.run("group config gaps elastic.order=key").expect(0);
-        let member = Member::connect(&server.kafka, "gaps", "clicks", "successor").unwrap();
-        work_until(&mut [member], "the end of the mark", || mark().is_null());
+        // The planner watches a group from its second member on.
+        let mut members =
+            ["one", "two"].map(|id| Member::connect(&server.kafka, "gaps", "clicks", id).unwrap());
+        work_until(&mut members, "the end of the mark", || mark().is_null());
     }
 }
 

@@ -74,9 +74,7 @@ async fn a_skip_and_a_split_take_a_group_whose_rebalance_waits_for_a_silent_memb
     ] {
         let kafka = kafka_with_records().await;
         let node = node(&kafka).await;
-        if verb == "split" {
-            enable(&node).await;
-        }
+        enable(&node).await;
         let mut silent = Member::enter(&node, LIBRDKAFKA).await;
         silent.position().await;
         silent.commit(0).await;
@@ -98,6 +96,7 @@ async fn a_skip_and_a_split_take_a_group_whose_rebalance_waits_for_a_silent_memb
 async fn a_skip_names_the_crashed_owner_and_stops_no_other_member_until_that_is_gone() {
     let kafka = kafka_with_records().await;
     let node = node(&kafka).await;
+    enable(&node).await;
     let mut crashed = Consumer::enter(&node, "t").await.request;
     let mut healthy = Consumer::enter(&node, "u").await;
     let working = async {

@@ -343,6 +343,11 @@ impl Consumer {
 #[tokio::test]
 async fn a_member_of_the_consumer_protocol_revokes_before_it_is_taken_and_never_stays_without_work() {
     let (link, node) = start().await;
+    let accept = request::set_config(32, "g", "elastic.accept", "client");
+    assert_eq!(
+        client(&node).await.call(1, &accept).await.responses[0].error_code,
+        0
+    );
     let mut member = Consumer::default();
     until(async || member.heartbeat(&node, true).await).await;
     tokio::select! {

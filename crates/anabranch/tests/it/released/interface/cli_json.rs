@@ -109,6 +109,22 @@ pub(super) fn observe_share_group(entries: &mut Entries) {
     }
 }
 
+/// Adds the fields that only a group with an ordering key has.
+pub(super) fn observe_ordering_key(entries: &mut Entries) {
+    let fixture = Fixture::of(include_bytes!("../../../released/format-8.tar.gz"));
+    let server = fixture.serve_with(&["elastic.order=key"]);
+    for (command, rest) in [
+        ("group explain", "analytics"),
+        ("top", "--once --group analytics"),
+    ] {
+        add_output(
+            command,
+            &server.run(&format!("{command} {rest} --format json")),
+            entries,
+        );
+    }
+}
+
 /// Adds the fields of each document on standard output. A command that prints none shows up as missing
 /// entries.
 fn add_output(command: &str, run: &Run, entries: &mut Entries) {

@@ -36,6 +36,7 @@ fn nothing_of_the_released_interface_is_gone() {
     cli_json::observe(&fixture, &server, &mut current);
     exit_codes::observe(&fixture, &server, &mut current);
     cli_json::observe_share_group(&mut current);
+    cli_json::observe_ordering_key(&mut current);
 
     // The next release takes its list from this file.
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interface.txt");
