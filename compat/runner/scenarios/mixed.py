@@ -4,6 +4,7 @@ from ..clients import named
 from ..context import Record
 from ..crew import Crew
 from ..errors import Failure
+from . import console
 from .registry import check, scenario
 
 RAW = ("raw",)
@@ -49,8 +50,9 @@ def spares(context):
 
 @scenario("mixed-assignors", who=RAW, others=ALL_KINDS, beyond_kafka="a Kafka wants an assignor that all members share")
 def assignors(context):
-    """Seven libraries with range, round robin, cooperative and their own assignors share one group."""
+    """Seven libraries with range, round robin, cooperative and their own assignors share one enabled group."""
     crew = Crew(context, 14, keys=14, rough=True, session_ms=10_000)
+    console.enable(context, crew.group)
     drivers = {}
     for name in ALL_KINDS:
         drivers[name] = context.driver_of(named(name))
