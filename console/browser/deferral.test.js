@@ -35,7 +35,7 @@ test("the plan and the warning come before a deferral, whose page has two lags a
   await dialog.getByText("it is not enabled").waitFor();
   assert.equal(await dialog.getByRole("checkbox").isDisabled(), true);
 
-  await broker.run(["group", "enable", "pager"]);
+  await broker.run(["group", "enable", "pager", "--accept", "missing-keys"]);
   await page.getByLabel("Keepers", { exact: true }).fill("3");
   await dialog.getByText("none of its 3 members").waitFor();
   await page.getByLabel("Keepers", { exact: true }).fill("1");
@@ -53,6 +53,14 @@ test("the plan and the warning come before a deferral, whose page has two lags a
   await page.getByRole("row", { name: /keeper/ }).waitFor();
   assert.equal(await button("Split…").isHidden(), true);
   await shots(page, "deferring");
+
+  await button("Enable…").click();
+  const warning = dialog.getByText("Another ordering key cancels this group's deferral");
+  await dialog.getByLabel("Members for a partition").fill("3");
+  assert.equal(await warning.isHidden(), true);
+  await dialog.getByLabel("Ordering key").fill("header:id");
+  await warning.waitFor();
+  await button("Cancel").click();
 
   await button("Keepers…").click();
   await page.getByLabel("Keepers", { exact: true }).fill("2");

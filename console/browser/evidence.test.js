@@ -36,6 +36,7 @@ test("Enable shows the command's signs, and stores an ordering key and a limit",
   await shots(page, "enable");
 
   await dialog.getByLabel("The application passes the checklist").check();
+  assert.equal(await enable.isDisabled(), true, "the sign is not accepted");
   await dialog.getByLabel("Ordering key").fill("value:/typo");
   await dialog.getByText(/none of [\d,]+ sampled records of orders has value:\/typo/).waitFor();
   assert.equal(await enable.isDisabled(), true);
@@ -43,12 +44,54 @@ test("Enable shows the command's signs, and stores an ordering key and a limit",
   await dialog.getByLabel("Ordering key").fill("");
   await dialog.getByRole("button", { name: "Use value:/account/id" }).click();
   await dialog.getByLabel("Members for a partition").fill("2");
-  await dialog.getByText("anabranch group enable audit --strict --order-by orders=value:/account/id --slices-max 2").waitFor();
+  await dialog.getByText("anabranch group enable audit --order-by orders=value:/account/id --slices-max 2").waitFor();
   assert.equal(await dialog.getByText(/without a key/).count(), 0);
   await enable.click();
   await page.getByText(/^Enabled splitting/).waitFor();
   assert.match(await broker.run(["group", "config", "audit"]), /elastic\.order\.by\s+orders=value:\/account\/id/);
   assert.equal((await broker.api("groups/audit/brakes")).slices_max, 2);
+  await close();
+  assert.deepEqual(faults, []);
+});
+
+/** Opens the dialog Enable of a new group, whose settings `prepare` may change first. */
+async function enabling(group, prepare) {
+  await broker.run(["group", "reset", group, "--topic", "orders", "--to-earliest", "--execute"]);
+  await prepare?.();
+  const opened = await open(browser, `${broker.url}/#/groups/${group}`);
+  await opened.page.getByRole("button", { name: "Enable…" }).click();
+  const dialog = opened.page.getByRole("dialog");
+  await dialog.getByLabel("The application passes the checklist").check();
+  return { ...opened, dialog, enable: dialog.getByRole("button", { name: "Enable" }) };
+}
+
+test("Enable needs each sign accepted, also one that arises while the dialog is open", { timeout: 120_000 }, async () => {
+  const { page, dialog, enable, close } = await enabling("ledger");
+  await dialog.getByLabel("Accept missing-keys").check();
+  await dialog.getByText("anabranch group enable ledger --accept missing-keys").waitFor();
+  await broker.run(["topic", "alter", "orders", "--set", "elastic.mode=off"]);
+  await enable.click();
+  await dialog.getByText("Nothing was changed").waitFor();
+  await broker.run(["topic", "alter", "orders", "--unset", "elastic.mode"]);
+  assert.equal((await broker.api("groups/ledger/health")).enabled, false);
+  assert.equal(await enable.isDisabled(), true);
+  await dialog.getByLabel("Accept missing-keys").check();
+  await dialog.getByLabel("Accept topic-off").check();
+  await enable.click();
+  await page.getByText(/^Enabled splitting/).waitFor();
+  assert.match(await broker.run(["group", "config", "ledger"]), /elastic\.accept\s+missing-keys,topic-off/);
+  await close();
+});
+
+test("Enable keeps the order none if only the members are changed", { timeout: 120_000 }, async () => {
+  const { page, dialog, enable, faults, close } = await enabling("mailer", () => broker.run(["group", "enable", "mailer", "--order", "none"]));
+  await dialog.getByText("needs no order at all").waitFor();
+  await dialog.getByLabel("Members for a partition").fill("2");
+  await dialog.getByText("anabranch group enable mailer --order none --slices-max 2").waitFor();
+  const [request] = await Promise.all([page.waitForRequest(/\/enable$/), enable.click()]);
+  assert.deepEqual(request.postDataJSON(), { slices_max: 2 });
+  await page.getByText("without any order").waitFor();
+  assert.match(await broker.run(["group", "config", "mailer"]), /elastic\.order\s+none/);
   await close();
   assert.deepEqual(faults, []);
 });

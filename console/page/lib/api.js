@@ -17,6 +17,8 @@ export class Refused extends Error {
     this.code = code;
     /** Whether a node is still taking the group from Kafka, so that the request is to be repeated. */
     this.isPending = isPending;
+    /** With the code `signs`: those that refuse the group. */
+    this.signs = [];
   }
 }
 
@@ -120,7 +122,9 @@ function answer(response) {
   const code = LOST_AT_PROXY.includes(response.status) ? "unreachable" : "unknown";
   const error = body?.error ?? { code, message: `the broker responded with status ${response.status}` };
   if (error.code === "no-session") showLogin();
-  throw new Refused(response.status, error.code, error.message, response.headers.has("retry-after"));
+  const refused = new Refused(response.status, error.code, error.message, response.headers.has("retry-after"));
+  refused.signs = error.signs ?? [];
+  throw refused;
 }
 
 function parsed(text) {

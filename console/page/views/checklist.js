@@ -1,18 +1,21 @@
-// Enables a group: the safety checklist, the signs in its records, its ordering key, and the limit of members.
+// Enables a group: the safety checklist, the signs against a split, its ordering key, and the limit of members.
 
 import { checklist, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { askToken, formDialog } from "../lib/dialog.js";
+import { askToken, formDialog, isChanged } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /**
  * @typedef {{ topic: string, order_by: string, text: string }} SampledKey
+ * @typedef {{ kind: string, text: string, accepted: boolean }} Sign
  * @typedef {object} Signs The response of the route `signs`.
+ * @property {string} order
  * @property {string} order_by
  * @property {string | null} rejection
  * @property {string[]} signs
- * @property {boolean} passes_strict
+ * @property {Sign[]} lasting_signs
+ * @property {string | null} connector_problem
  * @property {SampledKey[]} ordering_keys
  * @property {SampledKey[]} proposals
  * @property {string[]} records_unchecked
@@ -20,6 +23,14 @@ import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/pa
 
 /** An ordering key is tried once the typing has paused for so long. */
 const TYPING_MS = 600;
+
+/** Replaces the first item of the checklist in a group without order. */
+const NO_ORDER = "needs no order at all, and may process records of one key at the same time";
+
+const CANCELS_DEFERRAL = "Another ordering key cancels this group's deferral: its new records then wait behind the backlog again.";
+
+/** @param {string} label @param {string} tone @param {string} words */
+const labelled = (label, tone, words) => h("p", {}, h("span", { class: `badge ${tone}` }, label), ` ${words}.`);
 
 /**
  * Returns an ordering key for all topics or for some, with another entry for one topic.
@@ -40,13 +51,14 @@ function paragraphs(found, choose) {
   if (found.rejection) return [h("p", { class: "problem" }, `This ordering key cannot be used: ${found.rejection}.`)];
   /** @param {SampledKey} key */
   const figures = (key) => [h("code", {}, `${key.topic}=${key.order_by}`), `: ${key.text}. `];
-  /** @param {string} label @param {string} tone @param {string} words */
-  const labelled = (label, tone, words) => h("p", {}, h("span", { class: `badge ${tone}` }, label), ` ${words}.`);
-  const isClean = found.signs.length === 0 && found.records_unchecked.length === 0;
+  const remarks = found.signs.slice(found.lasting_signs.length);
+  const isClean = found.lasting_signs.length === 0 && found.records_unchecked.length === 0 && !found.connector_problem;
   const proposing = "These fields repeat and stay within one partition. Only the application's code shows whether one is the order that it needs:";
   return [
-    ...(isClean ? [h("p", {}, "A sample of the records shows no sign against a split.")] : []),
-    ...found.signs.map((sign) => labelled("sign", "warn", sign)),
+    ...(found.connector_problem ? [h("p", { class: "problem" }, `It cannot be enabled here: ${found.connector_problem}.`)] : []),
+    ...(found.order === "none" ? [h("p", {}, "The group keeps no order (--order none). That stays, unless you give it an ordering key.")] : []),
+    ...(isClean ? [h("p", {}, "No sign against a split was found.")] : []),
+    ...remarks.map((remark) => labelled("note", "", remark)),
     ...found.records_unchecked.map((why) => labelled("not checked", "warn", why)),
     ...found.ordering_keys.map((key) => h("p", { class: "quiet" }, figures(key))),
     ...(found.proposals.length > 0 ? [h("p", { class: "quiet" }, proposing)] : []),
@@ -54,21 +66,50 @@ function paragraphs(found, choose) {
   ];
 }
 
+/** The signs that refuse a group, with a checkbox for each kind that it has not accepted. */
+function signList() {
+  const element = h("div", { class: "evidence", role: "group", "aria-label": "Signs against a split" });
+  /** @type {Map<string, HTMLInputElement>} */
+  const boxes = new Map();
+  return {
+    element,
+    /** Replaces the signs. A tick is for the signs beside it, so none is kept. @param {Sign[]} signs */
+    show(signs) {
+      boxes.clear();
+      element.replaceChildren();
+      for (const kind of new Set(signs.map((sign) => sign.kind))) {
+        const ofKind = signs.filter((sign) => sign.kind === kind);
+        element.append(...ofKind.map((sign) => (sign.accepted ? labelled("accepted", "", sign.text) : labelled("sign", "warn", sign.text))));
+        if (ofKind[0].accepted) continue;
+        const box = h("input", { type: "checkbox" });
+        boxes.set(kind, box);
+        element.append(h("label", {}, box, `Accept ${kind}: the application's code shows that this is harmless`));
+      }
+      element.hidden = signs.length === 0;
+    },
+    accepted: () => [...boxes].filter(([, box]) => box.checked).map(([kind]) => kind),
+    areAllAccepted: () => [...boxes.values()].every((box) => box.checked),
+  };
+}
+
 /**
- * The field for the ordering key, and what a sample of the records shows under it.
+ * The field for the ordering key, and what the broker finds under it.
  * @param {string} group
  */
 function trial(group) {
   const input = h("input", { placeholder: "the record's key", autocomplete: "off", spellcheck: "false" });
   const result = h("div", { class: "evidence", role: "status", "aria-label": "Signs in the records" });
-  const state = { isShown: false, isStrict: false, isEdited: false };
+  const signs = signList();
+  /** @type {{ isShown: boolean, order: string, signs: Sign[] }} */
+  const state = { isShown: false, order: "key", signs: [] };
   let asked = 0;
   let timer = 0;
 
   /** @param {number} delayMs */
   function sampleAfter(delayMs) {
     const mine = ++asked;
-    state.isShown = state.isStrict = false;
+    state.isShown = false;
+    signs.show(state.signs = []);
     result.replaceChildren(h("p", { class: "quiet" }, "Reading a sample of the records…"));
     clearTimeout(timer);
     timer = setTimeout(async () => {
@@ -83,12 +124,13 @@ function trial(group) {
     try {
       // A blank stands for no ordering key, since an empty parameter is left out.
       /** @type {Signs} */
-      const found = await get(["groups", group, "signs"], { order_by: state.isEdited ? input.value || " " : null });
+      const found = await get(["groups", group, "signs"], { order_by: isChanged(input) ? input.value || " " : null });
       if (!isLatest()) return;
-      if (!state.isEdited) input.value = found.order_by;
+      if (!isChanged(input)) input.value = input.defaultValue = found.order_by;
       result.replaceChildren(...paragraphs(found, choose));
-      state.isShown = !found.rejection;
-      state.isStrict = found.passes_strict;
+      signs.show(state.signs = found.rejection ? [] : found.lasting_signs);
+      state.isShown = !found.rejection && !found.connector_problem;
+      state.order = found.order;
     } catch (error) {
       if (!isLatest()) return;
       const { message, status } = /** @type {Error & { status: number }} */ (error);
@@ -103,54 +145,72 @@ function trial(group) {
     input.dispatchEvent(new Event("input", { bubbles: true }));
   }
 
-  input.addEventListener("input", () => {
-    state.isEdited = true;
-    sampleAfter(TYPING_MS);
-  });
+  input.addEventListener("input", () => sampleAfter(TYPING_MS));
   sampleAfter(0);
-  return { input, result, state };
+  return { input, result, signs, state };
 }
 
 /**
- * Shows the broker's checklist and the signs in the records, and enables the group once the user has vouched for its application.
+ * Shows the broker's checklist and the signs against a split, and enables the group once the user has vouched for its
+ * application and accepted each sign. The request has only what the user has changed.
  * @param {string} group
  */
 export async function checklistDialog(group) {
   /** @type {string[]} */
   let requirements;
+  let health;
   try {
-    requirements = await checklist();
+    [requirements, health] = await Promise.all([checklist(), get(["groups", group, "health"])]);
   } catch (error) {
     toast(/** @type {Error} */ (error).message, "bad");
     return;
   }
   const items = requirements.map((requirement) => h("li", {}, requirement));
-  // Without a response no item is marked, and the user checks them all.
-  get(["groups", group, "health"]).catch(() => ({})).then((health) => {
-    for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
-  });
+  for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
   const vouched = h("input", { type: "checkbox" });
   const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small" });
-  const { input, result, state } = trial(group);
-  const choice = () => ({ order_by: state.isEdited ? input.value.trim() : undefined, slices_max: wholeNumberOf(slices) ?? undefined });
+  const { input, result, signs, state } = trial(group);
+  const warning = h("p", { class: "problem", hidden: true }, CANCELS_DEFERRAL);
+  const ordering = h("div", { class: "evidence" }, field("Ordering key (--order-by)", input), warning, result);
+  ordering.addEventListener("input", () => {
+    warning.hidden = !(health.deferral && isChanged(input));
+    items[0].textContent = state.order === "none" ? NO_ORDER : requirements[0];
+  });
+  const choice = () => ({
+    order_by: isChanged(input) ? input.value.trim() : undefined,
+    slices_max: wholeNumberOf(slices) ?? undefined,
+    accept: signs.accepted().length > 0 ? signs.accepted() : undefined,
+  });
   formDialog({
     title: `Is it safe to split ${group}?`,
     content: [
       h("p", {}, "Before you enable the group, check that its application"),
       h("ol", { class: "checklist" }, ...items),
-      field("Ordering key (--order-by)", input),
-      result,
+      ordering,
+      signs.element,
       field("Members for a partition", slices),
-      h("p", { class: "quiet" }, "Start with 2 members if they share a database or a service. This dry run also lists the signs in the group's members:"),
+      h("p", { class: "quiet" }, "Start with 2 members if they share a database or a service. This dry run shows the same, and names members that are stalled:"),
       h("code", { class: "command" }, cli.enableDryRun(group)),
       h("label", {}, vouched, "The application passes the checklist"),
     ],
     verb: "Enable",
-    confirmed: () => vouched.checked && state.isShown,
-    command: () => cli.enable(group, { ...choice(), strict: state.isStrict }),
+    confirmed: () => vouched.checked && state.isShown && signs.areAllAccepted(),
+    command() {
+      const enable = cli.enable(group, { ...choice(), order: state.order === "none" ? "none" : null });
+      return choice().order_by === "" ? `${cli.removeOrderingKey(group)} && ${enable}` : enable;
+    },
     async submit() {
-      await post(["groups", group, "enable"], { order: "key", ...choice() }, askToken);
-      toast(`Enabled splitting for ${group}, in ${input.value.trim() ? "the order of its ordering key" : "key order"}.`);
+      try {
+        const { order } = await post(["groups", group, "enable"], choice(), askToken);
+        const kept = input.value.trim() ? "in the order of its ordering key" : "in key order";
+        toast(`Enabled splitting for ${group}, ${order === "none" ? "without any order" : kept}.`);
+      } catch (error) {
+        const { code, signs: further } = /** @type {{ code?: string, signs: Sign[] }} */ (error);
+        if (code !== "signs") throw error;
+        // They have arisen since the sample, or are in topics that this user may not read.
+        signs.show(state.signs = [...state.signs, ...further]);
+        throw new Error("Nothing was changed, since the broker has found further signs. They are listed above.", { cause: error });
+      }
     },
   });
 }

@@ -12,11 +12,12 @@
 //! 2. [`Samples::take`] reads records of the backlogs that [`GroupLoad::of`] finds without samples.
 //! 3. [`GroupLoad::of`] with those samples counts records instead of offsets, and [`Assessment::of`] judges the result.
 //!
-//! [`survey`] looks into whole records, for what order they need. `group enable` uses it too.
+//! [`survey`] looks into whole records, for what order they need. [`enabling`] has the signs that refuse `group enable`.
 //!
 //! Times are in seconds.
 
 mod arrivals;
+pub mod enabling;
 mod finding;
 mod forecast;
 mod history;

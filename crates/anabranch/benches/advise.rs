@@ -108,7 +108,7 @@ fn predict_and_run(address: &str, &Load { name, records, key }: &Load) -> (f64, 
         let report = cli(address, &format!("advise {name} --format json"), "");
         let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
         let predicted_ms = report["groups"][0]["estimates"][0]["split_ms"].as_f64();
-        cli(address, &format!("group enable {name}"), "");
+        cli(address, &format!("group enable {name} --accept unique-keys"), "");
         let enabled = Instant::now();
         while has_work() {
             sleep(Duration::from_millis(100));

@@ -17,7 +17,7 @@ Examples:
   anabranch advise -b 127.0.0.1:9092                         which groups of your Kafka would gain?
   anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192 --set elastic.mode=off
                                                              a node in front of that Kafka
-  anabranch group enable billing --strict -b 127.0.0.1:9192  let the node split this group
+  anabranch group enable billing -b 127.0.0.1:9192           let the node split this group
   anabranch group explain billing -b 127.0.0.1:9192          what was split, and why
   anabranch help upstream                                    these steps, and the way back
   anabranch help start                                       a broker without Kafka

@@ -19,7 +19,6 @@ mod release;
 mod reset;
 mod rewind;
 mod shares;
-mod signs;
 mod status;
 mod uncommitted;
 mod waiting;
@@ -267,12 +266,16 @@ pub(crate) fn no_group(group: &str) -> Failure {
 
 /// Describes one group; `None` if it does not exist, which old and new brokers say in different ways.
 fn find(admin: &Admin, group: &str) -> Outcome<Option<GroupDescription>> {
-    let mut described = admin.describe_groups(&[group.to_owned()])?;
-    match described.pop() {
-        None => Ok(None),
-        Some((_, Err(error))) if error.is(ErrorCode::GroupIdNotFound) => Ok(None),
-        Some((_, Err(error))) => Err(group_failure(&error, group, "describe")),
-        Some((_, Ok(found))) if found.state == "Dead" && found.members.is_empty() => Ok(None),
-        Some((_, Ok(found))) => Ok(Some(found)),
+    let described = admin.describe_groups(&[group.to_owned()])?.pop();
+    described.map_or(Ok(None), |(_, described)| existing(group, described))
+}
+
+/// Returns a group's description as [`find`] does.
+fn existing(group: &str, described: Result<GroupDescription, ApiError>) -> Outcome<Option<GroupDescription>> {
+    match described {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => Ok(None),
+        Err(error) => Err(group_failure(&error, group, "describe")),
+        Ok(found) if found.state == "Dead" && found.members.is_empty() => Ok(None),
+        Ok(found) => Ok(Some(found)),
     }
 }

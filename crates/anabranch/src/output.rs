@@ -54,10 +54,25 @@ pub(crate) fn line(text: &str) -> String {
 /// Returns an id as the last argument of a command that the user may paste into a shell.
 pub(crate) fn argument(id: &str) -> String {
     let end_of_flags = if id.starts_with('-') { "-- " } else { "" };
+    format!("{end_of_flags}{}", word(id))
+}
+
+/// Returns a text as one word of a shell command.
+pub(crate) fn word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:/@+,".contains(c);
-    match !id.is_empty() && id.chars().all(is_plain) {
-        true => format!("{end_of_flags}{id}"),
-        false => format!("{end_of_flags}'{}'", id.replace('\'', "'\\''")),
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', "'\\''"))
+    }
+}
+
+/// Returns `anabranch group VERB` for a group, as the user may paste it. Each of the `flags` follows a space.
+pub(crate) fn group_command(verb: &str, group: &str, flags: &str) -> String {
+    if group.starts_with('-') {
+        format!("anabranch group {verb}{flags} {}", argument(group))
+    } else {
+        format!("anabranch group {verb} {}{flags}", word(group))
     }
 }
 

@@ -25,12 +25,9 @@ use anabranch_ordering::{Missing, Part, Source};
 
 pub use keys::Spread;
 pub use reading::{FETCH_BYTES, Log, Survey};
-#[doc(hidden)]
 pub use report::{Evidence, KeyFigures, RecordReport, SAMPLE_BYTES, SAMPLE_TIME};
 pub use schemas::KeySchemas;
-#[doc(hidden)]
-pub use signs::{Sign, SignKind};
-#[doc(hidden)]
+pub use signs::{RecordSign, RecordSignKind};
 pub use trial::{AVRO_REMEDY, FailedTrial};
 
 /// A record of the sample.

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anabranch_core::elastic::Sign;
 use anabranch_ordering::{OrderBy, OrderingKey, Source};
 use serde::Serialize;
 
 use super::signs::{grouped, plural};
-use super::{Spread, Survey};
+use super::{RecordSignKind, Spread, Survey};
+use crate::enabling::{Signs, TopicFacts};
 
 /// The most bytes that are fetched for a sample.
 pub const SAMPLE_BYTES: u64 = 16 << 20;
@@ -24,10 +26,12 @@ pub struct Evidence {
     pub partitions: BTreeMap<String, usize>,
     /// The topics that are compacted.
     pub compacted: BTreeSet<String>,
+    /// The topics that have `elastic.mode=off` of their own.
+    pub off: BTreeSet<String>,
 }
 
 /// What one ordering key has in the sample of a topic.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct KeyFigures {
     /// Name of the topic.
     pub topic: String,
@@ -87,27 +91,52 @@ impl KeyFigures {
 }
 
 /// What the records of a group's topics show. Sentences have no full stop.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct RecordReport {
     /// What speaks against a split.
-    pub signs: Vec<String>,
+    pub signs: Signs,
     /// The ordering keys that were named or are stored.
     pub ordering_keys: Vec<KeyFigures>,
     /// Other fields that could be ordering keys, the best of each topic first.
     pub proposals: Vec<KeyFigures>,
     /// Why records were not read.
     pub records_unchecked: Vec<String>,
-    /// What `group enable --strict` fails for: the signs in the records, and records that exist and were not read.
+    /// Those of the reasons that `group enable --strict` fails for: records that may exist, and were not read.
     #[serde(skip)]
-    pub objections: Vec<String>,
+    pub unread: Vec<String>,
+    /// Those of the signs that are about a topic in which no record has the ordering key.
+    #[serde(skip)]
+    absent_keys: Vec<Sign>,
 }
 
 impl RecordReport {
     /// Stands before the proposals.
     pub const PROPOSING: &str = "repeat and stay within one partition. Only the application's code shows whether one is the order that it needs";
+
+    /// Makes it a mere remark that no record of a topic has its ordering key, since later records will.
+    pub fn allow_absent_keys(&mut self) {
+        let absent = std::mem::take(&mut self.absent_keys);
+        self.signs.lasting.retain(|sign| !absent.contains(sign));
+        self.signs
+            .remarks
+            .extend(absent.into_iter().map(|sign| sign.text));
+    }
 }
 
 impl Evidence {
+    /// Returns what the cluster says of each of these topics.
+    pub fn facts_of<'a>(&self, topics: &'a BTreeSet<String>) -> BTreeMap<&'a str, TopicFacts> {
+        let facts = |topic: &String| TopicFacts {
+            partitions: self.partitions.get(topic).copied().unwrap_or(0),
+            is_compacted: self.compacted.contains(topic),
+            is_off: self.off.contains(topic),
+        };
+        topics
+            .iter()
+            .map(|topic| (topic.as_str(), facts(topic)))
+            .collect()
+    }
+
     /// Reports on those of a group's topics that were sampled.
     pub fn report(&self, topics: &BTreeSet<String>, order_by: &OrderBy, members: u64) -> RecordReport {
         let mut report = RecordReport::default();
@@ -120,7 +149,7 @@ impl Evidence {
                 (false, None) => None,
             };
             if sample.error.is_some() && self.partitions.get(topic) != Some(&0) {
-                report.objections.extend(unchecked.clone());
+                report.unread.extend(unchecked.clone());
             }
             report.records_unchecked.extend(unchecked);
             if sample.records.is_empty() {
@@ -128,11 +157,17 @@ impl Evidence {
             }
             let is_compacted = self.compacted.contains(topic);
             let key = order_by.of_topic(topic);
-            for sign in sample.signs(key, is_compacted) {
-                report.objections.push(sign.text.clone());
-                report.signs.push(sign.text);
-            }
             let spread = sample.spread(key.map_or(&[Source::Key], OrderingKey::sources));
+            for found in sample.signs(key, is_compacted) {
+                let sign = Sign {
+                    kind: found.kind.accepted_as(),
+                    text: found.text,
+                };
+                if found.kind == RecordSignKind::Missing && spread.present == 0 {
+                    report.absent_keys.push(sign.clone());
+                }
+                report.signs.lasting.push(sign);
+            }
             report
                 .ordering_keys
                 .extend(key.map(|key| KeyFigures::new(topic, key, &spread, members)));
@@ -145,7 +180,7 @@ impl Evidence {
                 .proposals
                 .extend(others.map(|(other, spread)| KeyFigures::new(topic, other, spread, members)));
         }
-        report.signs.extend(self.single_partition_sign(topics));
+        report.signs.remarks.extend(self.single_partition_sign(topics));
         report
     }
 

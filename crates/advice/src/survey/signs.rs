@@ -1,5 +1,8 @@
 //! The signs in the sample of one topic. They name headers and fields, and never show a value.
 
+use std::collections::BTreeMap;
+
+use anabranch_core::elastic::SignKind;
 use anabranch_ordering::{OrderingKey, Source};
 
 use super::rows::{Columns, is_in_row_or_array};
@@ -10,16 +13,16 @@ const REPLICA_IDENTITY: &str =
 
 /// Something in the records that speaks against a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sign {
+pub struct RecordSign {
     /// What the records show.
-    pub kind: SignKind,
+    pub kind: RecordSignKind,
     /// Sentences without the last full stop.
     pub text: String,
 }
 
-/// What a [`Sign`] is about.
+/// What a [`RecordSign`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignKind {
+pub enum RecordSignKind {
     /// Records have no key, and the topic has no ordering key.
     NoKey,
     /// Records lack the ordering key.
@@ -28,7 +31,7 @@ pub enum SignKind {
     NoRepeats,
     /// The bytes of a key depend on its schema.
     Schemas,
-    /// A value of the ordering key is in several partitions.
+    /// A value of the ordering key is in several partitions, and does not follow from the record's key.
     Scattered,
     /// The records of one record key or row differ in the ordering key.
     Separated,
@@ -36,6 +39,18 @@ pub enum SignKind {
     Changed,
     /// A record has rows that differ in the ordering key.
     SeveralRows,
+}
+
+impl RecordSignKind {
+    /// Returns the kind by which an operator accepts it.
+    pub(super) fn accepted_as(self) -> SignKind {
+        match self {
+            Self::NoKey | Self::Missing => SignKind::MissingKeys,
+            Self::NoRepeats => SignKind::UniqueKeys,
+            Self::Schemas => SignKind::KeySchemas,
+            Self::Scattered | Self::Separated | Self::Changed | Self::SeveralRows => SignKind::OrderingKey,
+        }
+    }
 }
 
 pub(super) fn grouped(number: usize) -> String {
@@ -51,25 +66,24 @@ pub(super) fn plural(count: usize, noun: &str) -> String {
 
 impl TopicSample {
     /// Returns the signs against a split by an ordering key, or else by the records' keys.
-    #[doc(hidden)]
-    pub fn signs(&self, key: Option<&OrderingKey>, is_compacted: bool) -> Vec<Sign> {
+    pub fn signs(&self, key: Option<&OrderingKey>, is_compacted: bool) -> Vec<RecordSign> {
         let sources = key.map_or(&[Source::Key][..], OrderingKey::sources);
         let values = self.hashes(sources);
         let spread = self.spread_of(&values);
         let mut found = match key {
             Some(key) => self.ordering_signs(key, &values, &spread),
-            None => vec![(SignKind::NoKey, self.keyless_sign(&spread))],
+            None => vec![(RecordSignKind::NoKey, self.keyless_sign(&spread))],
         };
-        found.push((SignKind::Schemas, self.schema_sign(sources)));
+        found.push((RecordSignKind::Schemas, self.schema_sign(sources)));
         // Compaction leaves one record of each key.
         let never_repeats = spread.never_repeats() && !is_compacted;
         found.push((
-            SignKind::NoRepeats,
+            RecordSignKind::NoRepeats,
             never_repeats.then(|| self.unique_sign(key, &spread)),
         ));
         let signs = found
             .into_iter()
-            .filter_map(|(kind, text)| Some(Sign { kind, text: text? }));
+            .filter_map(|(kind, text)| Some(RecordSign { kind, text: text? }));
         signs.collect()
     }
 
@@ -152,7 +166,7 @@ impl TopicSample {
         key: &OrderingKey,
         values: &[Option<u64>],
         spread: &Spread,
-    ) -> Vec<(SignKind, Option<String>)> {
+    ) -> Vec<(RecordSignKind, Option<String>)> {
         let row_id = self.row_id();
         let row_sources = row_id.iter().flat_map(OrderingKey::sources);
         let mut nested = key.sources().to_vec();
@@ -166,7 +180,7 @@ impl TopicSample {
                 self.why_missing(key)
             )
         });
-        let scattered = (spread.scattered > 0).then(|| {
+        let scattered = (spread.scattered > 0 && !self.follows_from_keys(values)).then(|| {
             format!(
                 "the ordering key {key} has {} in several partitions of {}. --order-by keeps order only within a \
                  partition, as Kafka does",
@@ -209,12 +223,28 @@ impl TopicSample {
                 })
             });
         vec![
-            (SignKind::Missing, missing),
-            (SignKind::Scattered, scattered),
-            (SignKind::Changed, changed),
-            (SignKind::SeveralRows, several_rows),
-            (SignKind::Separated, separated),
+            (RecordSignKind::Missing, missing),
+            (RecordSignKind::Scattered, scattered),
+            (RecordSignKind::Changed, changed),
+            (RecordSignKind::SeveralRows, several_rows),
+            (RecordSignKind::Separated, separated),
         ]
+    }
+
+    /// Returns whether each record with a value has a key, and each key has one value in its partition. Such an ordering
+    /// key keeps every order that the keys keep, as a tenant's name does for the keys of that tenant.
+    fn follows_from_keys(&self, values: &[Option<u64>]) -> bool {
+        let mut value_of = BTreeMap::new();
+        self.records
+            .iter()
+            .zip(values)
+            .all(|(record, value)| match (&record.key, value) {
+                (_, None) => true,
+                (None, Some(_)) => false,
+                (Some(key), Some(value)) => {
+                    *value_of.entry((record.partition, key)).or_insert(value) == value
+                }
+            })
     }
 
     /// Words the sign for entities, each of which is a `noun`, whose records differ in the ordering key.

@@ -101,7 +101,7 @@ fn schemas_are_told_from_plain_binary_keys() {
     assert_eq!(schemas(envelope), Some(KeySchemas::InEnvelope(2)));
 }
 
-fn kinds(sample: &TopicSample, key: &str) -> Vec<SignKind> {
+fn kinds(sample: &TopicSample, key: &str) -> Vec<RecordSignKind> {
     let signs = sample.signs(Some(&key.parse().unwrap()), false);
     signs.iter().map(|sign| sign.kind).collect()
 }
@@ -128,7 +128,7 @@ fn deletes_without_the_column_separate_the_records_of_a_key_or_a_row() {
     for key in [|number| text(number % 100), |_| None] {
         let partial = sample(key, |number| debezium(number, false));
         let signs = partial.signs(Some(&by_buyer.parse().unwrap()), false);
-        let separated = signs.iter().find(|sign| sign.kind == SignKind::Separated);
+        let separated = signs.iter().find(|sign| sign.kind == RecordSignKind::Separated);
         assert!(separated.unwrap().text.contains("REPLICA IDENTITY FULL"));
         assert_eq!(kinds(&sample(key, |number| debezium(number, true)), by_buyer), []);
     }
@@ -146,7 +146,9 @@ fn blank_deletes_are_a_sign_without_the_other_records_of_their_rows() {
                 .into_bytes(),
         );
     }
-    assert!(kinds(&sample, "value:/after/buyer_id,value:/before/buyer_id").contains(&SignKind::Separated));
+    assert!(
+        kinds(&sample, "value:/after/buyer_id,value:/before/buyer_id").contains(&RecordSignKind::Separated)
+    );
     assert_eq!(kinds(&sample, "value:/after/id,value:/before/id"), []);
 }
 
@@ -170,8 +172,19 @@ fn an_ordering_key_may_spread_a_hot_key_and_be_finer_than_all() {
     // The hot key excuses only itself if the keys share values.
     assert_eq!(
         by_account(|number| number / 200 * 2 + number % 2),
-        [SignKind::Separated]
+        [RecordSignKind::Separated]
     );
+}
+
+#[test]
+fn a_value_in_several_partitions_is_no_sign_if_each_record_key_has_one_value() {
+    let is_sign = |key: fn(u64) -> Option<Vec<u8>>, tenant: fn(u64) -> u64| {
+        let sample = sample(key, |number| json!({"tenant": tenant(number)}));
+        kinds(&sample, "value:/tenant").contains(&RecordSignKind::Scattered)
+    };
+    assert!(!is_sign(|number| text(number % 50), |number| number % 50 % 7));
+    assert!(is_sign(|number| text(number % 50), |number| number % 7));
+    assert!(is_sign(|_| None, |number| number % 50 % 7));
 }
 
 #[test]
@@ -184,7 +197,7 @@ fn the_row_is_proposed_first_and_a_column_that_changes_never() {
     assert_eq!(names(&full), ["value:/after/id", "value:/after/buyer_id"]);
     assert_eq!(
         kinds(&full, "value:/after/agent_id,value:/before/agent_id"),
-        [SignKind::Changed, SignKind::Separated]
+        [RecordSignKind::Changed, RecordSignKind::Separated]
     );
     assert_eq!(
         names(&sample(|_| None, |number| debezium(number, false))),
@@ -208,12 +221,12 @@ fn several_rows_in_a_record_are_a_sign_unless_they_agree_or_are_a_tuple() {
         json!({"data": data, "id": number / 8 * 2 + number % 2, "table": "orders", "pair": [number % 100, "x"]})
     };
     let sample = sample(|_| None, canal);
-    assert_eq!(kinds(&sample, "value:/data/0/id"), [SignKind::SeveralRows]);
+    assert_eq!(kinds(&sample, "value:/data/0/id"), [RecordSignKind::SeveralRows]);
     assert_eq!(kinds(&sample, "value:/data/0/side"), []);
     assert_eq!(kinds(&sample, "value:/pair/0"), []);
     assert_eq!(
         kinds(&sample, "value:/id"),
-        [SignKind::Separated],
+        [RecordSignKind::Separated],
         "a batch's number"
     );
     assert!(!proposed(&sample, false).concat().contains("/id"));
@@ -227,7 +240,7 @@ fn a_repeated_protobuf_field_is_several_rows_too() {
     }
     assert_eq!(kinds(&sample, "value:#1.1"), []);
     sample.records[0].value = Some(vec![10, 2, 8, 2, 10, 2, 8, 0]);
-    assert_eq!(kinds(&sample, "value:#1.1"), [SignKind::SeveralRows]);
+    assert_eq!(kinds(&sample, "value:#1.1"), [RecordSignKind::SeveralRows]);
 }
 
 #[test]
@@ -318,7 +331,7 @@ fn protobuf_keys_with_and_without_a_prefix_are_a_sign_unless_a_field_orders_them
             Some([prefix, &[8, (number % 100) as u8]].concat())
         };
         let signs = sample(key, row).signs(Some(&order_by.parse().unwrap()), false);
-        signs.iter().any(|sign| sign.kind == SignKind::Schemas)
+        signs.iter().any(|sign| sign.kind == RecordSignKind::Schemas)
     };
     for prefix in [&[0, 0, 0, 0, 7, 0][..], &[0, 0, 0, 0, 7, 2, 4]] {
         assert!(has_sign(prefix, &[], "key:payload"));

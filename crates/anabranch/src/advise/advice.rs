@@ -9,8 +9,8 @@ use anabranch_registry::{Part, Registry};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use super::enable_step::{EnableStep, node_address, order_by_flag};
 use super::obstacles::{Catalog, Obstacle};
-use super::ordering_flag::{STRICT, order_by_flag};
 use super::transactions::{Barrier, OpenTransactions};
 use super::watch::WatchedGroup;
 use super::{Options, summary};
@@ -125,6 +125,9 @@ pub(super) struct Advice {
     pub(super) notes: Vec<String>,
     /// Shell commands and comments.
     pub(super) next: Vec<String>,
+    /// The last of those, until the records have been searched for signs.
+    #[serde(skip)]
+    pub(super) enable_step: Option<EnableStep>,
     /// Whether its members and rates were seen. They are not of a group that has moved, or is no consumer group.
     #[serde(skip)]
     pub(super) is_measured: bool,
@@ -136,6 +139,8 @@ pub(super) struct Advisor<'a> {
     pub(super) samples: &'a Samples,
     /// The ordering keys that the samples go by.
     pub(super) order_by: &'a OrderBy,
+    /// Those of the command line.
+    pub(super) given: &'a OrderBy,
     pub(super) transactions: &'a OpenTransactions,
     pub(super) catalog: &'a Catalog,
     pub(super) registry: Option<&'a Registry>,
@@ -143,15 +148,6 @@ pub(super) struct Advisor<'a> {
     pub(super) has_properties: bool,
     /// Whether `bootstrap` names Anabranch, not Kafka.
     pub(super) is_anabranch: bool,
-}
-
-/// Returns an address for a node whose port is not Kafka's default, nor one of `bootstrap`: Kafka may run on this machine.
-pub(super) fn node_address(bootstrap: &str) -> String {
-    let mut port = 9192;
-    while bootstrap.contains(&format!(":{port}")) {
-        port += 100;
-    }
-    format!("127.0.0.1:{port}")
 }
 
 impl Advisor<'_> {
@@ -191,6 +187,7 @@ impl Advisor<'_> {
             records: RecordReport::default(),
             notes: notes(load, &assessment, self.order_by),
             next: Vec::new(),
+            enable_step: None,
             is_measured: true,
         };
         (advice.verdict, advice.summary) = summary::verdict(group, load, &assessment, &advice);
@@ -211,6 +208,12 @@ impl Advisor<'_> {
         }
         if advice.verdict <= Verdict::GainsWithMoreMembers {
             advice.notes.extend(summary::wait_of_others(load));
+            let connection = if self.is_anabranch {
+                self.connection_flags()
+            } else {
+                format!("-b {}", node_address(self.bootstrap))
+            };
+            advice.enable_step = Some(EnableStep { connection, is_sink });
         }
         advice.next = self.next(&advice, load, &assessment, is_sink);
         if let Some(barrier) = self.transactions.ahead_of(load, self.samples) {
@@ -243,6 +246,7 @@ impl Advisor<'_> {
             "waits for {text}. Members with isolation.level=read_committed cannot pass it, with or without splitting"
         );
         advice.estimates.clear();
+        advice.enable_step = None;
         advice.next = vec![
             "# have the producer commit or abort its transaction:".to_owned(),
             format!("anabranch txn list {}", self.connection_flags()),
@@ -259,8 +263,7 @@ impl Advisor<'_> {
     }
 
     fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment, is_sink: bool) -> Vec<String> {
-        let ordering = order_by_flag(&self.order_by.to_string());
-        let flags = format!("{ordering}{}", if is_sink { " --connector CLASS" } else { "" });
+        let ordering = order_by_flag(self.given);
         let prefix = if is_sink { "consumer.override." } else { "" };
         let place = if is_sink {
             "in the connector's configuration"
@@ -280,20 +283,17 @@ impl Advisor<'_> {
             _ => None,
         };
         let steps = match advice.verdict {
-            Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![
-                format!("anabranch group enable {here}{STRICT}{flags} {group}"),
-                format!("# its members need {prefix}bootstrap.servers={}", self.bootstrap),
-            ],
+            Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![format!(
+                "# its members need {prefix}bootstrap.servers={}",
+                self.bootstrap
+            )],
             Verdict::Gains | Verdict::GainsWithMoreMembers => {
                 let node = node_address(self.bootstrap);
                 vec![
-                    format!(
-                        "anabranch serve --upstream {bootstrap}{node_file} --listen {node} --set elastic.mode=off"
-                    ),
+                    format!("anabranch serve --upstream {bootstrap}{node_file} --listen {node}"),
                     format!(
                         "# set {prefix}bootstrap.servers to the address of --listen, which the members must reach: {place}"
                     ),
-                    format!("anabranch group enable -b {node}{STRICT}{flags} {group}"),
                 ]
             }
             Verdict::Unknown if standing == Some(Standing::FixedDelay) => {

@@ -6,8 +6,8 @@
 //! ```
 
 mod advice;
+mod enable_step;
 mod obstacles;
-mod ordering_flag;
 mod slice_commits;
 mod summary;
 #[cfg(test)]
@@ -17,6 +17,7 @@ mod transactions;
 mod watch;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anabranch_advice::{FETCH_BYTES, GroupLoad, Samples, Schedule};
@@ -28,10 +29,11 @@ use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
 
 use self::advice::{Advice, Advisor, KEYLESS_NOTE, Verdict};
+use self::enable_step::Known;
 use self::obstacles::Catalog;
-pub(crate) use self::obstacles::{has_moved, topic_signs};
-use crate::client::{Admin, ConfigOwner, Connection, Fetcher};
-use crate::evidence::{self, OrderByArgs, SAMPLE_BYTES, stored_order_by};
+pub(crate) use self::obstacles::has_moved;
+use crate::client::{Admin, AdminUrl, ConfigEntry, ConfigOwner, Connection, Fetcher, Invocation};
+use crate::evidence::{self, MemberSigns, OrderByArgs, SAMPLE_BYTES, stored_accept, stored_order_by};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, human_bytes};
@@ -176,6 +178,24 @@ fn note_own_order(advice: &mut Advice, sampled_by: &OrderBy, own: &OrderBy) {
     }
 }
 
+/// Returns what the `given` ordering keys and a group's settings say for the step that enables it.
+fn known(topics: BTreeSet<String>, given: &OrderBy, configs: &[ConfigEntry]) -> Known {
+    let own = if given.is_empty() {
+        stored_order_by(configs)
+    } else {
+        given.clone()
+    };
+    let has_no_order = |entry: &ConfigEntry| entry.name == "elastic.order" && entry.value == "none";
+    Known {
+        topics,
+        given: given.clone(),
+        is_unordered: own.is_empty() && configs.iter().any(has_no_order),
+        own,
+        accepted: stored_accept(configs),
+        signs: Vec::new(),
+    }
+}
+
 fn advise(
     admin: &Admin,
     connection: &Connection,
@@ -228,18 +248,13 @@ fn advise(
     let given = evidence::resolve(&evidence, &order_by, registry)?;
     failures.extend(evidence.try_out(&given).err().map(Failure::from));
     let is_anabranch = matches!(admin.instance(), Ok(Some(_)));
-    let order_of = |group: &str| {
-        if given.is_empty()
-            && is_anabranch
-            && let Ok(Ok(configs)) = admin.configs_of(ConfigOwner::Group(group))
-        {
-            return stored_order_by(&configs);
-        }
-        given.clone()
+    let configs_of = |group: &str| {
+        let configs = is_anabranch.then(|| admin.configs_of(ConfigOwner::Group(group)).ok()?.ok());
+        configs.flatten().unwrap_or_default()
     };
     // All groups share one sample, so it can go by a stored ordering key only if there is one group.
     let order_by = match &watched.groups[..] {
-        [only] => order_of(&only.description.group),
+        [only] if given.is_empty() => stored_order_by(&configs_of(&only.description.group)),
         _ => given.clone(),
     };
     let fetcher = Fetcher::new(connection)?;
@@ -261,6 +276,7 @@ fn advise(
         options,
         samples: &samples,
         order_by: &order_by,
+        given: &given,
         transactions: &transactions,
         catalog: &Catalog::read(admin, history.logs.keys().map(|at| at.topic.as_str()))?,
         registry,
@@ -275,8 +291,17 @@ fn advise(
             .zip(loads(&samples))
             .map(|(group, load)| advisor.advise(group, &load)),
     );
+    let mut url = AdminUrl::default();
+    url.complete(
+        connection,
+        Invocation {
+            format,
+            ..Invocation::default()
+        },
+    );
+    let members = MemberSigns::new(&url);
     for ((advice, group), load) in groups.iter_mut().zip(&watched.groups).zip(&unsampled) {
-        if !group.needs_evidence(load, !named.is_empty()) {
+        if !group.needs_evidence(load, !named.is_empty()) && advice.enable_step.is_none() {
             continue;
         }
         if advice.verdict == Verdict::AlreadyMoved && !is_anabranch && given.is_empty() {
@@ -284,13 +309,17 @@ fn advise(
             advice.records.records_unchecked.push(why.to_owned());
             continue;
         }
-        let own = order_of(&advice.group);
-        note_own_order(advice, &order_by, &own);
-        advice.records = evidence.report(&group.topics(), &own, advice.members);
-        ordering_flag::add_proposals(advice, &order_by, &own);
-        if given.is_empty() {
-            ordering_flag::remove_stored(advice, &own);
+        let mut known = known(group.topics(), &given, &configs_of(&advice.group));
+        note_own_order(advice, &order_by, &known.own);
+        advice.records = evidence.report(&known.topics, &known.own, advice.members);
+        let mut facts = advisor.catalog.facts(&group.description, load);
+        if is_anabranch && advice.enable_step.is_some() {
+            let seen = members.read(admin, &advice.group, Some(&group.description));
+            facts.are_members_seen = seen.unchecked.is_none();
+            facts.reported = seen.signs;
         }
+        known.signs = advisor.catalog.signs(&facts);
+        enable_step::add(advice, &evidence, &known);
     }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();

@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::GroupLoad;
-use anabranch_core::elastic::names::{CONNECT_PREFIX, changelog_prefixes, is_changelog};
+use anabranch_advice::enabling::{GroupFacts, TopicFacts};
+use anabranch_core::elastic::names::is_changelog;
 use anabranch_core::elastic::programs::is_connect_task;
+use anabranch_core::elastic::{Sign, SignKind};
 use anabranch_core::group::elastic::Reason;
 use anabranch_core::group::state::{ClassicMember, Member};
 use serde::Serialize;
 
 use crate::client::{Admin, GroupDescription, GroupMember, SHARE, STREAMS};
+use crate::evidence::is_off;
 use crate::failure::Outcome;
 
 /// A reason why the broker would not split a group.
@@ -18,6 +21,9 @@ pub(super) struct Obstacle {
     pub(super) text: String,
     /// Whether `anabranch group enable` lifts it.
     pub(super) lifted_by_enable: bool,
+    /// The value of that command's `--accept` which it takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) accept: Option<&'static str>,
 }
 
 /// The cluster's topics.
@@ -27,27 +33,26 @@ pub(super) struct Catalog {
     pub(super) changelogs: BTreeSet<String>,
     /// Whether a topic is compacted; absent if its configuration cannot be read.
     pub(super) compacted: BTreeMap<String, bool>,
+    /// Topics that have `elastic.mode=off` of their own.
+    off: BTreeSet<String>,
 }
 
 impl Catalog {
     /// Reads the names of all topics, and the configuration of `topics`.
     pub(super) fn read<'a>(admin: &Admin, topics: impl Iterator<Item = &'a str>) -> Outcome<Self> {
         let topics = Vec::from_iter(BTreeSet::from_iter(topics).into_iter().map(str::to_owned));
-        let compacted = admin
-            .topic_configs(&topics)?
-            .into_iter()
-            .filter_map(|(topic, entries)| {
-                let policy = entries
-                    .ok()?
-                    .into_iter()
-                    .find(|entry| entry.name == "cleanup.policy")?;
-                Some((topic, policy.value.contains("compact")))
-            });
+        let mut catalog = Self::default();
+        for (topic, entries) in admin.topic_configs(&topics)? {
+            let entries = entries.unwrap_or_default();
+            catalog.off.extend(is_off(&entries).then(|| topic.clone()));
+            let policy = entries.iter().find(|entry| entry.name == "cleanup.policy");
+            catalog
+                .compacted
+                .extend(policy.map(|policy| (topic, policy.value.contains("compact"))));
+        }
         let names = admin.topic_names()?.into_iter();
-        Ok(Self {
-            changelogs: names.filter(|name| is_changelog(name)).collect(),
-            compacted: compacted.collect(),
-        })
+        catalog.changelogs = names.filter(|name| is_changelog(name)).collect();
+        Ok(catalog)
     }
 
     pub(super) fn obstacles(&self, group: &GroupDescription, load: &GroupLoad) -> Vec<Obstacle> {
@@ -64,19 +69,20 @@ impl Catalog {
         {
             lasting.push(format!("{} is an internal topic", largest.at.topic));
         }
-        let backlogs = load.readers.iter().flat_map(|reader| &reader.backlogs);
-        let signs = self.signs(group, backlogs.map(|one| one.at.topic.as_str()));
-        let obstacle = |lifted_by_enable| {
-            move |text| Obstacle {
-                text,
-                lifted_by_enable,
-            }
-        };
-        lasting
+        let lasting = lasting.into_iter().map(|text| Obstacle {
+            text,
+            lifted_by_enable: false,
+            accept: None,
+        });
+        let signs = self
+            .signs(&self.facts(group, load))
             .into_iter()
-            .map(obstacle(false))
-            .chain(signs.into_iter().map(obstacle(true)))
-            .collect()
+            .map(|sign| Obstacle {
+                text: sign.text,
+                lifted_by_enable: true,
+                accept: Some(sign.kind.name()),
+            });
+        lasting.chain(signs).collect()
     }
 
     /// Returns whether a group is known to read a compacted topic.
@@ -85,62 +91,45 @@ impl Catalog {
         backlogs.any(|backlog| self.compacted.get(&backlog.at.topic) == Some(&true))
     }
 
-    /// Lists the obstacles that `group enable` lifts, for a group that reads a partition of each topic in `read`.
-    fn signs<'a>(&self, group: &GroupDescription, read: impl Iterator<Item = &'a str>) -> Vec<String> {
-        let mut partitions: BTreeMap<&str, usize> = BTreeMap::new();
-        for topic in read {
-            *partitions.entry(topic).or_default() += 1;
+    /// Returns what the Kafka protocol shows of a group.
+    pub(super) fn facts<'a>(&'a self, group: &'a GroupDescription, load: &'a GroupLoad) -> GroupFacts<'a> {
+        let mut topics: BTreeMap<&str, TopicFacts> = BTreeMap::new();
+        for backlog in load.readers.iter().flat_map(|reader| &reader.backlogs) {
+            let name = backlog.at.topic.as_str();
+            let topic = topics.entry(name).or_default();
+            topic.partitions += 1;
+            topic.is_compacted = self.compacted.get(name) == Some(&true);
+            topic.is_off = self.off.contains(name);
         }
-        let mut signs = Vec::new();
-        for (state, words) in [
-            (
-                Some(&true),
-                "is compacted, so members may keep state by partition",
+        GroupFacts {
+            id: &group.group,
+            topics,
+            client_ids: group
+                .members
+                .iter()
+                .map(|member| member.client_id.as_str())
+                .collect(),
+            assignor: &group.assignor,
+            changelogs: self.changelogs.iter().map(String::as_str).collect(),
+            ..GroupFacts::default()
+        }
+    }
+
+    /// Lists the signs that `group enable` would find, and those that a node with this login would assume.
+    pub(super) fn signs(&self, facts: &GroupFacts<'_>) -> Vec<Sign> {
+        let mut signs = facts.signs();
+        let unknown = facts
+            .topics
+            .keys()
+            .find(|topic| !self.compacted.contains_key(**topic));
+        signs.extend(unknown.map(|topic| Sign {
+            kind: SignKind::Compacted,
+            text: format!(
+                "topic {topic} may be compacted: its configuration cannot be read without DescribeConfigs"
             ),
-            (
-                None,
-                "may be compacted: its configuration cannot be read without DescribeConfigs",
-            ),
-        ] {
-            let topic = partitions
-                .keys()
-                .find(|topic| self.compacted.get(**topic) == state);
-            signs.extend(topic.map(|topic| format!("topic {topic} {words}")));
-        }
-        let prefixes = changelog_prefixes(&group.group);
-        let is_its = |name: &&String| {
-            partitions.contains_key(name.as_str()) || prefixes.iter().any(|prefix| name.starts_with(prefix))
-        };
-        if let Some(name) = self.changelogs.iter().find(is_its) {
-            signs.push(format!(
-                "the changelog topic {name} suggests that members keep state by partition"
-            ));
-        }
-        if group.group.starts_with(CONNECT_PREFIX) && !crate::programs::is_connect_sink(group) {
-            signs.push(
-                "its id is like that of a Kafka Connect sink, whose connector may keep offsets of its own"
-                    .to_owned(),
-            );
-        }
-        if group.assignor == "range" && BTreeSet::from_iter(partitions.values()).len() < partitions.len() {
-            signs.push(
-                "it reads co-partitioned topics with the range assignor, so members may join them by key"
-                    .to_owned(),
-            );
-        }
+        }));
         signs
     }
-}
-
-/// Lists the signs against a split in a group's id, its assignor, and the topics that it is assigned or has committed.
-pub(crate) fn topic_signs(admin: &Admin, group: &GroupDescription) -> Outcome<Vec<String>> {
-    let committed = admin
-        .committed(&group.group)?
-        .map_err(|error| error.failure(&format!("read the offsets of group \"{}\"", group.group)))?;
-    let mut read = BTreeSet::from_iter(committed.iter().map(|one| &one.at));
-    read.extend(group.members.iter().flat_map(|member| &member.assignment));
-    let topics = read.iter().map(|at| at.topic.as_str());
-    Ok(Catalog::read(admin, topics.clone())?.signs(group, topics))
 }
 
 /// Returns whether members of a consumer group share a partition, or a node's placeholder holds the group in Kafka.

@@ -2,6 +2,7 @@
 
 use anabranch_advice::survey::{Evidence, Log, Survey};
 use anabranch_advice::{Fetched, History, KEY_SCHEMA_HEADER, Partition};
+use anabranch_core::elastic::{Sign, SignKind};
 use anabranch_wire::batch::BatchBuilder;
 
 use super::advice::{DrainTime, Verdict};
@@ -111,6 +112,7 @@ fn advise_on(
         options: &Options::default(),
         samples: &samples,
         order_by: &anabranch_ordering::OrderBy::default(),
+        given: &OrderBy::default(),
         transactions,
         catalog: &Catalog::default(),
         registry: None,
@@ -154,20 +156,38 @@ fn a_gain_has_its_times() {
 #[test]
 fn the_proposed_node_takes_no_port_of_kafka() {
     let serve = &uniform(group(4, 1), &[100]).next[0];
-    assert!(serve.contains(" --listen 127.0.0.1:9192 "), "{serve}");
+    assert!(serve.ends_with(" --listen 127.0.0.1:9192"), "{serve}");
     assert_eq!(
-        super::advice::node_address("localhost:9192,localhost:9292"),
+        enable_step::node_address("localhost:9192,localhost:9292"),
         "127.0.0.1:9392"
     );
 }
 
 #[test]
-fn the_next_step_is_strict_and_has_the_first_proposal() {
+fn the_step_that_enables_accepts_each_sign_after_a_comment_that_names_it() {
     let mut advice = uniform(group(4, 1), &[100]);
+    let sign = |kind| Sign {
+        kind,
+        text: "it is so".to_owned(),
+    };
+    let known = Known {
+        accepted: [SignKind::Client].into(),
+        signs: vec![sign(SignKind::Client), sign(SignKind::Compacted)],
+        ..Known::default()
+    };
+    enable_step::add(&mut advice, &Evidence::default(), &known);
     assert_eq!(
-        advice.next[2],
-        "anabranch group enable -b 127.0.0.1:9192 --strict billing"
+        advice.next[3..],
+        [
+            "#   [compacted] it is so",
+            "anabranch group enable -b 127.0.0.1:9192 --accept compacted billing"
+        ]
     );
+}
+
+#[test]
+fn the_step_that_enables_has_the_first_proposal_and_accepts_no_sign_that_this_mends() {
+    let mut advice = uniform(group(4, 1), &[100]);
     let mut batch = BatchBuilder::new();
     for number in 0..200 {
         let value = format!(r#"{{"buyer_id":{0},"id":{0}}}"#, number % 20);
@@ -187,12 +207,16 @@ fn the_next_step_is_strict_and_has_the_first_proposal() {
         survey: Survey::take(logs, SAMPLE_BYTES, |_| Some(vec![Ok(fetched.clone())])),
         ..Evidence::default()
     };
-    let stored = "refunds=header:id".parse().unwrap();
-    advice.records = evidence.report(&["orders".to_owned()].into(), &stored, 4);
-    ordering_flag::add_proposals(&mut advice, &anabranch_ordering::OrderBy::default(), &stored);
+    let known = Known {
+        topics: ["orders".to_owned()].into(),
+        own: "refunds=header:id".parse().unwrap(),
+        ..Known::default()
+    };
+    advice.records = evidence.report(&known.topics, &known.own, 4);
+    enable_step::add(&mut advice, &evidence, &known);
     assert_eq!(
         advice.next[3],
-        "anabranch group enable -b 127.0.0.1:9192 --strict --order-by 'orders=value:/id;refunds=header:id' billing"
+        "anabranch group enable -b 127.0.0.1:9192 --order-by 'orders=value:/id;refunds=header:id' billing"
     );
 }
 
@@ -299,7 +323,8 @@ fn a_ready_made_program_is_named_with_its_settings() {
     ] {
         let mut group = group(4, 1);
         group.members[0].client_id = client_id.to_owned();
-        let advice = uniform(group, &[100]);
+        let mut advice = uniform(group, &[100]);
+        enable_step::add(&mut advice, &Evidence::default(), &Known::default());
         assert_eq!(advice.programs.len(), 1, "{:?}", advice.programs);
         assert!(advice.programs[0].contains(words), "{:?}", advice.programs);
         assert_eq!(advice.estimates[0].split_ms, DrainTime::Ms(104_000));

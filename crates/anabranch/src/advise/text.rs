@@ -45,6 +45,7 @@ pub(super) fn report(report: &Report, are_named: bool) -> String {
         parts.push(format!(
             "Check the code first. `group enable` is safe only if the application\n{items}\n\
              Kafka does not show a group's client library, or whether it commits in transactions; either can prevent a split.\n\
+             If `group enable` finds a further sign in the members, it changes nothing, and prints the command that goes on.\n\
              The times assume that members do not slow each other down, as they would at a saturated database.\n"
         ));
     } else if groups.len() > 1 && groups[0].verdict != Verdict::Unknown {
@@ -124,22 +125,20 @@ fn details(advice: &Advice) -> String {
     }
     field("backlog", partitions);
     field("to drain", estimates(advice));
-    let signs = advice
-        .obstacles
-        .iter()
-        .filter(|one| one.lifted_by_enable && !advice.estimates.is_empty());
-    field(
-        "obstacle",
-        signs
-            .map(|one| format!("{}; `group enable` overrides this", one.text))
-            .collect(),
-    );
+    let obstacles = advice.obstacles.iter().filter(|_| !advice.estimates.is_empty());
+    let lifted = obstacles.filter_map(|one| {
+        Some(format!(
+            "{}; `group enable --accept {}` lifts this",
+            one.text, one.accept?
+        ))
+    });
+    field("obstacle", lifted.collect());
     if !advice.estimates.is_empty() {
         field("program", advice.programs.clone());
     }
     let records = &advice.records;
     field("order", key_lines(&records.ordering_keys));
-    field("sign", shortened(records.signs.iter().cloned()));
+    field("sign", shortened(records.signs.sentences().cloned()));
     if !records.proposals.is_empty() {
         field("fields", vec![format!("these {}:", RecordReport::PROPOSING)]);
         field("", key_lines(&records.proposals));

@@ -4,8 +4,10 @@
 //! ```text
 //! read -> trial: parses --order-by, and resolves Protobuf names
 //!     '-> report: the lists as lines
+//! members: the signs that only the broker's HTTP port shows
 //! ```
 
+mod members;
 mod report;
 mod trial;
 
@@ -15,9 +17,10 @@ use std::time::Instant;
 pub(crate) use anabranch_advice::survey::{Evidence, RecordReport, SAMPLE_BYTES};
 use anabranch_advice::survey::{FETCH_BYTES, Log, SAMPLE_TIME, Survey};
 
+pub(crate) use self::members::MemberSigns;
 pub(crate) use self::report::{key_lines, shortened};
-pub(crate) use self::trial::{OrderByArgs, resolve, stored_order_by};
-use crate::client::{Admin, Connection, Fetcher, GroupDescription, OffsetSpec, TopicPartition};
+pub(crate) use self::trial::{OrderByArgs, resolve, stored_accept, stored_order_by};
+use crate::client::{Admin, ConfigEntry, Connection, Fetcher, GroupDescription, OffsetSpec, TopicPartition};
 use crate::failure::{Exit, Outcome};
 use crate::topic::topic_failure;
 
@@ -52,7 +55,8 @@ pub(crate) fn read(admin: &Admin, connection: &Connection, scope: &Scope, budget
         return evidence;
     }
     let mut errors = BTreeMap::new();
-    let survey = describe(&mut evidence, admin, scope, &mut errors).and_then(|logs| {
+    let survey = describe(&mut evidence, admin, &scope.topics, &mut errors).and_then(|led| {
+        let logs = logs(admin, scope, &led, &mut errors)?;
         let fetcher = Fetcher::new(connection)?;
         let deadline = Instant::now() + SAMPLE_TIME;
         Ok(Survey::take(logs, budget, |places| {
@@ -74,14 +78,30 @@ pub(crate) fn read(admin: &Admin, connection: &Connection, scope: &Scope, budget
     evidence
 }
 
-/// Notes the partition counts and cleanup policies, and returns the logs that can be read.
+/// Returns what the cluster says of topics, and reads none of their records.
+pub(crate) fn without_records(admin: &Admin, topics: &BTreeSet<String>) -> Outcome<Evidence> {
+    let mut evidence = Evidence::default();
+    if !topics.is_empty() {
+        describe(&mut evidence, admin, topics, &mut BTreeMap::new())?;
+    }
+    Ok(evidence)
+}
+
+/// Returns whether a topic's settings have `elastic.mode=off` of its own.
+pub(crate) fn is_off(configs: &[ConfigEntry]) -> bool {
+    configs
+        .iter()
+        .any(|entry| entry.name == "elastic.mode" && entry.of_topic && entry.value.trim() == "off")
+}
+
+/// Notes the partition counts and settings of topics, and returns the partitions that have a leader.
 fn describe(
     evidence: &mut Evidence,
     admin: &Admin,
-    scope: &Scope,
+    topics: &BTreeSet<String>,
     errors: &mut BTreeMap<String, String>,
-) -> Outcome<BTreeMap<String, Vec<Log>>> {
-    let names = Vec::from_iter(scope.topics.iter().cloned());
+) -> Outcome<Vec<TopicPartition>> {
+    let names = Vec::from_iter(topics.iter().cloned());
     let mut led = Vec::new();
     for (topic, described) in admin.describe_topics(&names)? {
         let partitions = match described.map_err(|error| topic_failure(&error, &topic, "describe")) {
@@ -107,20 +127,33 @@ fn describe(
         evidence.partitions.insert(topic, partitions.len());
     }
     for (topic, entries) in admin.topic_configs(&names)? {
+        let entries = entries.unwrap_or_default();
+        if is_off(&entries) {
+            evidence.off.insert(topic.clone());
+        }
         if entries
             .iter()
-            .flatten()
             .any(|one| one.name == "cleanup.policy" && one.value.contains("compact"))
         {
             evidence.compacted.insert(topic);
         }
     }
+    Ok(led)
+}
+
+/// Returns the logs that can be read.
+fn logs(
+    admin: &Admin,
+    scope: &Scope,
+    led: &[TopicPartition],
+    errors: &mut BTreeMap<String, String>,
+) -> Outcome<BTreeMap<String, Vec<Log>>> {
     let starts = admin.list_offsets(&Vec::from_iter(
         led.iter().map(|at| (at.clone(), OffsetSpec::Earliest)),
     ))?;
     let starts = BTreeMap::from_iter(starts.iter().map(|one| (&one.at, one.offset.max(0) as u64)));
     let mut logs: BTreeMap<String, Vec<Log>> = BTreeMap::new();
-    for end in admin.last_stable_offsets(&led)? {
+    for end in admin.last_stable_offsets(led)? {
         if let Some(error) = &end.error {
             errors.insert(end.at.topic, error.sentence());
             continue;

@@ -2,7 +2,7 @@
 
 use anabranch_advice::survey::KeyFigures;
 
-use crate::output::argument;
+use crate::output::word;
 
 /// So many lines of one list are printed as text.
 const PRINTED_MAX: usize = 10;
@@ -19,11 +19,7 @@ pub(crate) fn shortened(mut all: impl Iterator<Item = String>) -> Vec<String> {
 /// Returns a line for each ordering key, with the flag that selects it and its figures.
 pub(crate) fn key_lines(all: &[KeyFigures]) -> Vec<String> {
     shortened(all.iter().map(|figures| {
-        let flag = argument(&format!("{}={}", figures.topic, figures.order_by));
-        format!(
-            "--order-by {}: {}",
-            flag.trim_start_matches("-- "),
-            figures.text()
-        )
+        let value = word(&format!("{}={}", figures.topic, figures.order_by));
+        format!("--order-by {value}: {}", figures.text())
     }))
 }

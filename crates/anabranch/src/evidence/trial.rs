@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::survey::{AVRO_REMEDY, Evidence, FailedTrial, SurveyedRecord, TopicSample};
+use anabranch_core::elastic::SignKind;
 use anabranch_ordering::{Missing, OrderBy, OrderingKey, Part, SETTING, Source};
 use anabranch_registry::{FieldPath, Registry};
 
@@ -54,6 +55,14 @@ pub(crate) fn stored_order_by(configs: &[ConfigEntry]) -> OrderBy {
     stored
         .and_then(|entry| entry.value.parse().ok())
         .unwrap_or_default()
+}
+
+/// Returns the signs that a group's settings accept.
+pub(crate) fn stored_accept(configs: &[ConfigEntry]) -> BTreeSet<SignKind> {
+    let stored = configs.iter().filter(|entry| entry.name == SignKind::SETTING);
+    stored
+        .flat_map(|entry| SignKind::listed_in(&entry.value))
+        .collect()
 }
 
 /// Returns the setting with numbers for the names of Protobuf fields. Numbers hold for one topic, which gets

@@ -244,8 +244,20 @@ fn print_text(groups: &[Group], args: &Args) -> Outcome {
             }
             _ => table.print()?,
         }
-        for line in group.sliced.iter().flat_map(super::status::lines) {
+        for line in group
+            .sliced
+            .iter()
+            .flat_map(|sliced| super::status::lines(sliced, false))
+        {
             output::say(&line);
+        }
+        if group
+            .sliced
+            .as_ref()
+            .is_some_and(|sliced| sliced.elastic.gain.is_some())
+        {
+            let explain = output::group_command("explain", &group.group, "");
+            output::say(&format!("`{explain}` says what to do for that"));
         }
         if group.members.is_empty() && !args.state {
             output::say(&format!("group {} has no active members", group.group));

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::model::{Decisions, Deferral, Form, Group, Order, Ordering, Partition, Skip};
+use anabranch_server::admin::model::{
+    Decisions, Deferral, Form, Group, Health, Order, Ordering, Partition, Skip,
+};
 
+use super::enable::proposal;
 use super::{reset, status};
 use crate::ambiguous::{partition_note, printed_partition};
 use crate::client::{AdminApi, AdminUrl, Wanted};
@@ -265,11 +268,14 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
                 Format::Json => {
                     output::print_json(&serde_json::json!({ "group": health.group, "health": health }))
                 }
-                Format::Text => output::print(&String::from_iter(
-                    status::diagnosis(&health, url)
-                        .iter()
-                        .map(|line| output::line(line)),
-                )),
+                Format::Text => {
+                    let mut lines = status::diagnosis(&health, url);
+                    if health.enabled == Some(false) {
+                        lines.extend(proposal::state_lines(&health, None, url));
+                        lines.extend(proposal::command_lines(api, &health.group, url));
+                    }
+                    output::print(&String::from_iter(lines.iter().map(|line| output::line(line))))
+                }
             };
         }
         (group, health) => (group?, health?),
@@ -293,8 +299,7 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
                 let lines = status::diagnosis(health, url);
                 output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
             }
-            let deferral = health.as_ref().and_then(|health| health.deferral.as_ref());
-            let mut lines = describe(&group, deferral);
+            let mut lines = describe(api, &group, health.as_ref(), url);
             let held_back = health.iter().flat_map(|health| &health.held_back);
             lines.extend(
                 held_back
@@ -313,7 +318,10 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
 }
 
 /// Describes a group, one sentence a line.
-fn describe(group: &Group, deferral: Option<&Deferral>) -> Vec<String> {
+fn describe(api: &AdminApi, group: &Group, health: Option<&Health>, url: &AdminUrl) -> Vec<String> {
+    let deferral = health.and_then(|health| health.deferral.as_ref());
+    let not_enabled = health.filter(|health| health.enabled == Some(false));
+    let is_stopped = health.is_some_and(proposal::has_stopping_sign);
     let members = plural(group.members.len() as u64, "member");
     let elastic = &group.elastic;
     let mut lines = vec![format!(
@@ -327,6 +335,10 @@ fn describe(group: &Group, deferral: Option<&Deferral>) -> Vec<String> {
         "It stays unsplit"
     };
     match (&elastic.reason, elastic.eligible) {
+        _ if let Some(health) = not_enabled => lines.extend(proposal::state_lines(health, Some(group), url)),
+        _ if is_stopped => lines.push(format!(
+            "{verdict}: it is enabled, but has a sign that is not accepted."
+        )),
         (_, true) if deferral.is_some() => {
             lines.push("The planner makes no splits until the deferral has ended.".to_owned());
         }
@@ -336,7 +348,10 @@ fn describe(group: &Group, deferral: Option<&Deferral>) -> Vec<String> {
         (Some(reason), false) => lines.push(format!("{verdict}: {}.", reason.trim_end_matches('.'))),
         (None, false) => lines.push(format!("{verdict}.")),
     }
-    lines.extend(status::lines(group));
+    lines.extend(status::lines(group, is_stopped));
+    if not_enabled.is_some() || is_stopped || elastic.mode == "off" {
+        lines.extend(proposal::command_lines(api, &group.group, url));
+    }
     if elastic.paused {
         let id = output::argument(&group.group);
         lines.push(format!(

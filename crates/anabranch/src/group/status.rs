@@ -3,9 +3,11 @@
 use anabranch_server::admin::model::{Deferral, Group, Health};
 
 use crate::client::AdminUrl;
+use crate::output::{grouped, plural};
 
-/// Returns a line for the broker's mark and one for what splitting would gain, as far as the group has them.
-pub(super) fn lines(group: &Group) -> Vec<String> {
+/// Returns a line for the broker's mark and one for what splitting would gain, as far as the group has them. If the caller
+/// `lists_signs`, the gain leaves out the broker's obstacle, whose command may lack some of them.
+pub(super) fn lines(group: &Group, lists_signs: bool) -> Vec<String> {
     let (name, elastic) = (&group.group, &group.elastic);
     let id = crate::output::argument(name);
     let mark = elastic.never_split.as_ref().map(|reason| {
@@ -14,13 +16,13 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
         )
     });
     let gain = elastic.gain.as_ref().map(|gain| {
-        let how = match gain.obstacle {
-            None => format!(
-                " If the application needs only the order of each key, run `anabranch group enable {id}`."
-            ),
-            Some(_) => String::new(),
+        let text = if lists_signs && gain.obstacle.is_some() {
+            let idle = plural(gain.idle_members.into(), "idle member");
+            format!("{idle} beside {} records", grouped(gain.records))
+        } else {
+            gain.text.clone()
         };
-        format!("What splitting would gain now: {}.{how}", gain.text)
+        format!("What splitting would gain now: {text}.")
     });
     mark.into_iter().chain(gain).collect()
 }

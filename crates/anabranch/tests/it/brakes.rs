@@ -101,9 +101,12 @@ fn commands_on_a_suspended_group_name_the_suspension_and_change_nothing_if_they_
     assert_eq!(cli(node, "group config g").expect(0).text(), settings);
 
     let order_change = || {
-        cli(node, "group enable g --wait 1h --format json")
-            .expect(0)
-            .json()["order_change"]
+        cli(
+            node,
+            "group enable g --accept missing-keys --wait 1h --format json",
+        )
+        .expect(0)
+        .json()["order_change"]
             .clone()
     };
     let pending = order_change();

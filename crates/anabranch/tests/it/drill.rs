@@ -263,8 +263,8 @@ fn a_connector_is_stored_only_if_it_is_safe_or_vouched_for() {
             false,
         ),
         ("ElasticsearchSink", 1, "external.version.header", false),
-        ("org.example.Own", 1, "add --vouch", false),
-        ("org.example.Own --dry-run", 0, "takes --vouch", false),
+        ("org.example.Own", 1, " --vouch\n", false),
+        ("org.example.Own --dry-run", 0, " --vouch\n", false),
         ("./sink.json --vouch", 2, "connector.class", false),
         ("org.example.Own --vouch", 0, "leaves offsets to the worker", true),
         (

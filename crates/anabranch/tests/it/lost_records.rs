@@ -20,7 +20,7 @@ fn a_deletion_that_overtakes_slices_is_logged_on_the_embedded_log() {
     run("topic create jobs -p 1", b"");
     run("produce jobs", b"a job\n");
     run("group reset billing --topic jobs --to-latest --execute", b"");
-    run("group enable billing --standing", b"");
+    run("group enable billing --standing --accept missing-keys", b"");
     let mut members = ["one", "two"].map(|id| Member::connect(address, "billing", "jobs", id).unwrap());
     work_until(&mut members, "the split", || {
         let text = run("group explain billing", b"").text();

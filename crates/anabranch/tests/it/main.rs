@@ -28,6 +28,8 @@ mod drill;
 #[cfg(test)]
 mod elastic;
 #[cfg(test)]
+mod enabling;
+#[cfg(test)]
 mod groups;
 #[cfg(test)]
 mod kafka_configuration;
@@ -51,8 +53,6 @@ mod running;
 mod secured_client;
 #[cfg(test)]
 mod security;
-#[cfg(test)]
-mod seeking_members;
 #[cfg(test)]
 mod serve;
 #[cfg(test)]

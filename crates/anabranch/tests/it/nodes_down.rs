@@ -88,7 +88,12 @@ fn a_slice_offset_in_kafka_is_reported_and_a_rewind_brings_the_skipped_records_b
     let members_at = |node: &str| ["one", "two"].map(|id| Member::connect(node, "g", "t", id).unwrap());
     let (process, started) = start_node();
     let node = &address(&started);
-    cli(node, "group enable g --standing --timeout 60s", "").expect(0);
+    cli(
+        node,
+        "group enable g --standing --accept missing-keys --timeout 60s",
+        "",
+    )
+    .expect(0);
     cli(kafka, "produce t", "a\n").expect(0);
     let mut members = members_at(node);
     work_until(&mut members, "the split", || {

@@ -81,7 +81,7 @@ fn three_commands_show_the_same_signs_and_no_value() {
     );
     assert_eq!(dry["proposals"][0]["order_by"], "value:/account/id");
     assert_eq!(dry["proposals"][0]["gain_max"], 10.0);
-    for other in [advise("--rate 1"), enable(&broker, "--order key")] {
+    for other in [advise("--rate 1"), enable(&broker, "--accept missing-keys")] {
         assert_eq!(
             [&other["signs"], &other["proposals"]],
             [&dry["signs"], &dry["proposals"]]
@@ -113,12 +113,12 @@ fn an_ordering_key_is_stored_only_if_a_record_has_it_or_by_force() {
 }
 
 #[test]
-fn strict_changes_nothing_while_the_records_show_a_sign_or_are_unknown() {
+fn a_refusal_proposes_fields_and_strict_also_refuses_records_that_are_unknown() {
     let broker = broker_with(keyless);
     let settings = || run(&broker, "group config g").expect(0).text();
     let before = settings();
-    for flags in ["", " --dry-run", " --order-by value:/n"] {
-        let failed = run(&broker, &format!("group enable g --strict{flags}")).expect(1);
+    for flags in ["", " --strict --dry-run", " --order-by value:/n"] {
+        let failed = run(&broker, &format!("group enable g{flags}")).expect(1);
         let sign = if flags.contains("value") {
             "repeats"
         } else {
@@ -146,7 +146,9 @@ fn strict_changes_nothing_while_the_records_show_a_sign_or_are_unknown() {
 #[test]
 fn a_first_enable_does_not_speak_of_another_order() {
     let broker = broker_with(keyless);
-    let first = run(&broker, "group enable g").expect(0).text();
+    let first = run(&broker, "group enable g --accept missing-keys,unique-keys")
+        .expect(0)
+        .text();
     assert!(!first.contains("This order holds now"), "{first}");
     let changed = run(&broker, "group enable g --order-by value:/n")
         .expect(0)
@@ -222,12 +224,9 @@ fn a_partition_may_be_named_as_it_is_printed() {
 }
 
 #[test]
-fn advise_goes_by_a_stored_ordering_key_and_strict_does_not_repeat_the_checklist() {
+fn advise_goes_by_a_stored_ordering_key() {
     let broker = broker_with(keyless);
-    let enabled = run(&broker, "group enable g --strict --order-by value:/account/id")
-        .expect(0)
-        .text();
-    assert!(!enabled.contains("no state per partition"), "{enabled}");
+    enable(&broker, "--order-by value:/account/id");
     let report = run(&broker, "advise g --watch 1s --format json").expect(0).json();
     for list in ["notes", "next", "proposals"] {
         let said = report["groups"][0][list]

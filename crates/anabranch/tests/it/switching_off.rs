@@ -179,7 +179,10 @@ fn a_standing_group_is_split_without_a_backlog() {
     server
         .run("group reset billing --topic jobs --to-earliest --execute")
         .expect(0);
-    let text = server.run("group enable billing --standing").expect(0).text();
+    let text = server
+        .run("group enable billing --standing --accept missing-keys")
+        .expect(0)
+        .text();
     assert!(
         text.contains("group config billing elastic.split.standing=false"),
         "{text}"
@@ -225,7 +228,7 @@ fn the_gain_is_shown_until_the_group_is_enabled() {
     for part in [
         "1 idle member beside 1",
         " instead of ",
-        "`anabranch group enable billing`",
+        "`anabranch group enable billing --accept missing-keys`",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
@@ -269,7 +272,7 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
     });
 
     let preview = server.run("group enable billing --dry-run").expect(0).text();
-    assert!(preview.contains("- topic prices is compacted"), "{preview}");
+    assert!(preview.contains("- [compacted] "), "{preview}");
     assert!(preview.contains("in memory [checked: this group"), "{preview}");
     assert!(preview.contains("64-bit integers [checked: "), "{preview}");
     let requirements = Vec::from_iter(ITEMS.iter().map(|item| item.requirement));
@@ -288,7 +291,10 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
     server.run("group enable billing --order any").expect(2);
     server.run("group config billing elastic.order=any").expect(1);
     assert_eq!(server.mode("group config billing"), json!(["off", "inherited"]));
-    let text = server.run("group enable billing").expect(0).text();
+    let text = server
+        .run("group enable billing --accept compacted")
+        .expect(0)
+        .text();
     assert!(
         text.contains("elastic.order=key") && text.contains("no state per partition"),
         "{text}"
@@ -328,7 +334,7 @@ fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of
     server
         .run("group reset billing --topic prices --to-earliest --execute")
         .expect(0);
-    server.run("group enable billing").expect(0);
+    server.run("group enable billing --accept compacted").expect(0);
     let join = |ids: [&str; 2]| ids.map(|id| join_billing(&server, id));
     let poll = |member: &mut Member, wait: &Wait| {
         wait.check();

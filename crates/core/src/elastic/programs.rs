@@ -55,7 +55,7 @@ pub struct Program {
     /// Its classes, if it is a sink connector.
     pub classes: &'static [&'static str],
     /// Whether a revocation loses records with its default settings. That is a sign against a split.
-    pub(super) loses_at_revocation: bool,
+    pub loses_at_revocation: bool,
 }
 
 const fn row(name: &'static str, safety: Safety, reason: &'static str) -> Program {

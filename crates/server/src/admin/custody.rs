@@ -1,10 +1,9 @@
-//! Who coordinates a group in upstream mode, and the requests that change it: enabling splits, and the release.
+//! Who coordinates a group in upstream mode, and the request that gives it back to Kafka.
 
 use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::config::group::RELEASED;
-use anabranch_core::group::Brakes;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use axum::Json;
@@ -14,11 +13,11 @@ use axum::response::Response;
 
 use super::durably::{durable, unavailable};
 use super::health::plural;
-use super::model::{Custody, Enable, Release};
-use super::routes::{Live, Rejection, bad_request, refused};
+use super::model::{Custody, Release};
+use super::routes::{Live, Rejection, refused};
 use crate::broker::Broker;
 
-fn is_known(broker: &Broker, group: &str) -> bool {
+pub(super) fn is_known(broker: &Broker, group: &str) -> bool {
     broker.with(|core| core.node().groups().groups().contains_key(group))
 }
 
@@ -39,7 +38,11 @@ pub(super) async fn custody(
 }
 
 /// Sets settings of a group by [`store`]. An empty value deletes.
-async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)]) -> Result<(), Rejection> {
+pub(super) async fn configure(
+    broker: &Arc<Broker>,
+    group: &str,
+    settings: &[(&str, &str)],
+) -> Result<(), Rejection> {
     let settings = Vec::from_iter(
         settings
             .iter()
@@ -81,41 +84,6 @@ pub(super) async fn store(
     published.map_err(|why| unavailable("unavailable", &why))?;
     tracing::info!(group, ?settings, "group configured through the HTTP API");
     Ok(())
-}
-
-/// Does what `anabranch group enable` does, for a consumer group that exists.
-pub(super) async fn enable(
-    Live(broker): Live,
-    Path(group): Path<String>,
-    Json(request): Json<Enable>,
-) -> Result<Json<Enable>, Rejection> {
-    let order = request.order.as_str();
-    if !matches!(order, "key" | "none") {
-        return Err(bad_request(&format!("`order` is {order:?}; use key or none")).into());
-    }
-    if !is_known(&broker, &group) {
-        let text = format!(
-            "there is no consumer group {group:?}; `anabranch group enable` also takes one that does not exist yet"
-        );
-        return Err(refused(StatusCode::NOT_FOUND, "not-found", &text).into());
-    }
-    let mut settings = vec![("elastic.mode", "slices"), ("elastic.order", order)];
-    let order_by = match (order, request.order_by.as_deref()) {
-        // An ordering key would outrank `none`.
-        ("none", None | Some("")) => Some(""),
-        ("none", Some(_)) => {
-            return Err(bad_request(
-                "the order `none` keeps no order, and `order_by` keeps one; give one of them",
-            )
-            .into());
-        }
-        (_, given) => given,
-    };
-    settings.extend(order_by.map(|text| (anabranch_core::ordering::SETTING, text)));
-    let slices_max = request.slices_max.map(|most| most.to_string());
-    settings.extend(slices_max.as_deref().map(|most| (Brakes::SLICES_MAX, most)));
-    configure(&broker, &group, &settings).await?;
-    Ok(Json(request))
 }
 
 /// Starts a release. Responds with the custody just before it, whose repeats are the price of a forced one.

@@ -26,6 +26,7 @@
 //! | `broker_info` | the broker's disk, listeners and settings |
 //! | `checklist` | what an application must fulfil to be split |
 //! | `signs`, `order_watch` | what a group's records show against a split: on request, and of new and newly split topics |
+//! | `enable` | enabling a group, unless a sign refuses that |
 //! | `history` | what has happened to a group, and which member had a record |
 //! | `brakes` | suspending, continuing and limiting a group |
 //! | `deferral` | letting a group read new records first |
@@ -50,6 +51,7 @@ mod decoder;
 mod deferral;
 mod drill;
 mod durably;
+mod enable;
 mod events;
 mod gain;
 mod groups;

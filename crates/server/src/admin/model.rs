@@ -33,7 +33,7 @@ pub use custody::{Enable, Release};
 pub use deferral::{DeferRequest, Deferral, DeferralMember, DeferralPartition};
 pub use drill::{DrillMember, DrillRequest, DrillStatus};
 pub use gain::Gain;
-pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
+pub use health::{GroupSign, Health, HotKey, LagHistory, LagSample, Stall};
 pub use history::{GroupHistory, HistoryEntry, OwnerResult, OwnerTerm, Owners, PartitionOwners};
 pub use messages::{DecodedText, Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
@@ -398,4 +398,7 @@ pub struct RefusalDetail {
     pub code: String,
     /// What is wrong, for people: in lower case and without a full stop.
     pub message: String,
+    /// With the code `signs`: all that refuse a group until the request accepts their kinds. Else absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signs: Vec<GroupSign>,
 }

@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anabranch_advice::survey::{Log, SignKind};
+use anabranch_advice::survey::{Log, RecordSignKind};
 use anabranch_core::elastic::{Mode, RecordOrder};
 use anabranch_core::group::Topics;
 use anabranch_core::group::history::{Event, EventKind};
@@ -273,15 +273,15 @@ impl OrderWatch {
         let untried = key.as_ref().filter(|_| state.is_later && !is_named).map(|key| {
             format!(
                 "topic {topic} was subscribed after {SETTING} was set, and gets the ordering key {key}, which was never \
-                 tried on it. Try it with `anabranch group enable --strict`, and give the topic an entry of its own, \
+                 tried on it. Try it with `anabranch group enable --dry-run`, and give the topic an entry of its own, \
                  such as {topic}={key}"
             )
         });
         // The engine counts missing keys exactly. And many entities look like unique keys in so few records, which
         // the operator has seen and accepted unless the topic came later.
-        let signs = signs
-            .into_iter()
-            .filter(|sign| state.is_later || !matches!(sign.kind, SignKind::Missing | SignKind::NoRepeats));
+        let signs = signs.into_iter().filter(|sign| {
+            state.is_later || !matches!(sign.kind, RecordSignKind::Missing | RecordSignKind::NoRepeats)
+        });
         let findings = Vec::from_iter(
             untried
                 .into_iter()

@@ -109,7 +109,7 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/continue", post(brakes::end_suspension)),
         ("/api/v1/groups/{group}/limit", post(brakes::limit)),
         ("/api/v1/groups/{group}/defer", post(deferral::defer)),
-        ("/api/v1/groups/{group}/enable", post(super::custody::enable)),
+        ("/api/v1/groups/{group}/enable", post(super::enable::enable)),
         ("/api/v1/groups/{group}/release", post(super::custody::release)),
         ("/api/v1/groups/{group}/drill", post(super::drill::drill)),
         ("/api/v1/groups/{group}/reset", post(offsets::reset)),
@@ -201,6 +201,7 @@ pub(crate) fn refused(status: StatusCode, code: &str, message: &str) -> Response
     let error = RefusalDetail {
         code: code.to_owned(),
         message: message.to_owned(),
+        signs: Vec::new(),
     };
     (status, Json(Refusal { error })).into_response()
 }

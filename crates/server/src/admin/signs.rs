@@ -1,14 +1,23 @@
-//! The signs against a split in a group's records. The broker takes the sample that `group enable` takes, and
-//! `anabranch_advice::survey` judges and words it for both.
+//! The signs against a split in a group. The broker gathers what `group enable` gathers, and `anabranch_advice` judges
+//! and words it for both.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
 
 use anabranch_advice::Partition;
-use anabranch_advice::survey::{Evidence, FETCH_BYTES, KeyFigures, Log, SAMPLE_BYTES, SAMPLE_TIME, Survey};
+use anabranch_advice::enabling::GroupFacts;
+use anabranch_advice::survey::{
+    Evidence, FETCH_BYTES, KeyFigures, Log, RecordReport, SAMPLE_BYTES, SAMPLE_TIME, Survey,
+};
+use anabranch_core::config::Source;
+use anabranch_core::elastic::names::is_changelog;
+use anabranch_core::elastic::programs::{Program, Safety, is_connect_task};
+use anabranch_core::elastic::{RecordOrder, Sign, SignKind};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::Offset;
-use anabranch_core::node::Node;
+use anabranch_core::meta::Resource;
+use anabranch_core::node::{ConfigEntry, Node};
 use anabranch_core::ordering::{OrderBy, unfit_for_compaction};
 use axum::extract::{Path, Query};
 use axum::{Extension, Json};
@@ -17,9 +26,10 @@ use serde::{Deserialize, Serialize};
 use super::durably::unavailable;
 use super::groups::no_group;
 use super::messages::read_off_worker;
+use super::model::GroupSign;
 use super::records::{LogReader, SeesRecords};
 use super::routes::{Live, Rejection, bad_request};
-use super::visibility::Visibility;
+use super::visibility::{Visibility, replace_topics};
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
 
@@ -31,16 +41,22 @@ pub(super) struct Trial {
     order_by: Option<String>,
 }
 
-/// What a sample of a group's records shows. Sentences have no full stop, and never show a value.
+/// What a group's members, its topics and a sample of its records show. Sentences have no full stop, and never show a value.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Signs {
+    /// The order that the route `enable` would store without being given one: `key`, or `none`, for which no record is read.
+    order: &'static str,
     /// The ordering keys that were tried, as in `elastic.order.by`; empty without any.
     order_by: String,
     /// Why `group enable` would reject them; `None` if it would not.
     rejection: Option<String>,
-    /// What speaks against a split.
+    /// What speaks against a split: first the texts of `lasting_signs`, then remarks that refuse nothing.
     signs: Vec<String>,
+    /// Those of the signs that refuse the group unless they are accepted.
+    lasting_signs: Vec<GroupSign>,
+    /// Why only `group enable --connector` can enable the group, or nothing can; `None` if it is no such sink.
+    connector_problem: Option<String>,
     /// Whether `group enable --strict` would go on.
     passes_strict: bool,
     /// What those ordering keys have in the sample.
@@ -113,6 +129,70 @@ pub(super) fn survey(broker: &Broker, logs: BTreeMap<String, Vec<Log>>, budget: 
     })
 }
 
+/// Returns the kinds of signs that a group's settings accept.
+pub(super) fn accepted(node: &Node, group: &str) -> BTreeSet<SignKind> {
+    let value = node
+        .state()
+        .group_configs(group)
+        .and_then(|own| own.get(SignKind::SETTING));
+    value
+        .into_iter()
+        .flat_map(|value| SignKind::listed_in(value))
+        .collect()
+}
+
+/// Returns the signs that the broker sees in a group without reading its records.
+pub(super) fn seen(node: &Node, group: &str, visible: &Visibility) -> Vec<Sign> {
+    let mut signs = node.signs(group);
+    signs.extend(node.groups().seek_objection(group).map(|text| Sign {
+        kind: SignKind::Seeks,
+        text,
+    }));
+    let mark = node
+        .groups()
+        .groups()
+        .get(group)
+        .and_then(|state| state.never_split.as_ref());
+    signs.extend(mark.map(|reason| Sign {
+        kind: SignKind::Marked,
+        text: format!("the broker has marked the group as not to be split: {reason}"),
+    }));
+    for sign in &mut signs {
+        visible.redact(node, group, &mut sign.text);
+    }
+    signs
+}
+
+/// Returns whether a group is enabled without any order.
+pub(super) fn is_unordered(node: &Node, group: &str) -> bool {
+    node.order_of(group) == RecordOrder::None && node.order_by(group).is_empty()
+}
+
+/// What a group is examined for, and for whom.
+pub(super) struct Inquiry {
+    pub(super) group: String,
+    pub(super) is_unordered: bool,
+    /// `None` for the group's own.
+    pub(super) order_by: Option<OrderBy>,
+    pub(super) visible: Visibility,
+    pub(super) sees_records: bool,
+    /// Whether topics that the user may not read are sampled too. Their signs show only their kinds.
+    pub(super) samples_all: bool,
+}
+
+/// What was found in a group.
+pub(super) struct Examined {
+    /// Its signs include those in the topics and the members.
+    pub(super) report: RecordReport,
+    pub(super) accepted: BTreeSet<SignKind>,
+    /// Why the group cannot be enabled with its present `elastic.connector`.
+    pub(super) connector_problem: Option<String>,
+    /// The ordering keys, as far as the user may see them.
+    order_by: String,
+    /// Why the ordering keys that were given cannot be used. If all topics are sampled, only that one does not exist.
+    pub(super) rejection: Option<String>,
+}
+
 pub(super) async fn signs(
     Live(broker): Live,
     SeesRecords(sees_records): SeesRecords,
@@ -121,32 +201,88 @@ pub(super) async fn signs(
     Query(trial): Query<Trial>,
 ) -> Result<Json<Signs>, Rejection> {
     let given = trial.order_by.map(|text| text.parse::<OrderBy>()).transpose();
-    let given = given.map_err(|error| bad_request(&error.to_string()))?;
-    let in_kafka = broker.backend.stored_offsets(&group).await;
+    let order_by = given.map_err(|error| bad_request(&error.to_string()))?;
+    let is_unordered = order_by.as_ref().is_none_or(OrderBy::is_empty)
+        && broker.with(|core| is_unordered(core.node(), &group));
+    let inquiry = Inquiry {
+        group,
+        is_unordered,
+        order_by,
+        visible,
+        sees_records,
+        samples_all: false,
+    };
+    let found = examine(broker, inquiry).await?;
+    let report = found.report;
+    let lasting = report.signs.lasting.iter();
+    let is_refused = report.signs.refusing(&found.accepted).next().is_some()
+        || found.rejection.is_some()
+        || found.connector_problem.is_some();
+    Ok(Json(Signs {
+        order: if is_unordered { "none" } else { "key" },
+        order_by: found.order_by,
+        rejection: found.rejection,
+        signs: report.signs.sentences().cloned().collect(),
+        lasting_signs: lasting
+            .map(|sign| GroupSign::new(sign, &found.accepted))
+            .collect(),
+        connector_problem: found.connector_problem,
+        passes_strict: !is_refused && report.unread.is_empty(),
+        ordering_keys: report.ordering_keys.into_iter().map(Into::into).collect(),
+        proposals: report.proposals.into_iter().map(Into::into).collect(),
+        records_unchecked: report.records_unchecked,
+    }))
+}
+
+/// Returns the topics that a group's members subscribe to, or else those in which it has committed.
+fn topics_of(node: &Node, group: &str, in_kafka: &KafkaOffsets) -> BTreeSet<String> {
+    let mut topics = BTreeSet::from_iter(node.share_topics(group).into_iter().map(str::to_owned));
+    let committed = in_kafka.keys().filter_map(|(id, _)| node.topic_by_id(*id));
+    topics.extend(committed.map(|topic| topic.name.clone()));
+    if node.groups().has_members(group) {
+        let read = node.groups().topics_read(group);
+        topics.retain(|topic| read.contains(topic));
+    }
+    topics
+}
+
+/// Looks for the signs in a group's members, topics and records. Fails if there is no such group.
+pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Examined, Rejection> {
+    let group = &inquiry.group;
+    let in_kafka = broker.backend.stored_offsets(group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
     let now = broker.clock.now();
     let found = broker.with(|core| {
         let node = core.node();
-        node.groups().groups().get(&group)?;
-        let mut topics = BTreeSet::from_iter(node.share_topics(&group).into_iter().map(str::to_owned));
-        let committed = in_kafka.keys().filter_map(|(id, _)| node.topic_by_id(*id));
-        topics.extend(committed.map(|topic| topic.name.clone()));
-        let members = node.groups().members(core.group_clock.now(now), &group).len();
-        Some((topics, node.order_by(&group), members as u64))
+        node.groups().groups().get(group)?;
+        let members = node.groups().members(core.group_clock.now(now), group).len();
+        Some((
+            topics_of(node, group, &in_kafka),
+            node.order_by(group),
+            members as u64,
+        ))
     });
-    let (mut topics, stored, members) = found.ok_or_else(|| no_group(&group))?;
-    let is_given = given.is_some();
-    let order_by = given.unwrap_or(stored);
-    topics.extend(
-        order_by
-            .entries()
-            .filter_map(|(topic, _)| topic.map(str::to_owned)),
+    let (mut topics, stored, members) = found.ok_or_else(|| no_group(group))?;
+    let order_by = match &inquiry.order_by {
+        _ if inquiry.is_unordered => OrderBy::default(),
+        Some(given) => given.clone(),
+        None => stored,
+    };
+    let named = order_by.entries().filter_map(|(topic, _)| topic);
+    // A request must not learn of a hidden topic by naming it.
+    let named = named.filter(|topic| inquiry.order_by.is_none() || inquiry.visible.topic(topic));
+    topics.extend(named.map(str::to_owned));
+    let shown = BTreeSet::from_iter(
+        topics
+            .iter()
+            .filter(|topic| inquiry.visible.topic(topic))
+            .cloned(),
     );
-    let all = topics.len();
-    topics.retain(|topic| visible.topic(topic));
+    let may_read = |topic: &&String| inquiry.sees_records && inquiry.visible.records(topic);
+    let open = BTreeSet::from_iter(shown.iter().filter(may_read).cloned());
     let mut unread = BTreeMap::new();
     for topic in &topics {
-        if !(sees_records && visible.records(topic)) {
+        if !inquiry.samples_all && !open.contains(topic) {
             let why =
                 "you may not read it here; `anabranch group enable --dry-run` reads it with your Kafka login";
             unread.insert(topic.clone(), why.to_owned());
@@ -154,29 +290,110 @@ pub(super) async fn signs(
             unread.insert(topic.clone(), why);
         }
     }
-    let signs = read_off_worker(broker, move |broker| {
-        let evidence = evidence(broker, &group, &topics, &in_kafka, unread);
-        let mut report = evidence.report(&topics, &order_by, members);
-        let unknown = match (all, topics.len()) {
+    read_off_worker(broker, move |broker| {
+        let group = &inquiry.group;
+        let budget = if inquiry.is_unordered { 0 } else { SAMPLE_BYTES };
+        let evidence = evidence(broker, group, &topics, &in_kafka, unread, budget);
+        let mut report = RecordReport::default();
+        if !inquiry.is_unordered {
+            let worded = if inquiry.samples_all { &open } else { &shown };
+            report = evidence.report(worded, &order_by, members);
+            let closed = evidence.report(&(&topics - worded), &order_by, members);
+            if inquiry.samples_all && !closed.unread.is_empty() {
+                report.records_unchecked.push("a topic that you may not read here was not sampled".to_owned());
+            }
+            let kinds = closed.signs.to_accept(&BTreeSet::new());
+            report.signs.lasting.extend(kinds.into_iter().map(|kind| Sign {
+                kind,
+                text: "a topic that you may not read here shows this sign; `anabranch group enable --dry-run` describes it \
+                       to a user who may"
+                    .to_owned(),
+            }));
+        }
+        let unknown = match (topics.len(), shown.len()) {
             (0, _) => Some("the group's topics are not known: it shows no subscription and no offset"),
             (all, shown) if shown < all => Some("the group has topics that you may not describe"),
             _ => None,
         };
         report.records_unchecked.extend(unknown.map(str::to_owned));
-        let objection = broker.with(|core| core.node().groups().seek_objection(&group));
-        report.signs.extend(objection.clone());
-        report.objections.extend(objection);
-        Ok(Signs {
-            order_by: without_hidden(&order_by, &topics, is_given),
-            rejection: rejection(&evidence, &order_by).filter(|_| is_given),
-            signs: report.signs,
-            passes_strict: report.objections.is_empty() && unknown.is_none(),
-            ordering_keys: report.ordering_keys.into_iter().map(Into::into).collect(),
-            proposals: report.proposals.into_iter().map(Into::into).collect(),
-            records_unchecked: report.records_unchecked,
-        })
-    });
-    signs.await.map(Json)
+        report.unread.extend(unknown.map(str::to_owned));
+        let is_given = inquiry.order_by.is_some();
+        let rejection = if !is_given {
+            None
+        } else if inquiry.samples_all {
+            // The other reasons name the fields of records.
+            let failed = evidence.try_out(&order_by).err();
+            failed.filter(|trial| trial.is_topic_missing).map(|trial| trial.message)
+        } else {
+            rejection(&evidence, &order_by, &shown)
+        };
+        let order_by = without_hidden(&order_by, &shown, is_given);
+        let custody = broker.backend.custody(group);
+        let has_direct_members = custody.is_some_and(|custody| custody.direct_members > 0);
+        Ok(broker.with(|core| {
+            let node = core.node();
+            let signs = group_signs(node, &inquiry, &evidence, &topics, has_direct_members);
+            report.signs.lasting.extend(signs);
+            Examined {
+                report,
+                accepted: accepted(node, group),
+                connector_problem: connector_problem(node, group),
+                order_by,
+                rejection,
+            }
+        }))
+    })
+    .await
+}
+
+/// Returns the signs in a group's members and in the settings of its topics, without the names of hidden topics.
+fn group_signs(
+    node: &Node,
+    inquiry: &Inquiry,
+    evidence: &Evidence,
+    topics: &BTreeSet<String>,
+    has_direct_members: bool,
+) -> Vec<Sign> {
+    let group = &inquiry.group;
+    let described = node.groups().describe(&node.partitions(), group);
+    let names = node.topics().map(|topic| topic.name.as_str());
+    let facts = GroupFacts {
+        id: group,
+        topics: evidence.facts_of(topics),
+        client_ids: described
+            .members
+            .iter()
+            .map(|member| member.client_id.as_str())
+            .collect(),
+        assignor: &described.protocol,
+        changelogs: names.filter(|name| is_changelog(name)).collect(),
+        has_connector: node.partitions().connector(group).is_some(),
+        reported: seen(node, group, &inquiry.visible),
+        are_members_seen: !described.members.is_empty() && !has_direct_members,
+    };
+    let is_hidden = |name: &str| {
+        (topics.contains(name) || facts.changelogs.contains(&name)) && !inquiry.visible.topic(name)
+    };
+    let mut signs = facts.signs();
+    for sign in &mut signs {
+        sign.text = replace_topics(&sign.text, is_hidden);
+    }
+    signs
+}
+
+/// Returns why a Kafka Connect sink cannot be enabled with the connector that its settings name, or without one.
+fn connector_problem(node: &Node, group: &str) -> Option<String> {
+    let topics = node.partitions();
+    let Some(class) = topics.connector(group) else {
+        let members = node.groups().describe(&topics, group).members;
+        return members.iter().any(|member| is_connect_task(&member.client_id)).then(|| {
+            "the group belongs to a Kafka Connect sink, whose safety depends on its connector; name its connector.class \
+             with `anabranch group enable --connector CLASS`"
+                .to_owned()
+        });
+    };
+    let program = Program::of_connector(class).filter(|program| program.safety == Safety::Never);
+    program.map(Program::sentence)
 }
 
 /// Returns a setting as text, without the entries of topics that are not `shown`, unless the user has given it.
@@ -195,6 +412,7 @@ fn evidence(
     topics: &BTreeSet<String>,
     in_kafka: &KafkaOffsets,
     mut unread: BTreeMap<String, String>,
+    budget: u64,
 ) -> Evidence {
     let mut evidence = Evidence::default();
     let mut readable = BTreeMap::new();
@@ -202,9 +420,16 @@ fn evidence(
         let found = broker.with(|core| {
             let node = core.node();
             let is_compacted = node.partitions().is_compacted(node.topic_by_name(name)?.id);
-            Some((logs_of(node, group, name, in_kafka)?, is_compacted))
+            let mode =
+                node.describe_configs(&Resource::Topic(name.clone()), Some(&["elastic.mode".to_owned()]));
+            let is_own_off = |entry: &ConfigEntry| {
+                entry.source == Source::Topic && entry.value.as_deref().map(str::trim) == Some("off")
+            };
+            let is_off = mode.is_ok_and(|entries| entries.iter().any(is_own_off));
+            Some((logs_of(node, group, name, in_kafka)?, is_compacted, is_off))
         });
-        if let Some((logs, is_compacted)) = found {
+        if let Some((logs, is_compacted, is_off)) = found {
+            evidence.off.extend(is_off.then(|| name.clone()));
             evidence.partitions.insert(name.clone(), logs.len());
             evidence.compacted.extend(is_compacted.then(|| name.clone()));
             readable.extend((!unread.contains_key(name)).then(|| (name.clone(), logs)));
@@ -213,15 +438,15 @@ fn evidence(
             unread.insert(name.clone(), "there is no such topic".to_owned());
         }
     }
-    evidence.survey = survey(broker, readable, SAMPLE_BYTES);
+    evidence.survey = survey(broker, readable, budget);
     for (topic, why) in unread {
         evidence.survey.topics.entry(topic).or_default().error = Some(why);
     }
     evidence
 }
 
-fn rejection(evidence: &Evidence, order_by: &OrderBy) -> Option<String> {
-    let unfit = evidence.compacted.iter().find_map(|topic| {
+fn rejection(evidence: &Evidence, order_by: &OrderBy, shown: &BTreeSet<String>) -> Option<String> {
+    let unfit = evidence.compacted.intersection(shown).find_map(|topic| {
         let why = unfit_for_compaction(order_by.of_topic(topic)?)?;
         Some(format!("the ordering key does not suit topic {topic}: {why}"))
     });

@@ -1,9 +1,13 @@
-//! Samples the records of the group that is being enabled.
+//! Samples the records of the groups that are being enabled. Groups with equal topics and ordering keys share a sample.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use anabranch_advice::survey::{FailedTrial, Survey};
 use anabranch_ordering::{OrderBy, Source};
 
-use crate::client::{Admin, Connection, GroupDescription};
-use crate::evidence::{self, Evidence, RecordReport, SAMPLE_BYTES, Scope, topics_of};
+use crate::client::{Admin, Connection, TopicPartition};
+use crate::evidence::{self, Evidence, RecordReport, SAMPLE_BYTES, Scope};
 use crate::failure::Outcome;
 
 /// What no sample can show of an ordering key with Protobuf field numbers.
@@ -11,90 +15,101 @@ const LATER_MESSAGES: &str = "the ordering key has Protobuf field numbers, and a
     for other fields, so that its records are misordered. The broker reports such a type only if it is in the same schema, \
     or if the broker has schema.registry.url. Order by a header if a topic may get another type";
 
-/// The sample of a group's topics, and of those that its ordering keys name.
-pub(super) struct GroupRecords {
-    pub(super) evidence: Evidence,
-    scope: Scope,
-    members: u64,
-    /// Why the group's own topics are not known.
-    unknown: Option<String>,
-    /// Whether the group is known to read no topic yet.
-    is_new: bool,
-    /// Topics with an ordering key that the group does not read.
-    unread: Vec<String>,
+/// What a sample is taken for.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Question {
+    pub(super) topics: BTreeSet<String>,
+    /// `None` if the records need no order, so that none is read.
+    pub(super) order_by: Option<OrderBy>,
+    /// Whether the ordering keys are new, and must be tried.
+    pub(super) is_given: bool,
+    pub(super) schema_registry: Option<String>,
+    pub(super) members: u64,
 }
 
-impl GroupRecords {
-    /// Reads what it may: enabling a group needs no permission to describe it, or to read its topics.
-    pub(super) fn read(
-        admin: &Admin,
-        connection: &Connection,
-        found: &Outcome<Option<GroupDescription>>,
-        order_by: &OrderBy,
+/// What a sample has shown.
+#[derive(Default)]
+pub(super) struct Sampled {
+    /// Without the records, which would fill the memory when many groups are checked.
+    pub(super) evidence: Evidence,
+    /// The ordering keys as they are to be stored.
+    pub(super) order_by: OrderBy,
+    pub(super) failed_trial: Option<FailedTrial>,
+    pub(super) report: RecordReport,
+}
+
+/// The samples that were taken.
+pub(super) struct Samples<'a> {
+    admin: &'a Admin,
+    connection: &'a Connection,
+    /// The lowest committed offsets of all groups, so that a sample covers the backlog of each.
+    committed: BTreeMap<TopicPartition, u64>,
+    taken: Vec<(Question, Rc<Sampled>)>,
+}
+
+impl<'a> Samples<'a> {
+    pub(super) fn new(
+        admin: &'a Admin,
+        connection: &'a Connection,
+        committed: BTreeMap<TopicPartition, u64>,
     ) -> Self {
-        let mut scope = Scope::default();
-        let mut members = 0;
-        let mut is_new = found.is_ok();
-        let unknown = match found {
-            Ok(Some(group)) => {
-                if let Ok(Ok(offsets)) = admin.committed(&group.group) {
-                    scope.committed = offsets
-                        .into_iter()
-                        .map(|one| (one.at, one.offset.max(0) as u64))
-                        .collect();
-                } else {
-                    is_new = false;
-                }
-                scope.topics = topics_of(group, scope.committed.keys().map(|at| &at.topic));
-                members = group.members.len() as u64;
-                scope
-                    .topics
-                    .is_empty()
-                    .then(|| "it shows no subscription and no offset".to_owned())
-            }
-            Ok(None) => Some("it does not exist yet".to_owned()),
-            Err(failure) => Some(failure.message.clone()),
-        };
-        let mut unread = Vec::new();
-        for topic in order_by.entries().filter_map(|(topic, _)| topic) {
-            if scope.topics.insert(topic.to_owned()) && unknown.is_none() {
-                unread.push(topic.to_owned());
-            }
-        }
         Self {
-            evidence: evidence::read(admin, connection, &scope, SAMPLE_BYTES),
-            scope,
-            members,
-            unknown,
-            is_new,
-            unread,
+            admin,
+            connection,
+            committed,
+            taken: Vec::new(),
         }
     }
 
-    pub(super) fn report(&self, order_by: &OrderBy) -> RecordReport {
-        let mut report = self.evidence.report(&self.scope.topics, order_by, self.members);
-        let unread = self
-            .unread
-            .iter()
-            .map(|topic| format!("--order-by names topic {topic}, which the group does not read"));
-        report.signs.extend(unread);
-        let mut sources = order_by.entries().flat_map(|(_, key)| key.sources());
-        if sources.any(|source| matches!(source, Source::Protobuf(..))) {
+    /// Reads what it may: enabling a group needs no permission to read its topics. Fails for an ordering key that the
+    /// broker cannot follow.
+    pub(super) fn get(&mut self, question: &Question) -> Outcome<Rc<Sampled>> {
+        if let Some((_, sampled)) = self.taken.iter().find(|(other, _)| other == question) {
+            return Ok(Rc::clone(sampled));
+        }
+        let sampled = Rc::new(self.take(question)?);
+        self.taken.push((question.clone(), Rc::clone(&sampled)));
+        Ok(sampled)
+    }
+
+    fn take(&self, question: &Question) -> Outcome<Sampled> {
+        let Some(order_by) = &question.order_by else {
+            return Ok(Sampled {
+                evidence: evidence::without_records(self.admin, &question.topics)?,
+                ..Sampled::default()
+            });
+        };
+        let committed = self.committed.iter();
+        let scope = Scope {
+            topics: question.topics.clone(),
+            committed: committed
+                .filter(|(at, _)| question.topics.contains(&at.topic))
+                .map(|(at, offset)| (at.clone(), *offset))
+                .collect(),
+        };
+        let mut evidence = evidence::read(self.admin, self.connection, &scope, SAMPLE_BYTES);
+        let mut order_by = order_by.clone();
+        let mut failed_trial = None;
+        if question.is_given {
+            let registry = self.connection.registry(question.schema_registry.as_deref())?;
+            order_by = evidence::resolve(&evidence, &order_by, registry.as_ref())?;
+            failed_trial = evidence.try_out(&order_by).err();
+        }
+        let mut report = evidence.report(&scope.topics, &order_by, question.members);
+        let is_protobuf = |source: &Source| matches!(source, Source::Protobuf(..));
+        if order_by
+            .entries()
+            .flat_map(|(_, key)| key.sources())
+            .any(is_protobuf)
+        {
             report.records_unchecked.insert(0, LATER_MESSAGES.to_owned());
         }
-        if let Some(why) = &self.unknown {
-            let mut text = format!("the group's topics are not known: {why}");
-            if order_by.entries().any(|(topic, _)| topic.is_none()) {
-                text += ". The ordering key was not tried, and no Protobuf name was resolved; --order-by TOPIC=SOURCE does both";
-            }
-            // The topics of a new group are taken to be those that its ordering keys name.
-            let names_its_topics =
-                self.is_new && !order_by.is_empty() && order_by.entries().all(|(topic, _)| topic.is_some());
-            report
-                .objections
-                .extend((!names_its_topics).then(|| text.clone()));
-            report.records_unchecked.push(text);
-        }
-        report
+        evidence.survey = Survey::default();
+        Ok(Sampled {
+            evidence,
+            order_by,
+            failed_trial,
+            report,
+        })
     }
 }

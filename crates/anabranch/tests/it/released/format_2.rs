@@ -75,6 +75,18 @@ fn decisions_and_marks_are_there_also_after_a_restart() {
         server.stop();
     }
     let server = fixture.serve();
+    let refused = server.run("group enable steering").expect(1).err;
+    assert!(
+        refused.contains("[marked] ") && refused.contains(reason),
+        "{refused}"
+    );
+    let signs = server.api("groups/steering/signs");
+    assert!(
+        elements(&signs["lasting_signs"])
+            .iter()
+            .any(|sign| sign["kind"] == "marked"),
+        "{signs}"
+    );
     server.run("group resume steering").expect(0);
     assert_eq!(server.api("groups/steering")["elastic"].get("never_split"), None);
 }

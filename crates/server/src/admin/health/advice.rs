@@ -20,7 +20,7 @@ macro_rules! with_brakes {
         concat!(
             $text,
             " `anabranch group limit` allows fewer members or records a second, `anabranch group suspend` stops the group, \
-             and elastic.mode=off turns splitting off."
+             and elastic.order=partition turns splitting off."
         )
     };
 }
@@ -115,7 +115,7 @@ impl Facts {
             }
             (Splitting::Paused, _) => "The planner is paused. Resume it, so that the backlog can be split.",
             (Splitting::Off, _) => {
-                "Splitting is off. If the application needs only the order of each key, `anabranch group enable` lets more members than partitions work."
+                "Splitting is off. If the application passes the safety checklist, enabling the group lets more members than partitions work."
             }
             (Splitting::Prevented, _) => {
                 "The backlog cannot be split now, so more members help only up to one for each partition."

@@ -12,9 +12,8 @@ use crate::admin::visibility::Visibility;
 const NO_JOINS: usize = 10;
 const CLIENT_LIBRARY: usize = 11;
 
-/// Sets [`Health::objection`]. Sets [`Health::checked_items`] too, unless the group has members that the broker does not see.
+/// Sets [`Health::checked_items`], unless the group has members that the broker does not see.
 pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
-    health.objection = node.groups().seek_objection(&health.group);
     let consumer = node
         .groups()
         .groups()

@@ -8,6 +8,7 @@ mod brakes;
 mod checked_items;
 mod deferral;
 mod diagnosis;
+mod enabling;
 mod failing_records;
 mod fetch_limits;
 mod former_topics;
@@ -207,6 +208,7 @@ pub(super) async fn take(
     broker.with(|core| {
         failing_records::describe(&mut health, core.node(), &visible);
         timeouts::describe(&mut health, core.node());
+        enabling::describe(&mut health, core.node(), &visible);
         checked_items::describe(&mut health, core.node(), &visible);
         add_losses(&mut health, core, &visible);
         let now = core.group_clock.now(broker.clock.now());

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Enable {
-    /// What the application needs of a partition: `key` for the order of each key, or `none`.
+    /// What the application needs of a partition: `key` for the order of each key, or `none`. If absent, a group with `none`
+    /// keeps that unless it gets an ordering key, and any other gets `key`.
+    #[serde(default)]
     pub order: String,
     /// The ordering keys, as in `elastic.order.by`; empty to remove them. If absent, they stay under `key`.
     #[doc(hidden)]
@@ -18,6 +20,13 @@ pub struct Enable {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slices_max: Option<u64>,
+    /// The kinds of signs in spite of which the group is enabled, beside those in its `elastic.accept`. Any other sign
+    /// gets status 409 with the code `signs`, and nothing is changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept: Vec<String>,
+    /// Only in the response: why records were not searched for signs. Absent if all were.
+    #[serde(default, skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub records_unchecked: Vec<String>,
 }
 
 /// Turns splitting off for a group, so that a node gives it back to Kafka.

@@ -1,5 +1,8 @@
 //! The state of a group in words, and its lag over time.
 
+use std::collections::BTreeSet;
+
+use anabranch_core::elastic::{Sign, SignKind};
 use serde::{Deserialize, Serialize};
 
 use super::{Custody, ShareGroup, Text};
@@ -29,7 +32,16 @@ pub struct Health {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_items: Vec<crate::admin::outlook::CheckedItem>,
-    /// What members have done that makes `group enable --strict` fail, as a sentence without a full stop; else absent.
+    /// Whether a consumer group is enabled; absent for a share group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// Whether the group is not enabled, and its members keep the slice offsets of an earlier split until they leave.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_slice_offsets: bool,
+    /// The signs against a split that the broker sees in the group's members and topics, without reading records.
+    #[serde(default)]
+    pub signs: Vec<GroupSign>,
+    /// The text of the sign `seeks`; absent without that sign.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<String>,
@@ -77,6 +89,39 @@ pub struct Health {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferral: Option<super::Deferral>,
+}
+
+/// Something that was observed, and refuses `group enable` until the operator accepts its kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct GroupSign {
+    /// The name that accepts it: `client`, `co-partitioned`, `compacted`, `key-schemas`, `marked`, `missing-keys`,
+    /// `ordering-key`, `seeks`, `topic-off` or `unique-keys`. The signs `client` and `compacted` also stop the splits of an
+    /// enabled group.
+    pub kind: String,
+    /// What was observed, without the last full stop.
+    pub text: String,
+    /// Whether its kind is accepted.
+    pub accepted: bool,
+}
+
+impl GroupSign {
+    /// Describes a sign of a group that has accepted these kinds.
+    pub fn new(sign: &Sign, accepted: &BTreeSet<SignKind>) -> Self {
+        Self {
+            kind: sign.kind.name().to_owned(),
+            text: sign.text.clone(),
+            accepted: accepted.contains(&sign.kind),
+        }
+    }
+
+    /// Returns the sign; `None` for a kind that only a later release knows.
+    pub fn sign(&self) -> Option<Sign> {
+        Some(Sign {
+            kind: SignKind::named(&self.kind)?,
+            text: self.text.clone(),
+        })
+    }
 }
 
 /// The first uncommitted record of a partition or slice that does not advance.

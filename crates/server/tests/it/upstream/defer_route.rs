@@ -31,7 +31,7 @@ async fn any_node_plans_a_deferral_once_the_format_allows_it_and_a_plan_takes_no
         .unwrap();
     let mut member = Member::enter(home, LIBRDKAFKA).await;
     member.commit(40).await;
-    post(home, "groups/g/enable", r#"{"order":"key"}"#).await;
+    post(home, "groups/g/enable", r#"{"accept":["unique-keys"]}"#).await;
 
     let request = r#"{"keepers":1,"min_lag":10}"#;
     for node in &nodes {
@@ -60,7 +60,7 @@ async fn a_backlog_whose_offset_only_kafka_has_is_not_reported_as_no_lag() {
     let node = node(&kafka).await;
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
     member.commit(40).await;
-    post(&node, "groups/g/enable", r#"{"order":"key"}"#).await;
+    post(&node, "groups/g/enable", r#"{"accept":["unique-keys"]}"#).await;
     member.client.call(1, &request::leave(&member.joined)).await;
     until(async || custody(&node).await.state == "free").await;
     let response = post(&node, "groups/g/defer", r#"{"min_lag":10}"#).await;

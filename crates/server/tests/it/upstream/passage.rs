@@ -269,7 +269,7 @@ async fn a_forced_release_waits_for_no_member_and_resumes_at_the_slowest_slice()
             .await
             .contains("use key or none")
     );
-    post("enable", r#"{"order":"key"}"#).await;
+    post("enable", r#"{"order":"key","accept":["unique-keys"]}"#).await;
     assert_eq!(custody(&node).await.state, "held");
 
     let response = post("release", r#"{"force":true}"#).await;
