@@ -15,7 +15,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch demo                                             watch a backlog being split
   anabranch advise -b 127.0.0.1:9092                         which groups of your Kafka would gain?
-  anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192 --set elastic.mode=off
+  anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192
                                                              a node in front of that Kafka
   anabranch group enable billing -b 127.0.0.1:9192           let the node split this group
   anabranch group explain billing -b 127.0.0.1:9192          what was split, and why

@@ -44,7 +44,7 @@ Examples:
   anabranch group drill billing                                    test it in staging
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group enable billing --order-by value:/account/id      keep the order of a field instead
-  anabranch group config billing elastic.mode=off                  never split this group
+  anabranch group config billing elastic.order=partition           stop splitting it
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
   anabranch group defer billing --keepers 1                        the plan to read new records first
