@@ -48,6 +48,7 @@ mod topic_usage;
 pub mod topics;
 mod truncation;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use anabranch_core::group::history::{Event, EventKind};
@@ -175,6 +176,8 @@ pub struct ShardState {
     runtime: Runtime,
     mark: split_mark::SplitMark,
     share_locks: share_locks::ShareLocks,
+    /// Kafka did not know the resource type "group" when it was last asked for the settings of one.
+    lacks_group_settings: AtomicBool,
     empty_groups: empty_groups::EmptyGroups,
     topics: topics::Directory,
     adoptions: adoption::Batches,
@@ -199,6 +202,7 @@ impl ShardState {
             mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
             settings: settings.clone(),
             share_locks: share_locks::ShareLocks::default(),
+            lacks_group_settings: AtomicBool::new(false),
             empty_groups: empty_groups::EmptyGroups::default(),
             topics: topics::Directory::default(),
             adoptions: adoption::Batches::default(),

@@ -1,9 +1,12 @@
 //! Asks Kafka for the settings that a share group has there.
 
+use std::sync::atomic::Ordering;
+
 use anabranch_core::Refused;
 use anabranch_core::config::{Source, Values};
 use anabranch_core::share::KafkaSettings;
 use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::DescribeConfigsRequest;
 use anabranch_wire::msg::describe_configs::DescribeConfigsResource;
 
@@ -23,6 +26,16 @@ pub(super) enum Unknown {
 }
 
 async fn describe(shard: &Shard<impl Host>, group: &str) -> Result<KafkaSettings, Failure> {
+    let cluster = &shard.locks.cluster;
+    let mut settings = KafkaSettings::default();
+    // Such a Kafka logs an error for each request, so it is asked again only once it has a version that came with 4.0.
+    if shard.lacks_group_settings.load(Ordering::Relaxed) {
+        let offered = apis::offered(cluster, Target::Group(group)).await?;
+        let mut apis = offered.api_keys.iter();
+        if !apis.any(|api| api.api_key == ApiKey::ConsumerGroupHeartbeat.number() && api.max_version >= 1) {
+            return Ok(settings);
+        }
+    }
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: GROUP_RESOURCE,
@@ -31,19 +44,23 @@ async fn describe(shard: &Shard<impl Host>, group: &str) -> Result<KafkaSettings
         }],
         ..Default::default()
     };
-    let cluster = &shard.locks.cluster;
     let mut response = cluster
         .call(Target::Group(group), apis::DESCRIBE_CONFIGS, &request, TIMEOUT)
         .await?;
     let result = response.results.pop().unwrap_or_default();
-    let mut settings = KafkaSettings::default();
-    match Failure::check(result.error_code) {
-        // Before 4.0 Kafka has no such resource type.
-        Err(Failure::Rejected(ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion)) => {
-            return Ok(settings);
-        }
-        checked => checked?,
+    let checked = Failure::check(result.error_code);
+    // Before 4.0 Kafka has no such resource type.
+    let lacks = matches!(
+        checked,
+        Err(Failure::Rejected(
+            ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion
+        ))
+    );
+    shard.lacks_group_settings.store(lacks, Ordering::Relaxed);
+    if lacks {
+        return Ok(settings);
     }
+    checked?;
     for config in result.configs {
         let values = if config.config_source == Source::Group as i8 {
             &mut settings.own

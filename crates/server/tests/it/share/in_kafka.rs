@@ -246,3 +246,22 @@ async fn a_new_owner_asks_kafka_for_the_settings_before_it_delivers() {
     let response = member.call(&[], |request| request.max_records = 1).await;
     assert_eq!(response.acquisition_lock_timeout_ms, 20_000);
 }
+
+#[tokio::test]
+async fn a_kafka_without_group_settings_serves_and_is_asked_again_after_its_upgrade() {
+    let link = upstream::link::Link::start().await;
+    let mut direct = link.kafka.client().await;
+    direct.create_topic("t", 1, &[]).await;
+    assert_eq!(
+        configure(&mut direct, "share.record.lock.duration.ms", "20000").await,
+        0
+    );
+    link.set(|faults| faults.has_no_group_settings = true);
+    let node = link.node().await;
+    for (id, lock_ms) in [("1", 30_000), ("2", 20_000)] {
+        let mut member = Consumer::join(node.endpoint(), id).await;
+        let response = member.call(&[], |request| request.max_records = 1).await;
+        assert_eq!(response.acquisition_lock_timeout_ms, lock_ms);
+        link.set(|faults| faults.has_no_group_settings = false);
+    }
+}

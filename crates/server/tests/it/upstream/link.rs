@@ -64,6 +64,8 @@ pub(crate) struct Faults {
     pub(super) held_requests: usize,
     /// The newest version of an API.
     pub(super) newest: Option<(ApiKey, i16)>,
+    /// Groups have no settings, as before Kafka 4.0.
+    pub(crate) has_no_group_settings: bool,
     /// The `default.replication.factor` that CreateTopics reports, as if brokers were registered and down.
     pub(super) default_replicas: Option<i16>,
     /// Returns whether a topic policy allows a new topic.
@@ -299,6 +301,18 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                 },
             )
             .await
+        }
+        (ApiKey::DescribeConfigs, _) if faults.has_no_group_settings => {
+            let reject = |response: &mut DescribeConfigsResponse| {
+                for result in response
+                    .results
+                    .iter_mut()
+                    .filter(|result| result.resource_type == 32)
+                {
+                    result.error_code = ErrorCode::InvalidRequest.code();
+                }
+            };
+            exchange(kafka, incoming, |_: &mut DescribeConfigsRequest| {}, reject).await
         }
         (ApiKey::CreateTopics, _) if faults.default_replicas.is_some() => {
             let factor = faults.default_replicas?;
