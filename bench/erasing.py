@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures what erasing costs: a small topic that lies among a large one is deleted, while single records are written.
+"""Measures what erasing costs: a small topic among a large one is deleted, under single writes.
 
 Needs Linux and confluent-kafka. The broker has its default settings.
 """
@@ -55,7 +55,9 @@ class Bench:
     def files_to_erase(self) -> int:
         """Returns the metric of that name."""
         with urllib.request.urlopen(f"http://{self.http}/metrics", timeout=30) as response:
-            return int(re.findall(r"^anabranch_files_to_erase (\d+)", response.read().decode(), re.MULTILINE)[0])
+            return int(
+                re.findall(r"^anabranch_files_to_erase (\d+)", response.read().decode(), re.MULTILINE)[0]
+            )
 
     def write(self, topic: str, values: list[bytes]) -> None:
         """Writes records, and waits for their acknowledgements."""
@@ -80,7 +82,9 @@ def report(name: str, slices: list[Slice]) -> None:
     seconds = sorted(value for part in slices for value in part.seconds)
     p50, p99 = (1_000 * seconds[int(len(seconds) * fraction)] for fraction in (0.5, 0.99))
     written = sum(part.written_bytes for part in slices) / MB
-    print(f"{name:16} {len(seconds):6} records  p50 {p50:6.2f} ms  p99 {p99:6.2f} ms  {written:7.1f} MB written")
+    print(
+        f"{name:16} {len(seconds):6} records  p50 {p50:6.2f} ms  p99 {p99:6.2f} ms  {written:7.1f} MB written"
+    )
 
 
 def measure(bench: Bench, megabytes: int) -> None:
@@ -113,7 +117,17 @@ def main() -> None:
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=args.directory) as data:
         addresses = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]
-        command = [args.binary, "serve", "--data", data, *addresses, "--format", "json", "--set", "log.level=warn"]
+        command = [
+            args.binary,
+            "serve",
+            "--data",
+            data,
+            *addresses,
+            "--format",
+            "json",
+            "--set",
+            "log.level=warn",
+        ]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as broker:
             try:
                 measure(Bench(args.binary, broker), args.megabytes)

@@ -57,7 +57,7 @@ impl Broker {
     #[track_caller]
     fn assert_erases(&mut self, mark: &[u8]) {
         self.idle(BOUND_SECONDS);
-        assert_eq!(self.holders(mark), [Path::new(""); 0]);
+        assert_eq!(self.holders(mark), Vec::<PathBuf>::new());
     }
 }
 
