@@ -47,6 +47,10 @@ impl Ownership {
         for (tp, boundary, freed) in checked {
             if !group.view().is_split(tp) {
                 self.divide(group, tp);
+                // Kafka would not make the next assignment, so a seek to the end at it must skip nothing.
+                if group.view().members().next().is_some() {
+                    self.note_revocation(group.id, tp);
+                }
             }
             let result = self.edit_cursor(group, tp, |edit| edit.defer(boundary, &freed, keepers));
             debug_assert_eq!(result, Some(Ok(())));
