@@ -14,6 +14,9 @@ pub(crate) const NEVER_MIXING_MS: u64 = 120_000;
 /// A deferral whose whole backlog is delivered waits for so long for its last commits, milliseconds.
 const UNCOMMITTED_BACKLOG_MS: u64 = 60_000;
 
+/// A member revokes at most six times in so many milliseconds, unless the operator has set a cooldown.
+const BUDGET_MS: u64 = 300_000;
+
 /// How long a run waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Patience {
@@ -45,6 +48,11 @@ impl Patience {
     /// Returns whether the broker has had its time to give up the keepers of a backlog that is processed and uncommitted.
     pub(crate) fn is_boundary_overdue(&self, now_ms: u64) -> bool {
         now_ms - self.progress_ms > UNCOMMITTED_BACKLOG_MS + STILL_MS
+    }
+
+    /// Returns whether the revocations up to the last progress have left the members' budgets, and a move has had its time.
+    pub(crate) fn has_outlasted_budget(&self, now_ms: u64) -> bool {
+        now_ms - self.progress_ms > BUDGET_MS + STILL_MS
     }
 
     /// So much is left now, if anybody knows. Says whether that is the end of waiting.

@@ -20,7 +20,7 @@ pub(crate) const ORDER_BY: &str = "header:entity,key:/of/entity,key:#2.1";
 pub(crate) fn arrange(seed: u64, plan: &mut Plan, oracle: &mut Oracles) {
     if seed >= FIRST_SEED {
         oracle.ledger.base = ENTITY_IDS;
-        plan.clients[0].set_ordering_keys(plan.groups.iter().map(|group| group.name.clone()).collect());
+        plan.configure_groups(SETTING, ORDER_BY);
     }
 }
 

@@ -6,7 +6,6 @@
 use clap::ValueEnum;
 
 use crate::broker::Settings;
-use crate::declaration::ORDER;
 use crate::faults::Faults;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
@@ -16,8 +15,6 @@ use crate::rng::Rng;
 pub enum Focus {
     /// Members seek to a time.
     Replay,
-    /// Members are copies of a job that stops at an end offset.
-    Job,
     /// Members leave while slots wait at their fence, and commit when they are back.
     LateCommit,
     /// Members work on records below their commits.
@@ -40,7 +37,7 @@ pub enum Focus {
     Uncommitted,
     /// Members commit a map with the last offset that they have processed in each partition.
     OffsetMap,
-    /// Members of a declared group pause all partitions and retry a batch, while their store is down.
+    /// Members pause all partitions and retry a batch, while their store is down.
     Outage,
 }
 
@@ -69,17 +66,14 @@ impl Focus {
     /// Returns how many runs of a hundred have this focus.
     fn percent(self) -> u64 {
         match self {
-            Self::Replay | Self::Job | Self::Uncommitted => 3,
+            Self::Replay | Self::Uncommitted => 3,
             _ => 1,
         }
     }
 
     /// Returns whether such a run has only two members, on one partition, and few faults.
     pub fn is_narrow(self) -> bool {
-        !matches!(
-            self,
-            Self::Replay | Self::Job | Self::Uncommitted | Self::OffsetMap
-        )
+        !matches!(self, Self::Replay | Self::Uncommitted | Self::OffsetMap)
     }
 
     /// Returns whether it is about a rule of the cursor, which needs releases and fences.
@@ -90,9 +84,6 @@ impl Focus {
     /// Narrows the broker's settings.
     pub(crate) fn arrange(self, rng: &mut Rng, broker: &mut Settings) {
         broker.focus = Some(self);
-        if self == Self::Outage {
-            set(broker, &[(ORDER, "key")]);
-        }
         if matches!(self, Self::Pauses | Self::Outage) {
             // The records of some seconds, so that the pause is evident by then.
             let records = rng.between(150, 600).to_string();
@@ -105,10 +96,10 @@ impl Focus {
             );
         }
         if !self.is_on_cursor() {
-            // `group split` heeds neither a noted end offset nor a pause.
+            // `group split` does not heed a pause.
             broker
                 .operator_ms_max
-                .take_if(|_| matches!(self, Self::Job | Self::Pauses | Self::Outage));
+                .take_if(|_| matches!(self, Self::Pauses | Self::Outage));
             return;
         }
         let evidence = match self {

@@ -38,9 +38,9 @@ struct Args {
     /// Runs only seeds that have this focus, so many of them.
     #[arg(long)]
     focus: Option<Focus>,
-    /// Runs only seeds that have `elastic.order=key` or `none`, so many of them.
+    /// Runs only seeds that set `elastic.order` in this way, so many of them.
     #[arg(long, conflicts_with = "focus")]
-    declared: bool,
+    declaration: Option<Declaration>,
     /// Adds 10^12 to the seeds. From there on all groups have an ordering key, also with --share.
     #[arg(long, conflicts_with_all = ["letters", "placement", "twins"])]
     order_by: bool,
@@ -54,19 +54,19 @@ struct Args {
     #[arg(long)]
     upstream: bool,
     /// With --upstream, runs two fixed shards instead of the default layout.
-    #[arg(long, requires = "upstream", conflicts_with_all = ["mutants", "mutant"])]
+    #[arg(long, requires = "upstream")]
     fixed_shards: bool,
     /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
-    #[arg(long, conflicts_with_all = ["focus", "declared", "trace", "mutant", "twice", "jobs"])]
+    #[arg(long, conflicts_with_all = ["focus", "declaration", "trace", "mutant", "twice", "jobs"])]
     share: bool,
     /// Runs a consumer group with a dead-letter topic, whose members fail at some records.
-    #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declared", "mutants", "mutant", "twice", "jobs"])]
+    #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declaration", "mutants", "mutant", "twice", "jobs"])]
     letters: bool,
     /// Runs nodes that share topics and groups by a directory; with --mutants, breaks the rules of a move.
-    #[arg(long, conflicts_with_all = ["share", "letters", "upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
+    #[arg(long, conflicts_with_all = ["share", "letters", "upstream", "focus", "declaration", "trace", "mutant", "twice", "jobs"])]
     placement: bool,
     /// Runs an application without faults, with `elastic.mode=off` and with splitting, and compares the two.
-    #[arg(long, conflicts_with_all = ["share", "letters", "placement", "upstream", "focus", "declared", "mutants", "mutant", "twice"])]
+    #[arg(long, conflicts_with_all = ["share", "letters", "placement", "upstream", "focus", "declaration", "mutants", "mutant", "twice"])]
     twins: bool,
     /// With --twins, runs this named application or `all`, by default with its own seeds.
     #[arg(long, value_name = "NAME", requires = "twins")]
@@ -225,7 +225,7 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let has_all_kinds = args.focus.is_none() && !args.declared && !args.braked && !args.deferred;
+    let has_all_kinds = args.focus.is_none() && args.declaration.is_none() && !args.braked && !args.deferred;
     let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
     } else {
@@ -286,7 +286,10 @@ fn story_of(told: Outcome) -> Vec<String> {
 /// wanted.
 fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let seeds = (args.first..u64::MAX).filter(|seed| args.focus.is_none() || Focus::of(*seed) == args.focus);
-    let seeds = seeds.filter(|seed| !args.declared || Declaration::is_in(*seed, args.backend()));
+    let seeds = seeds.filter(|seed| {
+        args.declaration
+            .is_none_or(|wanted| Declaration::of(*seed, args.backend()) == wanted)
+    });
     let seeds = seeds.filter(|seed| !args.braked || Braking::is_in(*seed, args.backend()));
     let seeds = seeds.filter(|seed| !args.deferred || Deferring::is_in(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
@@ -389,7 +392,7 @@ fn mutants(out: &mut impl Write, args: &Args, started: Instant) -> anyhow::Resul
         first: args.first,
         seeds: args.seeds(),
         only: args.mutant.as_deref(),
-        only_upstream: args.upstream,
+        backend: args.backend(),
         is_counted: args.keep_going,
         jobs: args.jobs(),
     };

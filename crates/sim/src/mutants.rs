@@ -13,7 +13,7 @@ use crate::plan::{Backend, Layout, Plan};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
-/// They are tried on fixed shards.
+/// They are tried in either layout.
 const UPSTREAM: [Mutant; 12] = [
     Mutant::GapUnread,
     Mutant::NoLease,
@@ -29,7 +29,7 @@ const UPSTREAM: [Mutant; 12] = [
     Mutant::MemberTakenForTool,
 ];
 
-/// They are tried in the default layout.
+/// Only the default layout has these rules.
 const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurable];
 
 /// The rule that a mutant breaks.
@@ -81,8 +81,8 @@ pub struct Trial<'a> {
     pub seeds: u64,
     /// The name of the only one.
     pub only: Option<&'a str>,
-    /// Whether only those of upstream mode are tried.
-    pub only_upstream: bool,
+    /// In upstream mode only its mutants are tried, in its layout. Otherwise all are, and those in the default layout.
+    pub backend: Backend,
     /// All seeds are run, to see in how many it is noticed.
     pub is_counted: bool,
     /// How many are tried at a time.
@@ -94,12 +94,18 @@ impl Trial<'_> {
         let split = || {
             let faults = Fault::ALL.iter().chain(Fault::AROUND).copied().map(Rule::Split);
             let guarantees = GuaranteeFault::ALL.iter().copied().map(Rule::Guarantee);
-            faults.chain(guarantees).filter(|_| !self.only_upstream)
+            faults
+                .chain(guarantees)
+                .filter(|_| self.backend == Backend::Embedded)
+        };
+        let layout = match self.backend {
+            Backend::Embedded => Layout::Spread,
+            Backend::Upstream(layout) => layout,
         };
         let all = || {
-            split()
-                .chain(UPSTREAM.map(|mutant| Rule::Upstream(mutant, Layout::Fixed)))
-                .chain(MOVES.map(|mutant| Rule::Upstream(mutant, Layout::Spread)))
+            let moves = MOVES.into_iter().filter(|_| layout == Layout::Spread);
+            let upstream = UPSTREAM.into_iter().chain(moves);
+            split().chain(upstream.map(|mutant| Rule::Upstream(mutant, layout)))
         };
         let is_chosen = |fault: &Rule| self.only.is_none_or(|only| format!("{fault:?}") == only);
         let chosen: Vec<Rule> = all().filter(is_chosen).collect();
@@ -182,7 +188,6 @@ fn report(
 fn focus_for(fault: Fault) -> Option<Focus> {
     Some(match fault {
         Fault::SeekCutShort => Focus::Replay,
-        Fault::NotedEndIgnored => Focus::Job,
         Fault::DeadCommitMoves | Fault::DeadCommitOpensFence => Focus::LateCommit,
         Fault::RewindUnmarked => Focus::Reread,
         Fault::MarkLostAtRestart | Fault::CeilingLost => Focus::RereadOverRestart,
@@ -202,7 +207,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     let fault = match rule {
         Rule::Split(fault) => fault,
         Rule::Guarantee(fault) => return can_break(fault, &draw(Backend::Embedded)),
-        Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_elastic(),
+        Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_declared(),
     };
     let plan = draw(Backend::Embedded);
     if let Some(focus) = focus_for(fault) {
@@ -222,27 +227,20 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),
         _ => true,
     };
-    is_of_kind && plan.broker.is_elastic()
+    is_of_kind && plan.broker.is_declared()
 }
 
 /// Returns whether a run is of the kind in which a guarantee can be broken so.
 fn can_break(fault: GuaranteeFault, plan: &Plan) -> bool {
     let joins = plan.groups.iter().any(|group| group.joins);
-    let is_protected = joins && !plan.broker.is_declared() && !plan.broker.is_seamless();
     match fault {
         GuaranteeFault::SliceCommitDropped
         | GuaranteeFault::EndShownEarly
-        | GuaranteeFault::MetadataDropped => plan.broker.is_elastic(),
-        GuaranteeFault::KeepersMoveSiblings => {
-            is_protected
-                && plan
-                    .broker
-                    .elastic
-                    .iter()
-                    .any(|(key, _)| *key == "elastic.quiet.wait.ms")
+        | GuaranteeFault::MetadataDropped => plan.broker.is_declared(),
+        GuaranteeFault::SplitsWithoutEnabling => plan.broker.is_elastic() && !plan.broker.is_declared(),
+        GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => {
+            joins && plan.broker.is_declared()
         }
-        GuaranteeFault::SiblingsSplitInStream | GuaranteeFault::SiblingsMergeInStream => is_protected,
-        GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => joins,
         GuaranteeFault::UnequalPairsFreed
         | GuaranteeFault::DeferralEndsAtBoundary
         | GuaranteeFault::SidesMixed
@@ -297,7 +295,7 @@ mod tests {
             first: 1,
             seeds: 0,
             only: Some(name),
-            only_upstream: false,
+            backend: Backend::Embedded,
             is_counted: false,
             jobs: 2,
         };
@@ -313,7 +311,7 @@ mod tests {
             first: 1,
             seeds: 2,
             only: None,
-            only_upstream: false,
+            backend: Backend::Embedded,
             is_counted: false,
             jobs: 1,
         };

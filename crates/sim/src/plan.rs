@@ -3,6 +3,9 @@
 
 mod deferral;
 mod elastic;
+mod signs;
+
+use anabranch_core::elastic::SignKind;
 
 use crate::broker::brakes::Braking;
 use crate::broker::{Intrusion, Settings, Upstream};
@@ -17,12 +20,14 @@ use crate::client::table::TableUser;
 use crate::client::transaction_user::TransactionUser;
 use crate::client::visitor::Visitor;
 use crate::client::{Client, Clock, Seat};
-use crate::declaration::{Declaration, ORDER};
+use crate::declaration::Declaration;
 use crate::faults::Faults;
 use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
-use elastic::{draw_elastic, draw_quiet_wait};
+use elastic::{declare, draw_declaration, draw_elastic, draw_quiet_wait};
+
+pub(crate) use elastic::splits_by_defaults;
 
 /// Where records and state are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +87,8 @@ pub struct Plan {
     pub chaos_ms: u64,
     /// Whether the topic that transactions write to is compacted.
     pub compacts_output: bool,
+    /// The signs against a split that all groups have in `elastic.accept`.
+    pub accepted: Vec<SignKind>,
 }
 
 impl Plan {
@@ -94,6 +101,7 @@ impl Plan {
         let is_narrow = focus.is_some_and(Focus::is_narrow);
         let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
         let mut broker = draw_broker(rng, has_backlog || focus.is_some());
+        declare(rng, &mut broker, focus);
         broker.braking = Braking::draw(rng, focus, has_backlog);
         let is_elastic = broker.is_elastic();
         let mut chaos_ms = draw_chaos(rng) + if is_embedded { 0 } else { TAKEOVERS_MS };
@@ -120,19 +128,25 @@ impl Plan {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
+        let may_look_up = is_embedded && broker.is_declared() && !has_backlog && !joins && focus.is_none();
+        let has_lookup = may_look_up && signs::draw_lookup(rng, &mut groups[0]);
         let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
         let scope = Scope {
             is_elastic,
             has_queues,
             switches_handover: is_elastic && !is_narrow && rng.percent(SWITCH_PERCENT),
-            switches_order: false,
+            has_lookup,
+            switches_order: broker.declaration == Declaration::Switched,
             switches_mode: joins && is_embedded && rng.percent(SWITCH_PERCENT),
             keeps_records: has_backlog,
             focus,
             partitions: joins.then(|| 1 << rng.below(3)).or(is_narrow.then_some(1)),
         };
-        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
+        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names, scope))];
         draw_producers(rng, scope, backend, &mut clients);
+        if splits_by_defaults(&broker) && !has_backlog {
+            clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 150)));
+        }
         if let Backend::Upstream(layout) = backend {
             broker.upstream = Some(Upstream::draw(rng, layout, 1..clients.len()));
         }
@@ -169,7 +183,6 @@ impl Plan {
                 &mut clients,
             ));
         }
-        declare(rng, &mut broker, &mut clients, names, scope);
         broker.intrusion = Intrusion::draw(&mut Rng::new(of_table.bits())).filter(|_| is_embedded);
         let names = groups.iter().map(|group| group.name.clone());
         let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
@@ -204,8 +217,11 @@ impl Plan {
             faults,
             chaos_ms,
             compacts_output,
+            accepted: Vec::new(),
         };
+        plan.outgrow_default_thresholds(rng);
         plan.draw_deferrals(rng);
+        plan.draw_accepted(rng);
         plan
     }
 }
@@ -233,23 +249,6 @@ const TRANSACTIONS_PERCENT: u64 = 25;
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way. As many of those with
 /// a join change `elastic.mode`.
 const SWITCH_PERCENT: u64 = 15;
-
-/// Sets `elastic.order` in some of the runs that split and have no focus. `groups` are the administrator's.
-fn declare(
-    rng: &Rng,
-    broker: &mut Settings,
-    clients: &mut [Box<dyn Client>],
-    groups: Vec<String>,
-    mut scope: Scope,
-) {
-    let allowed = clients.iter().map(|client| client.allowed_declaration());
-    let declaration = allowed.fold(Declaration::draw(rng), Declaration::min);
-    if scope.is_elastic && scope.focus.is_none() && declaration != Declaration::Absent {
-        broker.elastic.push((ORDER, declaration.value(rng).to_owned()));
-        scope.switches_order = declaration == Declaration::Switched;
-        clients[0] = Box::new(Admin::new(0, groups, scope));
-    }
-}
 
 fn draw_producers(rng: &mut Rng, scope: Scope, backend: Backend, clients: &mut Vec<Box<dyn Client>>) {
     if scope.keeps_records {
@@ -318,6 +317,7 @@ fn joining_group() -> Group {
 }
 
 fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
+    let declaration = draw_declaration(rng, must_split);
     Settings {
         segment_bytes: rng
             .pick(&[64 << 10, 128 << 10, 256 << 10])
@@ -327,7 +327,8 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         pack_live_percent: if rng.percent(20) { 0 } else { 80 },
         commit_pause_us: rng.between(1_000, 80_000),
         session_ms: rng.between(5_000, 10_000),
-        elastic: draw_elastic(rng, must_split),
+        declaration,
+        elastic: draw_elastic(rng, declaration, must_split),
         queues: Vec::new(),
         compacts: false,
         operator_ms_max: None,
@@ -433,6 +434,7 @@ fn draw_members(
         members_max,
         work_us_max: work_ms_max * 1_000,
         is_elastic: settings.is_elastic(),
+        is_enabled: settings.is_declared(),
         always_revokes: !settings.is_seamless() && !scope.switches_handover,
         commit_means_done: settings.elastic.iter().any(takes_latest),
         backlog_until_ms: group.backlog_until_ms,

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anabranch_core::cursor::Fault;
+use anabranch_core::elastic::SignKind;
 use anabranch_core::node::Node;
 
 pub use ctx::Ctx;
@@ -24,9 +25,11 @@ use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
 use crate::oracle::deferrals::ENDS;
+use crate::oracle::enabling::Enabling;
 use crate::oracle::exemptions::{Exemption, Exemptions};
+use crate::oracle::queues::SETTLED;
 use crate::oracle::{Oracles, Violation, delivery};
-use crate::plan::{Backend, Group, Layout, Plan};
+use crate::plan::{Backend, Group, Layout, Plan, splits_by_defaults};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
 
@@ -90,8 +93,11 @@ pub struct Run {
     /// Clients that stand still, and until when.
     paused: BTreeMap<usize, u64>,
     stage: Stage,
+    /// What the latest look after the faults found left to do.
+    unfinished: Option<Violation>,
     chaos_ms: u64,
     never_mixes: bool,
+    has_default_thresholds: bool,
 }
 
 impl Run {
@@ -138,14 +144,19 @@ impl Run {
         let mut oracle = Oracles::new(node);
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         oracle.removals.modern_session_ms = plan.broker.session_ms;
-        oracle.strangers.is_order_declared = plan.broker.is_declared();
+        oracle.strangers.accepts_clients = plan.accepted.contains(&SignKind::Client);
+        oracle.strangers.accepts_compacted = plan.accepted.contains(&SignKind::Compacted);
+        oracle.enabling = Enabling {
+            is_absent: !plan.broker.is_declared(),
+            enables_movers: !plan.broker.is_elastic(),
+            has_brakes: plan.broker.braking != Braking::Never,
+        };
         let one_slice = ("elastic.slices.max", "1".to_owned());
         oracle.deferrals.allows_one_slice_by_default = plan.broker.elastic.contains(&one_slice);
+        oracle.idle.goes_by_time = splits_by_defaults(&plan.broker);
         oracle.replay.ignore_keys(plan.broker.ignores_keys());
-        oracle.batches.may_be_cut = plan.broker.is_elastic() || plan.broker.braking != Braking::Never;
+        oracle.batches.may_be_cut = plan.broker.is_declared() || oracle.enabling.has_brakes;
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
-        oracle.joins.is_watched = oracle.callbacks.topics_are_joined;
-        oracle.joins.was_declared = plan.broker.is_declared() || plan.broker.is_seamless();
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         crate::entity::arrange(seed, &mut plan, &mut oracle);
         if keep == Keep::Whole {
@@ -157,12 +168,14 @@ impl Run {
             oracle,
             sights: Sights::default(),
             never_mixes: plan.broker.never_mixes(),
+            has_default_thresholds: splits_by_defaults(&plan.broker),
             broker: Broker::new(world.rng.bits(), plan.broker),
             clients: plan.clients,
             groups: plan.groups,
             faults: plan.faults,
             paused: BTreeMap::new(),
             stage: Stage::Chaos,
+            unfinished: None,
             chaos_ms: plan.chaos_ms,
             world,
         }
@@ -189,6 +202,15 @@ impl Run {
         }
         if requests > 0 {
             self.sights.note(Sight::RequestLost);
+        }
+        if self.sights.count(Sight::Divided) > 0 {
+            self.sights.note(Sight::RunWithSplit);
+            if self.has_default_thresholds {
+                self.sights.note(Sight::RunWithSplitByDefaults);
+            }
+            if self.oracle.strangers.accepts_compacted {
+                self.sights.note(Sight::RunWithSplitBesideCompacted);
+            }
         }
         for sight in &self.oracle.deferrals.sights {
             self.sights.note(*sight);
@@ -354,7 +376,8 @@ impl Run {
                     .as_ref()
                     .is_none_or(|cluster| cluster.has_healed(now_ms));
                 if !has_healed {
-                    (patience, self.oracle.idle) = (self.patience(now_ms), Default::default());
+                    patience = self.patience(now_ms);
+                    self.oracle.idle.restart();
                 }
                 for group in self
                     .groups
@@ -365,7 +388,7 @@ impl Run {
                         && cluster.awaits_member(&self.oracle, &group.name, now_ms)
                     {
                         self.oracle.exemptions.note(Exemption::IdleInFirstSession);
-                        self.oracle.idle = Default::default();
+                        self.oracle.idle.restart();
                     }
                     self.oracle
                         .look_for_idle_members(&group.name, &group.topics, now_ms);
@@ -389,7 +412,14 @@ impl Run {
                         let left = self.broker.with_node(&self.oracle, |node| self.left(node));
                         let is_over = patience.is_over(now_ms, left);
                         if is_over && (violation.invariant != ENDS || patience.is_boundary_overdue(now_ms)) {
-                            self.oracle.judge(Err(violation));
+                            // No record waits for these two, so their moves wait for the budget of revocations.
+                            let may_wait =
+                                self.has_default_thresholds && [ENDS, SETTLED].contains(&violation.invariant);
+                            if may_wait && !patience.has_outlasted_budget(now_ms) {
+                                self.oracle.exemptions.note(Exemption::WaitForBudget);
+                            } else {
+                                self.oracle.judge(Err(violation));
+                            }
                         }
                         self.stage = Stage::Calm(patience);
                     }

@@ -100,7 +100,6 @@ sights! {
     SliceRewound: "a lower commit moved the position in a slice back",
     SplitRestarted: "a member's seek or commit moved a whole split partition",
     LastOffsetCommitted: "a member committed the offsets of its last records instead of the next ones",
-    StalledAtGaps: "a group stalled at the gaps in a slice, and was merged back",
     MarkedNeverSplit: "a group was marked as one that is not split",
     MemberRested: "a member read nothing for a while",
     ZombieCommitted: "a member that had been expelled and did not know it committed",
@@ -126,11 +125,11 @@ sights! {
     MovedWithCallbacks: "a slot changed owner after a revocation and before an assignment, as `revoke` guarantees",
     MovedSeamlessly: "a slot changed owner without a callback, as `seamless` allows",
     JoinedInSplit: "a member that joins two topics by key processed a record in a slice",
-    FirstRecordAlone: "the first record after a lull in co-partitioned topics was read by itself",
     ResponsesLate: "all responses were late for a while",
     SlowStart: "a response was kept short because another member could take work",
     OrderSwitched: "`elastic.order` of a topic was changed",
-    UntestedClientDeclared: "a declared group had a member whose client the broker does not know",
+    DisabledInSplit: "the planner ran while a group was disabled, and several of its members shared a partition",
+    UntestedClientAccepted: "a group had a member with an untested client, which the operator had accepted",
     HandoverSwitched: "`elastic.handover` of a topic was changed",
     BacklogWatched: "a backlog that could be split outlasted the time for which a member may be idle",
     Divided: "a cursor was divided",
@@ -151,6 +150,9 @@ sights! {
     RateLimited: "an operator limited the records a second of a group",
     SplitCapped: "an operator lowered `elastic.slices.max` of a split group",
     // Each of these counts once in a run, as does DeferringGroupMoved.
+    RunWithSplit: "in a run, a partition was split",
+    RunWithSplitByDefaults: "in a run, a partition was split while no threshold was set",
+    RunWithSplitBesideCompacted: "in a run, a partition was split while the operator accepted a compacted topic",
     DeferralStarted: "in a run, a deferral began",
     NewRecordFirst: "in a run, a new record overtook the backlog of its slot",
     KeepersChanged: "in a run, an operator repeated the command during a deferral",
@@ -216,6 +218,7 @@ sights! {
     ConsumedDirectly: "a member of the moving group worked in Kafka",
     MovingGroupSplit: "a member of the moving group got a record of a slice",
     JoinedBesideDirect: "a member joined through a node beside a direct one",
+    LeftWithKafka: "a node passed a group through that was never enabled",
     TakenClassic: "a node took a group of classic members from Kafka",
     TakenConsumers: "a node took a group of the consumer protocol from Kafka",
     ReturnedWithMembers: "a held group was passed through again while its members ran",
@@ -250,6 +253,8 @@ impl Sight {
         let is_of_both = matches!(
             self,
             Self::Split
+                | Self::RunWithSplitByDefaults
+                | Self::DisabledInSplit
                 | Self::Released
                 | Self::SplitSuspended
                 | Self::RateLimited

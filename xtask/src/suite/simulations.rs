@@ -15,6 +15,10 @@ const ONCE_HARMED: [&str; 9] = [
     "58000557",
 ];
 
+/// Seeds that have shown a bug. A change of the plan gives them other runs.
+const ONCE_FAILED: [&str; 4] = ["1000000001091", "121100377", "123100324", "120314798"];
+const ONCE_FAILED_UPSTREAM: [&str; 2] = ["121200019", "120403929"];
+
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
 const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
 
@@ -36,14 +40,9 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--twins", "--advise", "--seeds", "40"])?;
     simulate(&["--seeds", depth.pick("2000", "10000")])?;
     simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
-    // The broker stores an offset above 0 for a group that has never committed.
-    simulate(&["--first", "1000000001091", "--seeds", "1"])?;
-    // A group without a commit is suspended over a restart, and then commits in some of its queues.
-    simulate(&["--first", "121100377", "--seeds", "1"])?;
-    // A member of a deferring group has paused when an operator lifts a limit.
-    simulate(&["--first", "123100324", "--seeds", "1"])?;
-    // A deferral is suspended before a member has taken its slots.
-    simulate(&["--first", "120314798", "--seeds", "1"])?;
+    for seed in ONCE_FAILED {
+        simulate(&["--first", seed, "--seeds", "1"])?;
+    }
     simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
     simulate(&["--share", "--seeds", depth.pick("300", "10000")])
 }
@@ -61,10 +60,9 @@ pub(super) fn upstream(depth: Depth) -> Result<()> {
     simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
     simulate(&["--share", "--upstream", "--seeds", seeds])?;
     simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
-    // A member commits the offset of a time after another one has ended the split at a later offset.
-    simulate(&["--upstream", "--first", "121200019", "--seeds", "1"])?;
-    // The last member of a deferral is a kafkajs consumer, and restarts.
-    simulate(&["--upstream", "--first", "120403929", "--seeds", "1"])?;
+    for seed in ONCE_FAILED_UPSTREAM {
+        simulate(&["--upstream", "--first", seed, "--seeds", "1"])?;
+    }
     for seed in LATE_HINDRANCES {
         simulate(&["--placement", "--first", seed, "--seeds", "1"])?;
     }

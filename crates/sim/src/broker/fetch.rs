@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use anabranch_core::cursor::Cursor;
 use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn, TopicId};
 use anabranch_core::node::TopicRef;
@@ -331,15 +330,15 @@ impl Process {
                     .bounds((*id, want.partition), bounds.start, bounds.high_watermark);
             }
         }
-        if look
-            .iter()
-            .flatten()
-            .any(|seen| matches!(seen.part, Part::First(_)))
-        {
-            ctx.saw(Sight::FirstRecordAlone);
-        }
         if look.iter().flatten().any(|seen| seen.records_max.is_some()) {
             ctx.saw(Sight::SlowStart);
+        }
+        for (seen, topic) in look.iter().zip(&fetch.topics) {
+            if let (Ok(seen), Place::Id(id)) = (seen, &topic.place) {
+                let is_limited = seen.records_max.is_some() || seen.part != Part::Whole;
+                ctx.oracle
+                    .judge(ctx.oracle.enabling.check_response(*id, is_limited));
+            }
         }
         step
     }
@@ -436,17 +435,6 @@ impl Process {
             self.engine.time_found(caller, tp, offset);
         }
         Answer::Offset { offset }
-    }
-
-    /// Returns whether the broker can keep a member from seeing slice offsets of a partition.
-    pub(super) fn is_unsplit_for(&self, group: &str, member: &str, tp: Tp) -> bool {
-        self.node().groups().groups().get(group).is_some_and(|group| {
-            let is_split = matches!(group.cursors.get(&tp), Some(Cursor::Divided(_)));
-            let mut consumers = group.consumer().into_iter();
-            !is_split
-                && consumers
-                    .any(|group| group.members.contains_key(member) && !group.shared.contains_key(&tp))
-        })
     }
 
     /// Everything that every partition holds, for the oracles.

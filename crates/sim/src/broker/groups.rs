@@ -115,10 +115,6 @@ impl Process {
             }
             Request::OffsetCommit(request) => {
                 for ((_, tp), offset) in self.keys(&request) {
-                    let step = ctx.world.step();
-                    ctx.oracle
-                        .marks
-                        .commit_arrived(&request.member_id, tp, offset, step);
                     ctx.oracle.steering.committed(
                         (lane.0, &request.member_id),
                         tp,

@@ -97,8 +97,6 @@ impl Process {
             }
             Request::ListOffsets { tp, edge } => {
                 let caller = self.caller(ctx, lane, call);
-                let is_unsplit = |group: &str, member: &str| self.is_unsplit_for(group, member, tp);
-                ctx.oracle.jobs.listed(lane.0, tp, is_unsplit);
                 ready(self.list_offsets(ctx, &caller, tp, edge), self.node().state_lsn())
             }
             Request::Produce {

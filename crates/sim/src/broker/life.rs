@@ -159,7 +159,6 @@ impl Broker {
             .trace(format_args!("** started: {:?}", store.recovered()));
         ctx.net.broker_started();
         ctx.oracle.steering.disconnected(None);
-        ctx.oracle.jobs.forget(None);
         ctx.oracle.replays.restarted();
         ctx.oracle.commits.rewinds.restarted();
         if store.recovered().snapshot.is_some() {

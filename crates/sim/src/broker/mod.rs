@@ -52,6 +52,7 @@ use anabranch_engine::{Engine, Outcome};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Event as StoreEvent, Store};
 
+use crate::declaration::{Declaration, ORDER};
 use crate::disk::FaultDisk;
 use crate::focus::Focus;
 use crate::message::Answer;
@@ -74,6 +75,8 @@ pub struct Settings {
     pub commit_pause_us: u64,
     /// Session timeout of members of the consumer protocol, milliseconds.
     pub session_ms: u64,
+    /// Whether the groups are enabled.
+    pub declaration: Declaration,
     /// The broker's values of `elastic.*`.
     pub elastic: Vec<(&'static str, String)>,
     /// The broker's values of `elastic.queues.*`; none if no topic is in queue mode.
@@ -99,22 +102,19 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Whether groups divide partitions.
+    /// Returns whether groups split partitions if they are enabled.
     pub fn is_elastic(&self) -> bool {
         self.elastic.contains(&("elastic.mode", "slices".to_owned()))
     }
 
-    /// Returns whether the broker has a value of `elastic.order`.
+    /// Returns whether the broker has a value of `elastic.order`, which enables the groups.
     pub fn is_declared(&self) -> bool {
-        self.elastic
-            .iter()
-            .any(|(key, _)| *key == crate::declaration::ORDER)
+        self.declaration != Declaration::Absent
     }
 
     /// Returns whether that value is `none`.
     pub fn ignores_keys(&self) -> bool {
-        self.elastic
-            .contains(&(crate::declaration::ORDER, "none".to_owned()))
+        self.elastic.contains(&(ORDER, "none".to_owned()))
     }
 
     /// Returns whether the broker's value of `elastic.handover` is `seamless`.
@@ -227,7 +227,7 @@ impl Broker {
 
     /// Whether groups divide partitions.
     pub fn is_elastic(&self) -> bool {
-        self.settings.is_elastic()
+        self.settings.is_declared()
     }
 
     /// The least and the most queues of a topic in queue mode; `None` if none is in this run.

@@ -1,6 +1,7 @@
-//! Shows the oracles what a planning round has moved: against a pause, or in co-partitioned topics.
+//! Shows the oracles what a planning round has moved: against a pause, in co-partitioned topics, or in a group that is
+//! not enabled.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::cursor::Cursor;
 use anabranch_core::elastic::Entry;
@@ -9,7 +10,9 @@ use anabranch_core::group::state::Sharing;
 use super::Process;
 use crate::oracle::boundary::Boundary;
 use crate::oracle::commits::Key;
+use crate::oracle::enabling::{self, Targets};
 use crate::oracle::exemptions::Exemption;
+use crate::oracle::joins::Joins;
 use crate::oracle::steering::{EVIDENT_MS, PAUSE};
 use crate::oracle::{Violation, joins};
 use crate::plan::JOINING_GROUP;
@@ -20,7 +23,9 @@ use crate::sights::Sight;
 pub(super) struct BeforeRound {
     /// The evident pauses of partitions that their members were to keep.
     pauses: Vec<(Key, String)>,
-    marked: BTreeSet<String>,
+    targets: Targets,
+    disabled_sharers: BTreeMap<Key, usize>,
+    joins: Option<Joins>,
     /// The id of the newest entry in the decision log of the group that joins.
     last_entry: Option<u64>,
 }
@@ -41,28 +46,31 @@ impl Process {
             groups.is_deferring(id) && cursors.all(|cursor| Boundary::of(cursor).is_none())
         };
         pauses.retain(|(key, member)| can_show && self.keeps(key, member) && !is_starting(&key.0));
-        let mut last_entry = None;
-        if self.watches_joins(ctx) {
-            ctx.oracle.joins.observe(self.node(), ctx.world.elapsed_ms());
-            last_entry = self
-                .node()
-                .groups()
-                .decisions_of(JOINING_GROUP)
-                .next_back()
-                .map(|entry| entry.0);
+        let disabled_sharers = enabling::disabled_sharers(self.node());
+        if disabled_sharers.values().any(|sharers| *sharers > 1) {
+            ctx.saw(Sight::DisabledInSplit);
         }
+        // A node plans for several groups, so there a call of the planner need not be a round of the one that joins.
+        let watches_joins = ctx.oracle.callbacks.topics_are_joined && self.owner.is_none();
+        let joins = watches_joins.then(|| Joins::observe(self.node())).flatten();
+        let last_entry = joins
+            .as_ref()
+            .and_then(|_| self.node().groups().decisions_of(JOINING_GROUP).next_back());
         BeforeRound {
             pauses,
-            marked: self.marked_groups(),
-            last_entry,
+            targets: ctx.oracle.enabling.targets(self.node()),
+            disabled_sharers,
+            joins,
+            last_entry: last_entry.map(|entry| entry.0),
         }
     }
 
     pub(super) fn after_round(&self, ctx: &mut Ctx<'_>, before: BeforeRound) {
+        ctx.oracle
+            .judge(ctx.oracle.enabling.check_targets(self.node(), &before.targets));
+        ctx.oracle
+            .judge(enabling::check_no_split(self.node(), &before.disabled_sharers));
         let marked = self.marked_groups();
-        for group in marked.difference(&before.marked) {
-            ctx.oracle.marking(group);
-        }
         for (key, member) in before.pauses {
             ctx.saw(Sight::PauseEvident);
             if !self.is_revoking(&key, &member) {
@@ -81,23 +89,17 @@ impl Process {
                 ctx.oracle.judge(Err(Violation::new(PAUSE, detail).about(&key)));
             }
         }
-        if self.watches_joins(ctx) {
-            self.check_joins(ctx, before.last_entry);
+        if let Some(joins) = &before.joins {
+            self.check_joins(ctx, joins, before.last_entry);
         }
     }
 
-    /// A node plans for several groups, so there a call of the planner need not be a round of the one that joins.
-    fn watches_joins(&self, ctx: &Ctx<'_>) -> bool {
-        ctx.oracle.joins.is_watched && self.owner.is_none()
-    }
-
-    fn check_joins(&self, ctx: &mut Ctx<'_>, last_entry: Option<u64>) {
+    fn check_joins(&self, ctx: &mut Ctx<'_>, joins: &Joins, last_entry: Option<u64>) {
         let entries = self.node().groups().decisions_of(JOINING_GROUP).rev();
         for (_, entry, _) in entries.take_while(|(id, ..)| Some(*id) > last_entry) {
             let Entry::Decided(decision) = entry else { continue };
             for moved in &decision.change.moves {
-                let verdict = ctx.oracle.joins.check(self.node(), moved, ctx.world.elapsed_ms());
-                ctx.oracle.judge(verdict);
+                ctx.oracle.judge(joins.check(self.node(), moved));
             }
         }
     }
@@ -115,7 +117,7 @@ impl Process {
         let topic = self.node().topic_by_id(tp.0);
         let mode = topic.and_then(|topic| topic.configs.get("elastic.mode"));
         let is_off = mode.is_some_and(|mode| mode == "off")
-            || (ctx.oracle.joins.is_watched && joins::is_switched_off(self.node()));
+            || (ctx.oracle.callbacks.topics_are_joined && joins::is_switched_off(self.node()));
         matches!(cursor, Some(Cursor::Divided(_))) && is_off
     }
 

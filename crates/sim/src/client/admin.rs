@@ -1,6 +1,8 @@
 //! The administrator: creates, deletes and grows topics, changes retention, deletes records, and commits, sets back and
 //! deletes the offsets of groups without members. One thing after the other, all on one connection.
 
+mod scope;
+
 use std::collections::BTreeMap;
 
 use anabranch_core::group::{CommitPartition, OffsetCommit, TopicRef};
@@ -8,9 +10,10 @@ use anabranch_core::meta::Resource;
 use anabranch_core::node::{CreateTopic, QueueOrder};
 use anabranch_wire::ErrorCode;
 
+pub use scope::Scope;
+
 use super::{Client, Seat};
 use crate::declaration::ORDER;
-use crate::entity;
 use crate::focus::Focus;
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
@@ -33,10 +36,15 @@ pub const AGEING: &str = "ageing";
 pub const FLEETING: &str = "fleeting";
 /// Is in queue mode, in some runs.
 pub const QUEUED: &str = "queued";
+/// Has no records and is compacted at times, in some runs.
+pub const LOOKUP: &str = "lookup";
 /// All others.
 pub const TOPICS: [&str; 4] = [STEADY, SHRINKING, AGEING, FLEETING];
 /// A group that nobody is a member of.
 pub const LONELY_GROUP: &str = "lonely";
+
+/// The setting that makes a topic compacted.
+pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Most partitions of a topic.
 const PARTITIONS_MAX: i32 = 5;
@@ -47,7 +55,7 @@ enum Deed {
     Records,
     Offset { key: Key, value: i64, step: u64 },
     Queues,
-    OrderingKey,
+    GroupSetting,
 }
 
 /// The administrator.
@@ -56,33 +64,12 @@ pub struct Admin {
     seat: Seat,
     deed: Option<(CallId, Deed)>,
     groups: Vec<String>,
-    /// The groups that have yet to get the ordering key.
-    unordered: Vec<String>,
+    /// The requests for settings that groups have yet to get.
+    group_settings: Vec<Request>,
     /// Topics that were deleted once.
     deleted: BTreeMap<String, u32>,
     settled: bool,
     scope: Scope,
-}
-
-/// What the administrator needs to know of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Scope {
-    /// Groups divide partitions here: there are few of them.
-    pub is_elastic: bool,
-    /// A topic is in queue mode.
-    pub has_queues: bool,
-    /// `elastic.handover` of a topic changes while groups read it.
-    pub switches_handover: bool,
-    /// `elastic.order` of a topic changes while groups read it.
-    pub switches_order: bool,
-    /// `elastic.mode` of one of two co-partitioned topics changes while a group reads them.
-    pub switches_mode: bool,
-    /// No records are deleted, so that a backlog lasts.
-    pub keeps_records: bool,
-    /// What the run is arranged for.
-    pub focus: Option<Focus>,
-    /// All topics have so many partitions throughout, so that they are co-partitioned.
-    pub partitions: Option<i32>,
 }
 
 impl Admin {
@@ -91,7 +78,7 @@ impl Admin {
         Self {
             seat: Seat::new(index),
             deed: None,
-            unordered: Vec::new(),
+            group_settings: Vec::new(),
             groups,
             deleted: BTreeMap::new(),
             settled: false,
@@ -106,17 +93,13 @@ impl Admin {
 
     fn act(&mut self, ctx: &mut Ctx<'_>) {
         ctx.observe_topics();
-        if let Some(group) = self.unordered.last() {
-            let request = Request::AlterConfig {
-                resource: Resource::Group(group.clone()),
-                key: entity::SETTING,
-                value: Some(entity::ORDER_BY.to_owned()),
-            };
-            self.deed = Some((self.seat.send(ctx, Line::Group, request), Deed::OrderingKey));
+        if let Some(request) = self.group_settings.last().cloned() {
+            self.deed = Some((self.seat.send(ctx, Line::Group, request), Deed::GroupSetting));
             return;
         }
         let missing = TOPICS
             .iter()
+            .chain(self.scope.has_lookup.then_some(&LOOKUP))
             .find(|name| ctx.oracle.replay.node().topic_by_name(name).is_none());
         if let Some(name) = missing {
             return self.create(ctx, name);
@@ -134,21 +117,8 @@ impl Admin {
         if self.scope.has_queues && ctx.world.rng.percent(20) {
             return self.steer_queues(ctx);
         }
-        if self.scope.switches_handover && ctx.world.rng.percent(12) {
-            let values = [Some("revoke"), Some("seamless"), None];
-            let value = ctx.world.rng.pick(&values).copied().flatten().map(str::to_owned);
-            return self.topic(ctx, STEADY, Change::Set(HANDOVER.to_owned(), value));
-        }
-        if self.scope.switches_order && ctx.world.rng.percent(15) {
-            let values = [Some("auto"), Some("key"), None];
-            let value = ctx.world.rng.pick(&values).copied().flatten().map(str::to_owned);
-            let is_of_queues = self.scope.has_queues && ctx.world.rng.percent(50);
-            let topic = if is_of_queues { QUEUED } else { STEADY };
-            return self.topic(ctx, topic, Change::Set(ORDER.to_owned(), value));
-        }
-        if self.scope.switches_mode && ctx.world.rng.percent(15) {
-            let value = ctx.world.rng.percent(50).then(|| "off".to_owned());
-            return self.topic(ctx, STEADY, Change::Set("elastic.mode".to_owned(), value));
+        if let Some((topic, change)) = self.scope.draw_switch(&mut ctx.world.rng) {
+            return self.topic(ctx, topic, change);
         }
         let deserted = |group: &&String| {
             let found = ctx.oracle.replay.groups().groups().get(*group);
@@ -198,6 +168,7 @@ impl Admin {
                     "elastic.mode" => "elastic.mode",
                     HANDOVER => HANDOVER,
                     ORDER => ORDER,
+                    CLEANUP_POLICY => CLEANUP_POLICY,
                     "retention.ms" => "retention.ms",
                     _ => "retention.bytes",
                 };
@@ -447,8 +418,8 @@ impl Admin {
                 }
                 None => {}
             },
-            Deed::OrderingKey if error == Some(ErrorCode::None) => drop(self.unordered.pop()),
-            Deed::Records | Deed::Queues | Deed::OrderingKey => {}
+            Deed::GroupSetting if error == Some(ErrorCode::None) => drop(self.group_settings.pop()),
+            Deed::Records | Deed::Queues | Deed::GroupSetting => {}
         }
     }
 }
@@ -472,8 +443,12 @@ impl Client for Admin {
         self.rest(ctx, 700);
     }
 
-    fn set_ordering_keys(&mut self, groups: Vec<String>) {
-        self.unordered = groups;
+    fn configure_group(&mut self, group: &str, key: &'static str, value: &str) {
+        self.group_settings.push(Request::AlterConfig {
+            resource: Resource::Group(group.to_owned()),
+            key,
+            value: Some(value.to_owned()),
+        });
     }
 
     fn settle(&mut self, _ctx: &mut Ctx<'_>) {

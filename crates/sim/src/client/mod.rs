@@ -13,7 +13,6 @@ pub mod visitor;
 
 use anabranch_wire::ErrorCode;
 
-use crate::declaration::Declaration;
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
@@ -31,15 +30,15 @@ pub trait Client {
     fn settle(&mut self, ctx: &mut Ctx<'_>);
     /// Dies at once: all that it had in memory is gone.
     fn die(&mut self, ctx: &mut Ctx<'_>);
-    /// Has the administrator give these groups the ordering key, before it creates a topic.
-    fn set_ordering_keys(&mut self, _groups: Vec<String>) {}
+    /// Has the administrator give a group a setting, before it creates a topic.
+    fn configure_group(&mut self, _group: &str, _key: &'static str, _value: &str) {}
     /// Ends in good order, if it knows such a thing, to begin again later.
     fn leave(&mut self, _ctx: &mut Ctx<'_>) {}
     /// Where it sits.
     fn seat(&self) -> &Seat;
-    /// Returns the most that an operator may declare in a run with this client.
-    fn allowed_declaration(&self) -> Declaration {
-        Declaration::Switched
+    /// Returns whether it is a member whose library is untested, or known to go wrong in a split.
+    fn is_strange(&self) -> bool {
+        false
     }
     /// Makes a member take at least so many microseconds for a record, until faults have healed.
     fn slow_down(&mut self, _work_us: u64) {}

@@ -203,6 +203,11 @@ impl Membership {
                 .filter(|record| set.offset_of(record) >= got.asked)
             {
                 let (offset, id) = (set.offset_of(&record), record.value.unwrap_or_default().get_u64());
+                ctx.oracle.judge(
+                    ctx.oracle
+                        .enabling
+                        .check_offset(&(GROUP.to_owned(), PARTITION), offset),
+                );
                 match slice_of(offset) {
                     Some(_) => ctx.saw(Sight::MovingGroupSplit),
                     None => ctx

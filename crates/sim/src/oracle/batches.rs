@@ -34,7 +34,7 @@ pub enum Form {
 #[derive(Debug, Default)]
 pub struct Batches {
     by_checksum: HashMap<u32, Vec<(Bytes, Vec<RecordId>)>>,
-    /// Whether groups may be split. A slow start, or a lull in co-partitioned topics, then ends responses inside a batch.
+    /// Whether groups may be split. A slow start then ends responses inside a batch.
     pub may_be_cut: bool,
 }
 

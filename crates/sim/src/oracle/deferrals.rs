@@ -67,6 +67,8 @@ pub struct Deferrals {
     assignments: BTreeMap<(usize, Key), Assignment>,
     /// The latest step until which each group had a reason to give one member both sides; `u64::MAX` while it has one.
     mixed_until: BTreeMap<String, u64>,
+    /// Whether each member prefers the range assignor, by group.
+    prefers_range: BTreeMap<String, BTreeMap<String, bool>>,
     /// Each counts once in a run.
     pub(crate) sights: BTreeSet<Sight>,
 }
@@ -185,12 +187,35 @@ impl Deferrals {
         let may_be_one = self.allows_one_slice_by_default || self.limited.contains(id);
         let allows_one_slice = slices_max.map_or(may_be_one, |most| most == 1);
         let has_one_reader = fit_readers < 2 || allows_one_slice;
+        let may_become_siblings = self.may_become_siblings(id, &readers);
         let until = self.mixed_until.entry(id.to_owned()).or_default();
         *until = if must_merge || is_cancelled || has_one_reader || has_unlike_siblings(node, group) {
             u64::MAX
+        } else if may_become_siblings {
+            step
         } else {
             step.min(*until)
         };
+    }
+
+    /// Returns whether a join or leave may have just made the range assignor that of a group with several topics. Those
+    /// become co-partitioned then, and one member gets them whole if their slots have different owners.
+    fn may_become_siblings(&mut self, id: &str, members: &[&Member]) -> bool {
+        let preferences = members.iter().map(|member| {
+            let classic = member.classic.iter().flat_map(|classic| &classic.protocols);
+            let first = classic.chain(&member.assignor).next();
+            (
+                member.member_id.clone(),
+                first.is_some_and(|name| name == "range"),
+            )
+        });
+        let after: BTreeMap<String, bool> = preferences.collect();
+        let before = self
+            .prefers_range
+            .insert(id.to_owned(), after.clone())
+            .unwrap_or_default();
+        let kinds: BTreeSet<&bool> = before.values().chain(after.values()).collect();
+        before != after && kinds.len() > 1 && members.iter().any(|member| member.topics.len() > 1)
     }
 
     /// Returns whether an operator has ever asked a group to defer.

@@ -35,8 +35,6 @@ macro_rules! exemptions {
 // `cargo xtask test` used at 0.3.0, or when the exemption was added, plus two standard deviations.
 exemptions! {
     MarkForOwnPosition(2.3, 4.1): "a group was marked: a member had set its own position",
-    MarkForUnbrokenRuns(2.0, 2.6): "a group was marked: a member that commits only unbroken runs had stalled in its slice",
-    MarkForStandstill(0.1, 0.4): "a group was marked: another member had committed nothing of its slice for as long",
     MarkForTransactions(0.3, 0.0): "a group was marked: it commits in transactions, and may co-partition topics",
     IdleWhileMarked(0.1, 0.4): "a look for idle members was left out: the group was marked",
     IdleInFirstSession(0.0, 2.8): "a look for idle members was left out: a member was silent since a takeover in upstream mode",
@@ -72,8 +70,8 @@ exemptions! {
     OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
     BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers: its group commits the offsets of its last records",
+    WaitForBudget(1.0, 1.0): "a boundary or uneven queues stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
     IdleWhileDeferring(2.3, 2.0): "a look for idle members was left out: an operator had deferred the backlog",
-    UnprotectedJob(2.0, 1.7): "a job's end was not checked: it had asked twice or in a split, or had not stayed a member",
 }
 
 /// How often each exemption was used in one run.

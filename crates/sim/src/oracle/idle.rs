@@ -3,7 +3,7 @@
 //! Judged by the records that members begin and by what the log holds, once faults have healed, in groups that the run has
 //! drawn so that nothing stands in the way of a split. The planner's own reasons are not looked at.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use anabranch_wire::slot::Slot;
 
@@ -20,15 +20,34 @@ pub const SENTENCE: &str = "no member is idle beside a backlog that could be spl
 const IDLE_MS_MAX: u64 = 25_000;
 /// A slice is worth splitting with so many records beside its fullest slot. That is above every threshold that a run draws.
 const RECORDS_MIN: usize = 30;
+/// Without thresholds the planner goes by time, and a move must gain three times its price of up to 20 s. Half of a
+/// backlog that lasts so many milliseconds pays for any move.
+const WORK_MS_MIN: u64 = 120_000;
 
 /// Since when members have been idle, and backlogs have lasted, in milliseconds since the start of the run.
 #[derive(Debug, Default)]
 pub struct Idle {
+    /// No threshold is set.
+    pub goes_by_time: bool,
     members: BTreeMap<String, u64>,
-    backlogs: BTreeMap<Key, u64>,
+    /// The looks at each backlog, from the last one that is older than [`IDLE_MS_MAX`] on.
+    backlogs: BTreeMap<Key, VecDeque<Sample>>,
+}
+
+/// The records of a backlog that could move, at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at_ms: u64,
+    records: usize,
 }
 
 impl Idle {
+    /// Begins to count the times anew.
+    pub fn restart(&mut self) {
+        self.members.clear();
+        self.backlogs.clear();
+    }
+
     /// Notes that a member begins a record.
     pub fn worked(&mut self, member: &str) {
         self.members.remove(member);
@@ -52,8 +71,19 @@ impl Idle {
             self.backlogs.remove(key);
             return Ok(false);
         }
-        let since_ms = *self.backlogs.entry(key.clone()).or_insert(now_ms);
-        if now_ms - since_ms <= IDLE_MS_MAX {
+        let samples = self.backlogs.entry(key.clone()).or_default();
+        samples.push_back(Sample {
+            at_ms: now_ms,
+            records,
+        });
+        let is_old = |sample: &Sample| now_ms - sample.at_ms > IDLE_MS_MAX;
+        while samples.get(1).is_some_and(is_old) {
+            samples.pop_front();
+        }
+        let first = samples[0];
+        let done = first.records.saturating_sub(records) as u64;
+        let ends_soon = records as u64 * (now_ms - first.at_ms) < done * WORK_MS_MIN;
+        if !is_old(&first) || (self.goes_by_time && ends_soon) {
             return Ok(false);
         }
         let is_idle = |member: &&&str| now_ms - self.members[**member] > IDLE_MS_MAX;
@@ -107,7 +137,7 @@ impl Oracles {
             if self.deferrals.has_boundary(&key) {
                 // Keepers wait for new records.
                 self.exemptions.note(Exemption::IdleWhileDeferring);
-                self.idle = Idle::default();
+                self.idle.restart();
                 continue;
             }
             let all = records.range(log.decided_start(), log.next_offset());
@@ -143,5 +173,25 @@ mod tests {
         assert!(is_noticed(50, &["a"]));
         assert!(!is_noticed(50, &["a", "b"]));
         assert!(!is_noticed(2, &["a"]));
+    }
+
+    #[test]
+    fn without_thresholds_an_idle_member_is_noticed_beside_two_minutes_of_work() {
+        let is_noticed = |goes_by_time, lasts_s: u16| {
+            let key = ("g".to_owned(), Tp::default());
+            let mut oracle = Idle {
+                goes_by_time,
+                ..Idle::default()
+            };
+            (0..30).any(|second| {
+                oracle.worked("a");
+                let records = (0..(lasts_s - second) * 10).map(|record| Slot::new(record).unwrap());
+                oracle
+                    .look(&key, &["a", "b"], records, u64::from(second) * 1_000)
+                    .is_err()
+            })
+        };
+        assert!(is_noticed(true, 150) && is_noticed(false, 140));
+        assert!(!is_noticed(true, 140));
     }
 }

@@ -75,12 +75,12 @@ impl Oracles {
         self.steering.resumed(client, None);
         self.replays.revoked(client, None);
         self.deferrals.revoked(client, None);
-        self.jobs.forget(Some(client));
     }
 
     /// A member takes a record in hand: that is its delivery.
     pub fn begins(&mut self, worker: &work::Worker<'_>, tp: Tp, offset: i64) {
         let key = (worker.group.to_owned(), tp);
+        self.judge(self.enabling.check_offset(&key, offset));
         let at = log_offset(offset);
         let slot = self.replay.truth().of(tp).and_then(|records| records.at(at));
         self.story.add(self.step, Some(&key), || {
@@ -251,6 +251,7 @@ impl Oracles {
         {
             return;
         }
+        self.judge(self.enabling.check_offset(key, offset));
         let at = SliceOffset::from_wire(offset);
         self.story.add(self.step, Some(key), || {
             format!("{} is told to begin at {at:?}", member.unwrap_or("an outsider"))
@@ -286,7 +287,6 @@ impl Oracles {
     /// A commit of a member is acknowledged.
     pub fn committed_by(&mut self, key: &Key, member: &str, offset: i64, began: u64) {
         self.steering.acknowledged(member, key.1, offset);
-        self.marks.committed(member, key.1, offset, began);
         self.replays.committed(key, member, began);
         let start = watch::start_of(self.replay.node(), &self.log_start, key.1);
         if let Some(at) = SliceOffset::from_wire(offset) {

@@ -36,7 +36,8 @@
 //! | `work` | 3: a slot's records in order, one member at a time |
 //! | `slices`, `rested` | 4: ids are durable before they are seen, and grow; a slice is read as it is |
 //! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
-//! | `joins` | keys of co-partitioned topics move only when that separates no records |
+//! | `enabling` | a group that was never enabled is as on Kafka; one that is disabled merges |
+//! | `joins` | co-partitioned topics are split only if all of them can be |
 //! | `partition_end` | a member is shown the end only of the whole partition |
 //! | `metadata` | commit metadata survives splits and merges |
 //! | `idle` | no member is idle beside a backlog that could be split |
@@ -44,7 +45,6 @@
 //! | `steering` | pauses and seeks on assignment are respected |
 //! | `marks` | a group is marked only for what its members did |
 //! | `replays` | a seek to a time is not cut short |
-//! | `jobs` | a job does not stop before the end offset that it has noted |
 //! | `deferrals`, `boundary` | `group defer` loses and repeats nothing, keeps the sides apart, and ends |
 //! | `chains` | a chain keeps no empty slices, and its position does not slip |
 //! | `strangers` | who cannot live with shares stays out of it |
@@ -64,11 +64,11 @@ pub mod compaction;
 pub mod deferrals;
 pub mod delivery;
 pub mod durability;
+pub mod enabling;
 pub mod epochs;
 pub mod exemptions;
 pub mod idempotence;
 pub mod idle;
-pub mod jobs;
 pub mod joins;
 pub mod ledger;
 pub mod log_start;
@@ -207,8 +207,7 @@ pub struct Oracles {
     pub moves: moves::Moves,
     /// Upstream mode: the names of the topics that Kafka has deleted.
     pub deleted_in_kafka: std::collections::BTreeMap<anabranch_core::ids::TopicId, String>,
-    pub jobs: jobs::Jobs,
-    pub joins: joins::Joins,
+    pub enabling: enabling::Enabling,
     pub metadata: metadata::Metadata,
     pub reach: partition_end::Reach,
     pub chains: chains::Chains,
@@ -276,8 +275,7 @@ impl Oracles {
             starts: starts::Starts::default(),
             steering: steering::Steering::default(),
             replays: replays::Replays::default(),
-            jobs: jobs::Jobs::default(),
-            joins: joins::Joins::default(),
+            enabling: enabling::Enabling::default(),
             metadata: metadata::Metadata::default(),
             reach: partition_end::Reach::default(),
             chains: chains::Chains::default(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use anabranch_core::ids::TopicId;
 
 use super::{Verdict, Violation};
+use crate::declaration::{DISABLED, STORED_DISABLED};
 
 /// The sentence.
 pub const SENTENCE: &str = "an acknowledged change of a topic stays, and topics do not change by themselves";
@@ -65,6 +66,9 @@ fn changed(shape: &Option<Shape>, change: &Change) -> Option<Shape> {
         (Some(shape), Change::Set(key, value)) => {
             let mut shape = shape.clone();
             match value {
+                Some(value) if value == DISABLED => {
+                    shape.configs.insert(key.clone(), STORED_DISABLED.to_owned())
+                }
                 Some(value) => shape.configs.insert(key.clone(), value.clone()),
                 None => shape.configs.remove(key),
             };

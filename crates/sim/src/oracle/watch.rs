@@ -13,6 +13,7 @@ use super::chains::Chains;
 use super::commits::{Commits, FORWARD, Key};
 use super::deferrals::{self, Deferrals};
 use super::delivery::Delivery;
+use super::enabling::{self, Enabling};
 use super::epochs::Epochs;
 use super::exemptions::{Exemption, Exemptions};
 use super::ledger::Ledger;
@@ -32,7 +33,6 @@ use super::story::{self, Story};
 use super::strangers::Strangers;
 use super::truth::{Records, Truth};
 use super::{Oracles, Verdict, Violation, slots};
-use crate::declaration::ORDER;
 use crate::message::Tp;
 use crate::sights::Sight;
 
@@ -50,6 +50,7 @@ pub struct Watch<'a> {
     pub delivery: &'a Delivery,
     pub log_start: &'a LogStart,
     pub strangers: &'a Strangers,
+    pub enabling: &'a Enabling,
     pub ledger: &'a Ledger,
     pub queues: &'a mut Queues,
     pub story: &'a mut Story,
@@ -100,6 +101,7 @@ impl Oracles {
             delivery: &self.delivery,
             log_start: &self.log_start,
             strangers: &self.strangers,
+            enabling: &self.enabling,
             ledger: &self.ledger,
             batches: &self.batches,
             step: self.step,
@@ -235,10 +237,7 @@ impl Watch<'_> {
             } => {
                 let cause = self.marks.marked(node, group, reason)?;
                 self.exemptions.note(cause);
-                self.sights.push(match cause {
-                    Exemption::MarkForUnbrokenRuns | Exemption::MarkForStandstill => Sight::StalledAtGaps,
-                    _ => Sight::MarkedNeverSplit,
-                });
+                self.sights.push(Sight::MarkedNeverSplit);
                 Ok(())
             }
             GroupChange::NeverSplit { reason: None, .. } | GroupChange::Gone { .. } => {
@@ -247,10 +246,8 @@ impl Watch<'_> {
             }
             GroupChange::MemberGone { member_id, .. } => self.removals.removed(member_id, self.now_ms),
             GroupChange::Decided { group, decision } => {
-                let found = node.groups().groups().get(group);
-                if let Some(consumer) = found.and_then(|group| group.consumer()) {
-                    self.strangers.decided(consumer, decision)?;
-                }
+                self.enabling.check_decision(node, group, decision)?;
+                self.strangers.decided(node, group, decision)?;
                 self.decided(decision)
             }
             GroupChange::Refused { refusal, .. } => match refusal.replay() {
@@ -350,10 +347,7 @@ impl Watch<'_> {
         let mut keys = group.cursors.keys().map(|tp| (id.to_owned(), *tp));
         let must_merge = keys
             .any(|key| self.why_split_must_end(node, &key).is_some() || Self::is_switched_off(node, &key));
-        let is_disabled = group.cursors.keys().any(|tp| {
-            let order = node.topic_by_id(tp.0).and_then(|topic| topic.configs.get(ORDER));
-            order.is_some_and(|order| order == "auto")
-        });
+        let is_disabled = enabling::is_disabled(node, id) || self.strangers.has_compacted_topic(node, id);
         // A member that commits its last offset reaches the boundary only with a later record.
         if must_merge || is_disabled || self.outside.last_offset_groups.contains(id) {
             self.deferrals.cancelled(id);

@@ -1,10 +1,10 @@
 //! Gives some runs an operator who defers, and groups that fall behind.
 
-use super::{Declaration, ORDER, Plan};
+use super::Plan;
 use crate::broker::deferring::Deferring;
 use crate::rng::Rng;
 
-/// How many of a hundred runs whose groups may be enabled have the operator.
+/// How many of a hundred runs whose groups are enabled, and that have no focus, have the operator.
 const PERCENT: u64 = 35;
 
 /// Keeps this draw apart from others that start at the same state.
@@ -14,21 +14,13 @@ const SALT: u64 = 0x6465_6665;
 const LONGER_MS: u64 = 8_000;
 
 impl Plan {
-    /// Draws the operator, and leaves the run's randomness as it is. Only an enabled group defers, so the run gets
-    /// `elastic.order=key` unless it has a value.
+    /// Draws the operator, and leaves the run's randomness as it is.
     pub(super) fn draw_deferrals(&mut self, rng: &Rng) {
         let mut rng = Rng::new(rng.clone().bits() ^ SALT);
-        let mut allowed = self.clients.iter().map(|client| client.allowed_declaration());
-        let may_enable = self.broker.is_elastic()
-            && self.broker.focus.is_none()
-            && allowed.all(|declaration| declaration != Declaration::Absent);
-        if !may_enable || !rng.percent(PERCENT) {
+        if !self.broker.is_declared() || self.broker.focus.is_some() || !rng.percent(PERCENT) {
             return;
         }
         self.broker.deferring = Some(Deferring { seed: rng.bits() });
-        if !self.broker.is_declared() {
-            self.broker.elastic.push((ORDER, "key".to_owned()));
-        }
         self.chaos_ms += LONGER_MS;
         if rng.percent(70) {
             for client in &mut self.clients {

@@ -1,14 +1,48 @@
 //! Draws the settings of elastic groups.
 
-use super::{HANDOVER, draw_numbers};
+use super::{HANDOVER, Plan, draw_numbers};
+use crate::broker::Settings;
+use crate::declaration::{Declaration, ORDER};
+use crate::focus::Focus;
 use crate::rng::Rng;
 
 /// In so many of a hundred runs, groups never mix a backlog with quiet partitions. In as many they soon stop.
 const KEEPERS_PERCENT: u64 = 15;
 
-/// Settings of groups whose members share partitions; in some runs they do not. All times are short, so that much happens.
-pub(super) fn draw_elastic(rng: &mut Rng, must_split: bool) -> Vec<(&'static str, String)> {
-    if !must_split && rng.percent(30) {
+/// Any of these, once set, turns a rule of the planner off.
+const THRESHOLDS: [&str; 4] = [
+    "elastic.split.min.remaining",
+    "elastic.steal.min.remaining",
+    "elastic.steal.min.ms",
+    "elastic.split.cooldown.ms",
+];
+
+/// How many of a hundred runs without a narrow focus leave them unset. That is a third of all runs.
+const UNSET_PERCENT: u64 = 38;
+
+/// The faults last so much longer then, since the planner waits for a backlog that is worth a move. In milliseconds.
+const UNSET_LONGER_MS: u64 = 15_000;
+
+/// Keeps these draws apart from others that start at the same state.
+const SALT: u64 = 0x6f72_6465;
+
+/// Draws whether the groups are enabled.
+pub(super) fn draw_declaration(rng: &mut Rng, must_split: bool) -> Declaration {
+    match rng.below(100) {
+        _ if must_split => Declaration::Constant,
+        0..30 => Declaration::Absent,
+        30..48 => Declaration::Switched,
+        _ => Declaration::Constant,
+    }
+}
+
+/// Draws the settings of groups. Most groups that are not enabled get them too. All times are short, so that much happens.
+pub(super) fn draw_elastic(
+    rng: &mut Rng,
+    declaration: Declaration,
+    must_split: bool,
+) -> Vec<(&'static str, String)> {
+    if declaration == Declaration::Absent && rng.percent(40) {
         return vec![("elastic.mode", "off".to_owned())];
     }
     let mut drawn = vec![("elastic.mode", "slices".to_owned())];
@@ -29,7 +63,7 @@ pub(super) fn draw_elastic(rng: &mut Rng, must_split: bool) -> Vec<(&'static str
         drawn.push(("elastic.commit.evidence", "latest".to_owned()));
     }
     // The others have the default, `revoke`.
-    if rng.percent(45) {
+    if rng.percent(15) {
         drawn.push((HANDOVER, "seamless".to_owned()));
     }
     // Most runs have the defaults of these, which are as good as none for groups so small and short.
@@ -44,6 +78,47 @@ pub(super) fn draw_elastic(rng: &mut Rng, must_split: bool) -> Vec<(&'static str
         }
     }
     drawn
+}
+
+/// Sets the broker's `elastic.order` as its declaration says, and leaves some settings at their defaults.
+pub(super) fn declare(rng: &Rng, broker: &mut Settings, focus: Option<Focus>) {
+    let mut rng = Rng::new(rng.clone().bits() ^ SALT);
+    let order = match broker.declaration {
+        Declaration::Absent => None,
+        // The oracles give a record one slot for the whole run, so `none` is never switched.
+        Declaration::Constant if focus.is_none() && rng.percent(18) => Some("none"),
+        Declaration::Constant | Declaration::Switched => Some("key"),
+    };
+    broker
+        .elastic
+        .extend(order.map(|order| (ORDER, order.to_owned())));
+    if !focus.is_some_and(Focus::is_narrow) && rng.percent(UNSET_PERCENT) {
+        broker.elastic.retain(|(key, _)| !THRESHOLDS.contains(key));
+    }
+    // The default outlasts the run, so only disabling merges the slices.
+    if broker.declaration == Declaration::Switched && rng.percent(50) {
+        broker.elastic.retain(|(key, _)| *key != "elastic.merge.delay.ms");
+    }
+}
+
+/// Returns whether the groups are enabled, and no threshold is set.
+pub(crate) fn splits_by_defaults(broker: &Settings) -> bool {
+    broker.is_declared() && !broker.elastic.iter().any(|(key, _)| THRESHOLDS.contains(key))
+}
+
+impl Plan {
+    /// Gives a run with the default thresholds a backlog that they split, and the time for that.
+    pub(super) fn outgrow_default_thresholds(&mut self, rng: &Rng) {
+        let has_backlog = self.groups.iter().any(|group| group.backlog_until_ms.is_some());
+        if has_backlog || !splits_by_defaults(&self.broker) {
+            return;
+        }
+        let mut rng = Rng::new(rng.clone().bits() ^ !SALT);
+        self.chaos_ms += UNSET_LONGER_MS;
+        for client in &mut self.clients {
+            client.slow_down(rng.between(60_000, 200_000));
+        }
+    }
 }
 
 /// Draws `elastic.quiet.wait.ms`. With `must_split` no member may be idle beside a backlog, so none may be a keeper.

@@ -5,19 +5,33 @@ use anabranch_core::node::Node;
 
 use super::Run;
 use crate::oracle::commits::Key;
-use crate::oracle::{Verdict, Violation, delivery, queues};
+use crate::oracle::{Verdict, Violation, delivery, enabling, queues};
 
 impl Run {
     /// Why the queues of a topic are not yet as they are to stay.
-    fn unsettled_queues(&self, node: &Node) -> Option<String> {
+    fn unsettled_queues(&self, node: &Node) -> Option<Violation> {
         let bounds = self.broker.queue_bounds()?;
         let mut topics = node.state().queues().keys();
         let what = topics.find_map(|topic| queues::unsettled(node, *topic, bounds))?;
-        Some(format!("{}: {what}", queues::SETTLED))
+        Some(Violation::new(queues::SETTLED, what))
     }
 
     /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
     pub(super) fn check_drained(&mut self) -> Verdict {
+        // While an entry is on its way to the disk, what was found before still stands.
+        if let Some(found) = self
+            .unfinished
+            .as_ref()
+            .filter(|_| !self.broker.is_at_rest(&self.oracle))
+        {
+            return Err(found.clone());
+        }
+        let verdict = self.check_state();
+        self.unfinished = verdict.clone().err();
+        verdict
+    }
+
+    fn check_state(&mut self) -> Verdict {
         let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest(&self.oracle));
         let found = at_rest.and_then(|broker| broker.with_node(&self.oracle, |node| self.backlog(node)));
         let down = "the broker is down, or has entries that are not committed";
@@ -32,6 +46,12 @@ impl Run {
                     .broker
                     .with_node(&self.oracle, |node| self.check_outputs(node));
                 outputs.unwrap_or(Ok(()))?;
+                let merged = self.broker.with_node(&self.oracle, enabling::check_merged);
+                merged.unwrap_or(Ok(()))?;
+                let unsettled = self
+                    .broker
+                    .with_node(&self.oracle, |node| self.unsettled_queues(node));
+                unsettled.flatten().map_or(Ok(()), Err)?;
                 self.oracle.check_boundaries_gone()
             }
         }
@@ -69,7 +89,7 @@ impl Run {
                 return Some((Some(key), what));
             }
         }
-        self.unsettled_queues(node).map(|what| (None, what))
+        None
     }
 
     /// How many records are still to be processed, and how many to be committed, in sum.

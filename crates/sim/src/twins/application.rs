@@ -197,8 +197,6 @@ pub(super) struct Incident {
 pub(super) struct Application {
     /// Draws the records, and the moments at which members start.
     pub(super) seed: u64,
-    /// Whether the elastic twin has `elastic.order=key`.
-    pub(super) is_declared: bool,
     /// `None` for the broker's default.
     pub(super) merge_delay_s: Option<f64>,
     /// Further settings of the elastic twin's group, or of both brokers.
@@ -435,10 +433,9 @@ impl fmt::Display for Stream {
 
 impl fmt::Display for Application {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let order = if self.is_declared { "key" } else { "auto" };
         writeln!(
             out,
-            "    group: {} members ({:.0?}) on {} partitions, elastic.order={order}, merge delay {} s",
+            "    group: {} members ({:.0?}) on {} partitions, merge delay {} s",
             self.members,
             self.scaling,
             self.partitions,

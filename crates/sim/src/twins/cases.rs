@@ -40,7 +40,6 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
     });
     Application {
         seed,
-        is_declared: false,
         merge_delay_s: None,
         settings: Vec::new(),
         retention: None,
@@ -273,7 +272,6 @@ fn trickle_after_burst(seed: u64) -> Application {
 /// One member has 3,000 records of 100 ms, and seven join after 10 s.
 fn join_lone(seed: u64) -> Application {
     Application {
-        is_declared: true,
         scaling: Scaling::Joins { early: 1, at_s: 10.0 },
         ..java(group(seed, 8, 1, vec![burst(0.0, 3_000, 0.1)]))
     }
@@ -340,7 +338,6 @@ fn assignment_4s_librdkafka(seed: u64) -> Application {
 /// Eight members get 3,600 records of 100 ms, of which the first takes 320 ms.
 fn first_record_slow(seed: u64) -> Application {
     Application {
-        is_declared: true,
         cost: Cost {
             first_record: Some(3.2),
             ..Cost::default()
@@ -349,8 +346,7 @@ fn first_record_slow(seed: u64) -> Application {
     }
 }
 
-/// Eight members start on a waiting backlog. The real group was declared and ran through a node. On the embedded
-/// log, only an undeclared group leaves seven members idle as that one did.
+/// Eight members start on a waiting backlog.
 fn back_from_zero(seed: u64) -> Application {
     Application {
         scaling: Scaling::Joins { early: 0, at_s: 0.0 },
@@ -362,7 +358,6 @@ fn back_from_zero(seed: u64) -> Application {
 /// The run with real clients had ten times the records and rates.
 fn retention_race(seed: u64) -> Application {
     Application {
-        is_declared: true,
         scaling: Scaling::Joins { early: 1, at_s: 8.0 },
         slowness: vec![1.0, 1.0, 1.0, 10.0],
         retention: Some(Retention {
@@ -384,7 +379,6 @@ fn hot_key_on_slow_machine(seed: u64) -> Application {
         ..steady(1, 130.0, 8.0, 0.05)
     };
     Application {
-        is_declared: true,
         slowdowns: vec![Slowdown {
             member: Some(0),
             from_s: 10.0,
@@ -402,8 +396,5 @@ pub(super) fn costly_hot_key(seed: u64, members: usize, partitions: i32) -> Appl
         ..burst(8.0, 1_000, 0.3)
     };
     let others = steady(partitions, 250.0, 3.0 * f64::from(partitions), 0.15);
-    Application {
-        is_declared: true,
-        ..group(seed, members, partitions, vec![hot, others])
-    }
+    group(seed, members, partitions, vec![hot, others])
 }

@@ -7,7 +7,7 @@ use anabranch_core::ids::Offset;
 
 use super::advice::GroupLog;
 use super::input::Record;
-use super::time::{Micros, ORIGIN};
+use super::time::{Micros, ORIGIN, seconds};
 
 /// The first processing of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,6 +204,21 @@ impl History {
         let mut waits = Vec::from_iter(arrived.enumerate().map(wait));
         waits.sort_unstable();
         waits
+    }
+
+    /// Returns each record's wait in seconds, in ascending order. A record that is lost to retention waits for ever,
+    /// or a twin would look faster for losing it.
+    pub(super) fn final_waits_s(&self, records: &[Record]) -> Vec<f64> {
+        let wait_s = |(id, record): (usize, &Record)| {
+            if self.is_lost_to_retention(id) {
+                f64::INFINITY
+            } else {
+                seconds(self.processing(id).began - record.arrival)
+            }
+        };
+        let mut waits_s = Vec::from_iter(records.iter().enumerate().map(wait_s));
+        waits_s.sort_unstable_by(f64::total_cmp);
+        waits_s
     }
 }
 

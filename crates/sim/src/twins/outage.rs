@@ -78,7 +78,7 @@ fn protocol(number: u64) -> Protocol {
     }
 }
 
-/// Returns a declared group that keeps up until its store is down for 90 s.
+/// Returns a group that keeps up until its store is down for 90 s.
 pub(super) fn application(seed: u64) -> Application {
     let stream = |partitions| steady(partitions, 150.0, 16.0, 0.02);
     let application = match seed % 4 {
@@ -98,7 +98,6 @@ pub(super) fn application(seed: u64) -> Application {
         },
     };
     Application {
-        is_declared: true,
         library: Library::Java4,
         protocol: protocol(seed),
         commit: Commit::EachPoll,

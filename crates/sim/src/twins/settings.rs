@@ -65,7 +65,7 @@ impl Application {
     /// Returns whether the operator has asked for a standing split.
     pub(super) fn is_standing(&self) -> bool {
         let last = self.settings.iter().rfind(|setting| setting.key == STANDING);
-        self.is_declared && last.is_some_and(|setting| setting.value == "true")
+        last.is_some_and(|setting| setting.value == "true")
     }
 }
 
@@ -82,7 +82,7 @@ impl Overrides {
         let group = &mut overrides.group;
         if twin == Twin::Off {
             group.insert("elastic.mode".into(), "off".into());
-        } else if application.is_declared {
+        } else {
             group.insert("elastic.order".into(), "key".into());
         }
         if let Some(delay_s) = application.merge_delay_s {

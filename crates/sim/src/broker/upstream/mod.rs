@@ -477,7 +477,6 @@ impl Cluster {
 fn taken_over(ctx: &mut Ctx<'_>, how: &str) {
     ctx.oracle.story.add(ctx.world.step(), None, || how.to_owned());
     ctx.oracle.steering.disconnected(None);
-    ctx.oracle.jobs.forget(None);
     ctx.oracle.replays.restarted();
     ctx.oracle.commits.rewinds.restarted();
     see_restart(ctx);

@@ -9,7 +9,9 @@ use anabranch_upstream::shard::{Host, group_lock, release};
 use super::kafka::{Commit, Kafka};
 use super::spread::{self, Location};
 use super::{Cluster, lock};
+use crate::declaration::{ORDER, STORED_DISABLED};
 use crate::oracle::Violation;
+use crate::oracle::enabling::STAYS_WITH_KAFKA;
 use crate::oracle::moves::{GIVEN_BACK, GROUP, PARTITION, Protocol, Side, TOPIC};
 use crate::record;
 use crate::run::Ctx;
@@ -205,7 +207,7 @@ impl Cluster {
         );
     }
 
-    /// Lets an operator enable or release the group, force its release, or ask for a split.
+    /// Lets an operator enable, disable or release the group, force its release, or ask for a split.
     fn operate_movers(&mut self, ctx: &mut Ctx<'_>) {
         let Some(owner) = self
             .coordinator(GROUP)
@@ -219,6 +221,17 @@ impl Cluster {
         };
         self.executor.advance(ctx.world);
         let (state, moving) = (release::status(&shard, GROUP).state, &mut self.moving);
+        if ctx.oracle.enabling.is_never_enabled(GROUP) {
+            match state {
+                "passed" => ctx.saw(Sight::LeftWithKafka),
+                "free" | "taking" => {}
+                _ => ctx.oracle.judge(Err(Violation::new(
+                    STAYS_WITH_KAFKA,
+                    format!("{GROUP} is {state}"),
+                ))),
+            }
+            return;
+        }
         if matches!(state, "passed" | "held") {
             match (moving.was_held.replace(state == "held"), state) {
                 (Some(false), "held") if self.upstream.protocol == Protocol::Consumer => {
@@ -230,7 +243,6 @@ impl Cluster {
                 _ => {}
             }
         }
-        let mode = if state == "held" { "off" } else { "slices" };
         let percent = if matches!(state, "merging" | "returning") {
             2
         } else {
@@ -238,9 +250,19 @@ impl Cluster {
         };
         if !moving.has_mode || ctx.world.rng.percent(percent) {
             moving.has_mode = true;
-            ctx.world
-                .trace(format_args!("** {GROUP} is {state}, and gets the mode {mode}"));
-            let configs = [("elastic.mode", mode), ("elastic.split.min.remaining", "5")];
+            let (mode, order) = match state {
+                "held" if ctx.world.rng.percent(30) => ("slices", STORED_DISABLED),
+                "held" => ("off", "key"),
+                _ => ("slices", "key"),
+            };
+            ctx.world.trace(format_args!(
+                "** {GROUP} is {state}, and gets the mode {mode} and the order {order}"
+            ));
+            let configs = [
+                ("elastic.mode", mode),
+                (ORDER, order),
+                ("elastic.split.min.remaining", "5"),
+            ];
             let command = Command::SetConfigs {
                 resource: Resource::Group(GROUP.to_owned()),
                 configs: configs

@@ -49,15 +49,17 @@ pub enum Application {
     },
 }
 
-/// Draws an application for a group, and fits its members to it.
+/// Draws an application for a group, and fits its members to it. Operators err, so enabled groups also get the two that
+/// seek on assignment. The last two need log offsets in a way that the broker cannot see.
 pub(super) fn draw(rng: &mut Rng, scene: Scene<'_>, members: &mut [Habits]) {
-    let application = match rng.below(6) {
+    let application = match rng.below(if scene.is_enabled { 5 } else { 7 }) {
         // `seamless` does not wait for the callback, as its documentation says.
         0 | 1 if scene.always_revokes => Application::QueuesWork,
         2 => Application::StoresOffsets(Rc::default()),
-        3 => Application::CommitsUnbrokenRun,
         // A queue with a lag of 1 is never closed.
-        4 if !scene.topics.iter().any(|topic| topic == QUEUED) => Application::CommitsLastOffset,
+        3 if !scene.topics.iter().any(|topic| topic == QUEUED) => Application::CommitsLastOffset,
+        5 => Application::CommitsUnbrokenRun,
+        6 => Application::StopsAtEnd,
         _ => Application::SeeksToEnd,
     };
     let seeks = matches!(
@@ -96,16 +98,10 @@ impl Member {
     pub(super) fn announce(&self, ctx: &mut Ctx<'_>) {
         let (habits, marks) = (&self.habits, &mut ctx.oracle.marks);
         let offers_range = habits.style == Style::Eager && habits.library.eager.contains(&"range");
-        match habits.application {
-            Application::CommitsUnbrokenRun => {
-                marks.unbroken_run_groups.insert(habits.group.clone());
-            }
-            Application::Transacts { .. } if offers_range => {
-                marks
-                    .ranged_transactions
-                    .insert(habits.group.clone(), habits.topics.clone());
-            }
-            _ => {}
+        if offers_range && matches!(habits.application, Application::Transacts { .. }) {
+            marks
+                .ranged_transactions
+                .insert(habits.group.clone(), habits.topics.clone());
         }
         if matches!(self.habits.application, Application::CommitsLastOffset) {
             ctx.saw(Sight::LastOffsetCommitted);

@@ -18,8 +18,10 @@ pub struct Scene<'a> {
     pub work_us_max: u64,
     /// A commit is to mean that the work is done: no library that commits ahead of it may be in the group.
     pub commit_means_done: bool,
-    /// Its members share partitions.
+    /// Its members would gain from a split.
     pub is_elastic: bool,
+    /// The operator enables it, at least at times.
+    pub is_enabled: bool,
     /// `elastic.handover` is `revoke` throughout the run.
     pub always_revokes: bool,
     /// Its members join their topics by key.
@@ -39,7 +41,7 @@ const PLOT_PERCENT: u64 = 30;
 const OBSESSED_PERCENT: u64 = 25;
 const OBSESSED_MS: (u64, u64) = (200, 3_000);
 
-/// How many of a hundred groups whose members share partitions run another application than the ordinary one.
+/// How many of a hundred enabled groups run another application than the ordinary one, and twice as many of the others.
 const APPLICATION_PERCENT: u64 = 25;
 
 /// How many of a hundred groups whose members share partitions meet slow records.
@@ -113,7 +115,8 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         application::join(rng, scene, &mut members, first);
         return members;
     }
-    if scene.is_elastic && rng.percent(APPLICATION_PERCENT) {
+    let application_percent = APPLICATION_PERCENT * if scene.is_enabled { 1 } else { 2 };
+    if scene.is_elastic && rng.percent(application_percent) {
         application::draw(rng, scene, &mut members);
         return members;
     }
@@ -207,6 +210,7 @@ mod tests {
             work_us_max: 1_000,
             commit_means_done: false,
             is_elastic: true,
+            is_enabled: true,
             always_revokes: true,
             joins: false,
             transacts: false,

@@ -7,7 +7,6 @@ use super::{
     TAKE, TRANSACT, Then, WHIM, WORK,
 };
 use crate::client::{Client, Seat};
-use crate::declaration::Declaration;
 use crate::message::Answer;
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
@@ -112,8 +111,8 @@ impl Client for Member {
         }
     }
 
-    fn allowed_declaration(&self) -> Declaration {
-        Declaration::allowed_by(&self.habits)
+    fn is_strange(&self) -> bool {
+        self.habits.is_strange()
     }
 
     fn slow_down(&mut self, work_us: u64) {

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::message::{Answer, Edge, Request, Tp};
 use crate::net::Line;
 use crate::run::Ctx;
+use crate::sights::Sight;
 
 /// What a job knows of the end of each partition. It starts without any.
 pub(super) type Ends = BTreeMap<Tp, End>;
@@ -34,7 +35,6 @@ impl Member {
             .collect();
         for tp in unknown {
             self.ends.insert(tp, End::Asked);
-            ctx.oracle.jobs.asks(&self.worker(), tp);
             let edge = Edge::Latest;
             self.call(
                 ctx,
@@ -62,7 +62,7 @@ impl Member {
             return;
         }
         self.ends.insert(work.tp, End::Reached);
-        ctx.oracle.reached_end(&self.worker(), work.tp, end);
+        ctx.saw(Sight::JobReachedEnd);
         let is_reached = |tp| self.ends.get(tp) == Some(&End::Reached);
         if self.phase == Phase::In && !self.settled && self.owned.keys().all(is_reached) {
             self.leave(ctx);

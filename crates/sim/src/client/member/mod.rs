@@ -356,8 +356,8 @@ impl Member {
             ctx.saw(Sight::Twins);
             ctx.oracle.strangers.twins(&self.habits.introduction.host);
         }
-        if ctx.oracle.strangers.is_order_declared && self.habits.library.is_untested() {
-            ctx.saw(Sight::UntestedClientDeclared);
+        if ctx.oracle.strangers.accepts_clients && self.habits.library.is_untested() {
+            ctx.saw(Sight::UntestedClientAccepted);
         } else if self.habits.is_strange() {
             ctx.saw(Sight::StrangeClient);
             ctx.oracle.strangers.strange(&self.habits.introduction.host);
@@ -449,7 +449,6 @@ impl Member {
         self.give_up(ctx, &all);
         ctx.oracle.rising.forget(self.seat.index);
         ctx.oracle.steering.fenced(&self.member_id);
-        ctx.oracle.jobs.forget(Some(self.seat.index));
         self.giving_up = false;
         self.draining = None;
         self.pipeline.iter_mut().for_each(pipeline::Pipeline::expelled);

@@ -33,8 +33,6 @@ fn fits(focus: Focus, library: &Library) -> bool {
     match focus {
         Focus::Pauses | Focus::Outage | Focus::Uncommitted | Focus::OffsetMap => true,
         Focus::Replay => library.seeks,
-        // The broker cannot tell a job's lookup from the one that these libraries make at every assignment.
-        Focus::Job => !library.checks_start,
         Focus::RereadAhead => library.modern && library.ahead == Ahead::Batch && !library.repeats_commits,
         Focus::BatchAhead => library.modern && library.ahead == Ahead::Batch,
         Focus::Deletions => library.modern && library.repeats_commits,
@@ -58,16 +56,10 @@ fn run_application(rng: &mut Rng, focus: Focus, habits: &mut Habits) {
         habits.reset_policy = ResetPolicy::Latest;
     } else if focus == Focus::OffsetMap {
         habits.application = Application::CommitsMap;
-    } else if focus == Focus::Replay {
+    } else {
         habits.whims.push(Whim::SeekToTime);
         habits.commits_seeks = habits.library.repeats_commits;
         habits.whim_ms = rng.between(300, 1_200);
-    } else {
-        habits.application = Application::StopsAtEnd;
-        // A second lookup is what tells a lag monitor from a job.
-        habits.whims.retain(|whim| *whim != Whim::Double);
-        // Slow enough to have a backlog when it starts again.
-        habits.work_us = rng.between(20_000, 100_000);
     }
 }
 
@@ -115,7 +107,6 @@ fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
         | Focus::Pauses
         | Focus::Outage
         | Focus::Replay
-        | Focus::Job
         | Focus::Uncommitted
         | Focus::OffsetMap => {}
     }

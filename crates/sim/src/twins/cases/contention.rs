@@ -20,7 +20,6 @@ pub(super) fn application(seed: u64) -> Application {
     };
     let stream = steady(partitions, 45.0, 0.2 / record_s, record_s);
     let mut application = Application {
-        is_declared: true,
         merge_delay_s: Some(60.0),
         protocol: [Protocol::Eager("roundrobin"), Protocol::Cooperative][rng.index(2)],
         cost: Cost {

@@ -8,7 +8,6 @@ use crate::twins::settings::{STANDING, Setting};
 pub(in crate::twins) fn one_backlog(seed: u64, records: usize, record_s: f64) -> Application {
     let streams = vec![steady(3, 300.0, 6.0, record_s), burst(30.0, records, record_s)];
     Application {
-        is_declared: true,
         merge_delay_s: Some(60.0),
         ..group(seed, 3, 3, streams)
     }
@@ -42,7 +41,6 @@ pub(super) fn long_calls_848(seed: u64) -> Application {
         ..burst(30.0, 20_000, 0.04)
     };
     Application {
-        is_declared: true,
         protocol: Protocol::Consumer("uniform"),
         poll_records_max: 300,
         ..group(seed, 5, 5, vec![steady(5, 300.0, 5.0, 0.04), backlogs])
@@ -83,7 +81,6 @@ pub(super) fn all_partitions_recover(seed: u64) -> Application {
 pub(in crate::twins) fn channels(seed: u64) -> Application {
     let streams = vec![steady(12, 150.0, 6.0, 0.02), burst(30.0, 15_000, 0.02)];
     let mut application = group(seed, 3, 12, streams);
-    application.is_declared = true;
     application.merge_delay_s = Some(60.0);
     application.commit = Commit::Timer(1.0);
     application.channel_records = Some(256);

@@ -64,7 +64,6 @@ pub(in crate::twins) const ALL: [Case; 33] = [
     },
     Case {
         help_rule: HelpRule::AnyLength,
-        known_failures: &[Oracle::Help],
         ..case("back_from_zero", back_from_zero)
     },
     case("hot_key_on_slow_machine", hot_key_on_slow_machine),

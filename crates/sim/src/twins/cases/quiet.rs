@@ -17,7 +17,6 @@ const BACKLOG_AT_S: f64 = 30.0;
 pub(super) fn application(seed: u64) -> Application {
     let streams = vec![steady(4, 160.0, 8.0, 0.05), burst(BACKLOG_AT_S, 8_000, 0.05)];
     let mut application = group(seed, MEMBERS, 4, streams);
-    application.is_declared = true;
     application.merge_delay_s = Some(15.0);
     match seed % VARIANTS {
         1 => {}

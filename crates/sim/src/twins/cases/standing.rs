@@ -15,7 +15,6 @@ const LAST_S: f64 = 30.0;
 
 pub(super) fn standing(application: Application) -> Application {
     Application {
-        is_declared: true,
         settings: vec![Setting::new(STANDING, "true")],
         ..application
     }

@@ -78,9 +78,9 @@ impl Draw {
         application.outage = Some(self.downtime(reaction));
     }
 
-    /// Makes the group a declared one of librdkafka members, whose full calls take so many seconds or have one record.
+    /// Makes the group one of librdkafka members, whose full calls take so many seconds or have one record.
     fn automatic_commits(&mut self, application: &mut Application, call_s: f64) {
-        application.is_declared = true;
+        self.may_stand = true;
         application.library = Library::Librdkafka;
         application.protocol = self.protocol(Library::Librdkafka);
         application.commit = Commit::Timer(self.pick(&[5.0, 5.0, 5.0, 1.0]));

@@ -85,7 +85,7 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     if draw.rng.percent(20) {
         application.cost.first_record = Some(draw.magnitude(2.0, 20.0));
     }
-    if application.is_declared && draw.rng.percent(20) {
+    if draw.may_stand && draw.rng.percent(20) {
         draw.standing(&mut application);
     }
     hang(&mut application, &mut Rng::new(seed.rotate_left(24)));

@@ -59,6 +59,8 @@ struct Draw {
     slowness: Option<Vec<f64>>,
     keys: Option<Keys>,
     record_max_s: f64,
+    /// Whether the group may get a standing split.
+    may_stand: bool,
 }
 
 /// Draws the application of a seed for `--basic`: a short incident, in which rebalances cost little.
@@ -89,6 +91,7 @@ impl Draw {
             slowness: None,
             keys: None,
             record_max_s: RECORD_MAX_S,
+            may_stand: false,
         }
     }
 
@@ -358,9 +361,9 @@ impl Draw {
             self.scaling = Scaling::Kill { at_s };
         }
         let value_bytes_max = VALUES_BYTES_MAX / (work_s / record_s).ceil() as usize;
+        self.may_stand = self.rng.percent(50);
         Application {
             seed,
-            is_declared: self.rng.percent(50),
             merge_delay_s,
             settings: Vec::new(),
             retention: None,

@@ -93,6 +93,8 @@ pub(super) struct Figures {
     /// For each incident, the time from its end until it has drained.
     pub(super) drains_s: Vec<f64>,
     pub(super) p99_wait_s: f64,
+    /// The p99 wait if a record that is lost to retention waits for ever, and not only until its deletion.
+    pub(super) p99_with_losses_s: f64,
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
     /// `None` without an outage.
@@ -240,6 +242,7 @@ impl Figures {
         Self {
             drains_s: incidents.map(|incident| drain_s(incident.to_s)).collect(),
             p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
+            p99_with_losses_s: percentile(&history.final_waits_s(records), 99).unwrap_or(0.0),
             longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
             revocations: history.revocations.len(),
             revocations_in_outage: application

@@ -2,10 +2,9 @@
 
 use super::*;
 
-/// Returns four declared members that get 1,200 s of work on one partition.
+/// Returns four members that get 1,200 s of work on one partition.
 fn long_backlog() -> Application {
     let mut application = small_backlog();
-    application.is_declared = true;
     application.streams[0].arrivals = Arrivals::Burst(8_000);
     application.streams[0].record_s = 0.15;
     application
@@ -40,7 +39,6 @@ fn a_standing_split_and_a_split_of_two_backlogs_merge_if_their_database_slows_do
             ..cases::burst(0.0, 4_000 * backlogs as usize, 0.3)
         };
         let mut application = cases::group(1, 4 * backlogs as usize, backlogs, vec![backlog]);
-        application.is_declared = true;
         application.cost.connections = Some(backlogs as usize);
         application.cost.contention = Some(1.7);
         if is_standing {
@@ -63,10 +61,7 @@ fn a_backlog_that_grows_long_after_its_split_gets_a_trial() {
         ..long_backlog().streams.remove(0)
     };
     // The four together take 3,075 s after the stream's end, and the owner alone 1,050 s.
-    let drain_s = drain_s(&with_one_connection(Application {
-        is_declared: true,
-        ..cases::group(1, 4, 1, vec![stream])
-    }));
+    let drain_s = drain_s(&with_one_connection(cases::group(1, 4, 1, vec![stream])));
     assert!(drain_s < 1_400.0, "{drain_s}");
 }
 

@@ -17,7 +17,6 @@ fn beside_a_backlog(members: usize) -> Application {
         stream(20.0, Arrivals::Burst(1_800), 1),
     ];
     Application {
-        is_declared: true,
         merge_delay_s: Some(5.0),
         ..cases::group(1, members, members as i32, streams)
     }

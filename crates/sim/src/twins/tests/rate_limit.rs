@@ -16,7 +16,6 @@ fn application(library: Library, partitions: i32, record_s: f64, arrivals: Arriv
         record_s,
     };
     Application {
-        is_declared: true,
         library,
         poll_records_max: if library == Library::Librdkafka { 1 } else { 500 },
         ..cases::group(1, 8, partitions, vec![stream])

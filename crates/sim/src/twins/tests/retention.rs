@@ -19,7 +19,6 @@ fn race() -> Application {
         record_s: 0.5,
     };
     Application {
-        is_declared: true,
         library: Library::Java4,
         poll_records_max: 10,
         retention: Some(Retention {
@@ -51,4 +50,26 @@ fn the_oracle_applies_only_while_the_commits_of_the_off_twin_stay_ahead_of_the_l
         assert_eq!(verdicts.iter().any(|it| it.oracle == Oracle::Retention), applies);
         assert_eq!(twins.keeps_buffered_records(), Some(true));
     }
+}
+
+#[test]
+fn a_twin_that_loses_records_has_no_shorter_wait_than_one_that_processes_them_late() {
+    let records = [0, 1].map(|key| Record {
+        arrival: 0,
+        partition: 0,
+        key,
+        cost: 10,
+        previous: None,
+    });
+    let at_s = |began_s| Processing {
+        began: micros(began_s),
+        ended: micros(began_s) + 10,
+    };
+    let mut late = History::new(records.len(), 1);
+    late.note_processing(0, &records, at_s(1.0));
+    let mut losing = late.clone();
+    late.note_processing(1, &records, at_s(500.0));
+    losing.note_expired(&[1], micros(2.0));
+    let p99_wait_s = |history| Figures::of(&race(), &records, history).p99_with_losses_s;
+    assert_eq!([p99_wait_s(&late), p99_wait_s(&losing)], [500.0, f64::INFINITY]);
 }

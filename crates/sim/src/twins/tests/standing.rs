@@ -17,7 +17,6 @@ fn stream(partitions: i32, for_s: f64, rate: f64, record_s: f64) -> Stream {
 /// Returns eight eager members on two partitions, which are 30 % busy while they are replaced.
 fn deploy(down_s: f64) -> Application {
     Application {
-        is_declared: true,
         settings: vec![Setting::new(STANDING, "true")],
         merge_delay_s: Some(5.0),
         scaling: Scaling::Deploy {
@@ -117,7 +116,6 @@ fn a_slow_machine_is_relieved_soon_after_a_silence() {
 #[test]
 fn a_slow_machine_with_more_slices_than_takers_is_relieved_by_one_move() {
     let application = Application {
-        is_declared: true,
         settings: vec![Setting::new(STANDING, "true")],
         merge_delay_s: Some(5.0),
         slowdowns: vec![Slowdown {

@@ -15,7 +15,6 @@ const CLIENTS: [(Library, Protocol); 5] = [
 /// Returns four members that get so many records of half a second, and commit after each batch.
 fn backlog(records: usize, batch: usize) -> Application {
     let mut application = Application {
-        is_declared: true,
         commit: Commit::EachPoll,
         poll_records_max: batch,
         ..small_backlog()

@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 
 use super::{Id, Plan, STEP_MS};
 use crate::broker::SteppedBroker;
+use crate::declaration::{DISABLED, ORDER};
 
 pub(super) const GROUP: &str = "g";
 pub(super) const TOPIC: TopicId = TopicId([1; 16]);
@@ -27,7 +28,7 @@ pub(super) struct Fetched {
 /// Creates the topics and configures the group.
 pub(super) fn set_up(broker: &mut SteppedBroker, plan: &Plan) -> Result<()> {
     let configs = [
-        ("elastic.mode", if plan.may_split { "slices" } else { "off" }),
+        (ORDER, if plan.may_split { "key" } else { DISABLED }),
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
