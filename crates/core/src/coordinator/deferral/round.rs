@@ -136,7 +136,7 @@ impl Coordinator {
         let is_due = self.has_members(group)
             && boundaries
                 .iter()
-                .all(|tp| sources.has_reached(*tp) && !sources.has_to_end(*tp))
+                .all(|tp| sources.has_reached(*tp) && !sources.is_unsplitting(*tp))
             && self.elastic().deferrals.may_try_end(group, step.now.mono_ms)
             && !sources
                 .ownership

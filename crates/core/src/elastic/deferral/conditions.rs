@@ -234,6 +234,12 @@ impl Sources<'_> {
         })
     }
 
+    /// Returns whether a partition is about to go back to log offsets, which takes its boundary away. One that merges and
+    /// keeps its slice offsets is not.
+    pub(crate) fn is_unsplitting(&self, tp: TopicPartition) -> bool {
+        self.has_to_end(tp) && self.ownership.may_unsplit(self.group, self.topics, tp)
+    }
+
     /// Returns why a group that defers must not have keepers any more, as a clause.
     pub(crate) fn reason_to_cancel(&self, boundaries: &[TopicPartition]) -> Option<String> {
         if boundaries.iter().any(|tp| self.has_to_end(*tp)) {

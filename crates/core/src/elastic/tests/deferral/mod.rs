@@ -237,6 +237,18 @@ fn a_release_merges_the_slices_and_repeats_nothing() {
 }
 
 #[test]
+fn the_deferral_of_a_group_that_is_disabled_ends_and_keeps_the_slice_offsets() {
+    let mut incident = Incident::deferring();
+    incident.run(3, 5);
+    incident.bench.topics.not_enabled = vec![incident.tp(0).0];
+    incident.finish();
+    incident.check_offsets_rise();
+    assert_eq!(incident.owners(0).len(), 1);
+    let split = incident.view().split_cursor(incident.tp(0));
+    assert!(split.is_some_and(|split| split.deferral().is_none()));
+}
+
+#[test]
 fn a_suspension_keeps_the_boundaries_and_stops_a_start() {
     let mut incident = Incident::usual();
     incident.defer(Some(1)).unwrap();
