@@ -126,6 +126,7 @@ impl Plan {
         let may_queue = !is_narrow && focus != Some(Focus::Uncommitted);
         if is_embedded && !has_backlog && !joins && may_queue && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
+            elastic::let_queues_merge(&mut broker);
         }
         let has_queues = !broker.queues.is_empty();
         let may_look_up = is_embedded && broker.is_declared() && !has_backlog && !joins && focus.is_none();

@@ -9,6 +9,8 @@ use crate::rng::Rng;
 /// In so many of a hundred runs, groups never mix a backlog with quiet partitions. In as many they soon stop.
 const KEEPERS_PERCENT: u64 = 15;
 
+const MERGE_DELAY: &str = "elastic.merge.delay.ms";
+
 /// Any of these, once set, turns a rule of the planner off.
 const THRESHOLDS: [&str; 4] = [
     "elastic.split.min.remaining",
@@ -55,7 +57,7 @@ pub(super) fn draw_elastic(
             ("elastic.steal.min.ms", 0, 100),
             ("elastic.split.cooldown.ms", 0, 500),
             ("elastic.fence.timeout.ms", 200, 4_000),
-            ("elastic.merge.delay.ms", 100, 4_000),
+            (MERGE_DELAY, 100, 4_000),
             ("elastic.balance.cooldown.ms", 0, 1_000),
         ],
     ));
@@ -97,13 +99,20 @@ pub(super) fn declare(rng: &Rng, broker: &mut Settings, focus: Option<Focus>) {
     }
     // The default outlasts the run, so only disabling merges the slices.
     if broker.declaration == Declaration::Switched && rng.percent(50) {
-        broker.elastic.retain(|(key, _)| *key != "elastic.merge.delay.ms");
+        broker.elastic.retain(|(key, _)| *key != MERGE_DELAY);
     }
 }
 
 /// Returns whether the groups are enabled, and no threshold is set.
 pub(crate) fn splits_by_defaults(broker: &Settings) -> bool {
     broker.is_declared() && !broker.elastic.iter().any(|(key, _)| THRESHOLDS.contains(key))
+}
+
+/// Gives a run with queues a short merge delay if it has none: it waits until each member has one whole queue.
+pub(super) fn let_queues_merge(broker: &mut Settings) {
+    if broker.is_declared() && broker.elastic.iter().all(|(key, _)| *key != MERGE_DELAY) {
+        broker.elastic.push((MERGE_DELAY, "4000".to_owned()));
+    }
 }
 
 impl Plan {
