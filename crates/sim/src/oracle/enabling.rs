@@ -169,15 +169,18 @@ pub fn disabled_sharers(node: &Node) -> BTreeMap<Key, usize> {
 /// # Errors
 /// A partition is shared that was not.
 pub fn check_no_split(node: &Node, before: &BTreeMap<Key, usize>) -> Verdict {
-    let is_new = |key: &&Key| !before.contains_key(*key) && !is_split(node, key);
+    let is_new = |key: &&Key| !before.contains_key(*key) && !may_follow_split(node, key);
     match disabled_sharers(node).keys().find(is_new) {
         Some(key) => Err(Violation::new(NO_SPLIT, format!("{key:?} is shared")).about(key)),
         None => Ok(()),
     }
 }
 
-fn is_split(node: &Node, key: &Key) -> bool {
-    matches!(node.groups().cursor_of(&key.0, key.1), Some(Cursor::Divided(_)))
+/// Returns whether a partition is split, or one of its number in another topic. If the two are co-partitioned, the member
+/// that gets all slots of the split one is also listed for the other.
+fn may_follow_split(node: &Node, (group, tp): &Key) -> bool {
+    let mut cursors = node.groups().groups()[group].cursors.iter();
+    cursors.any(|(other, cursor)| other.1 == tp.1 && matches!(cursor, Cursor::Divided(_)))
 }
 
 /// Checks that one member at most holds slices of a partition, if its group is disabled.
