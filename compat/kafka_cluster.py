@@ -10,10 +10,20 @@ import time
 from pathlib import Path
 
 from runner import setup
-from runner.cluster import HOST, Cluster
+from runner.cluster import HOST, Cluster, Listener
 from runner.errors import Failure
 
 CACHE = Path(__file__).resolve().parent.parent / ".cache" / "compat"
+
+# The plaintext listener is then the administrator's, who adds users and ACLs.
+SECURED = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+    "listener.name.users.scram-sha-512.sasl.jaas.config": (
+        "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+    ),
+}
 
 
 def arguments() -> argparse.Namespace:
@@ -23,10 +33,15 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--port", type=int, default=19092, metavar="P", help="the first of 2 ports a broker (default 19092)"
     )
+    parser.add_argument(
+        "--sasl-port", type=int, metavar="P", help="turn ACLs on, and take SCRAM-SHA-512 from this port on"
+    )
     parser.add_argument("--cache", default=str(CACHE), help="where Kafka is installed")
     options = parser.parse_args()
     if not 0 < options.port <= 65536 - 2 * options.brokers:
         parser.error(f"--port must be from 1 to {65536 - 2 * options.brokers}")
+    if options.sasl_port is not None and not 0 < options.sasl_port <= 65536 - options.brokers:
+        parser.error(f"--sasl-port must be from 1 to {65536 - options.brokers}")
     return options
 
 
@@ -65,13 +80,17 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     ports = range(options.port, options.port + 2 * options.brokers)
+    sasl_ports = range(options.sasl_port, options.sasl_port + options.brokers) if options.sasl_port else range(0)
+    listeners = [Listener("USERS", "SASL_PLAINTEXT", sasl_ports, sasl_ports)] if sasl_ports else []
     environment = setup.Environment(options.cache, "")
     try:
         check_free(ports)
+        check_free(sasl_ports)
         setup.ensure(environment, {"tools"})
         print(f"Starting Apache Kafka {setup.KAFKA_VERSION} ...", flush=True)
         with tempfile.TemporaryDirectory(prefix="kafka-", dir=options.cache) as directory:
-            serve(Cluster(directory, environment.path("tools", "jars"), ports[::2]))
+            jars = environment.path("tools", "jars")
+            serve(Cluster(directory, jars, ports[::2], listeners, SECURED if listeners else None))
     except (Failure, setup.SetupError) as error:
         sys.exit(f"error: {error}")
     except KeyboardInterrupt:

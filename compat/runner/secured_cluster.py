@@ -114,7 +114,10 @@ class RelayNode(Node):
             out.writelines(f"{key}={value}\n" for key, value in properties.items())
 
     def _command(self) -> list[str]:
-        return [*super()._command(), "--listen", f"SASL_SSL://{self.host}:{self.secure_port}"]
+        # The runner's own listener acts as the service account, which the protocol's name confirms.
+        own = f"{self.host}:{self.port}"
+        words = [f"PLAINTEXT://{word}" if word == own else word for word in super()._command()]
+        return [*words, "--listen", f"SASL_SSL://{self.host}:{self.secure_port}"]
 
     def options(self, user: str, mechanism: str) -> dict[str, Any]:
         """Returns a driver's `bootstrap` and `security`."""

@@ -11,13 +11,16 @@ const SCRIPT = fileURLToPath(new URL("../../compat/kafka_cluster.py", import.met
 /** Kafka's controller takes the port after the broker's, which may be in use. */
 const ATTEMPTS = 5;
 
-/** Starts Kafka, and resolves to `{bootstrap, stop()}` once it serves groups. */
-export async function startKafka() {
+/** Starts Kafka, and resolves to `{bootstrap, secured, stop()}` once it serves groups. With `isSecured` it has ACLs:
+ * `bootstrap` is then its administrator's, and `secured` takes SCRAM-SHA-512. */
+export async function startKafka({ isSecured = false } = {}) {
   for (let attempt = 1; ; attempt++) {
     const port = await freePort();
     // Where ports are counted up, this reserves the controller's.
     await freePort();
-    const child = spawn("python3", [SCRIPT, "--port", String(port)], { stdio: ["ignore", "pipe", "pipe"] });
+    const saslPort = isSecured ? await freePort() : null;
+    const sasl = saslPort ? ["--sasl-port", String(saslPort)] : [];
+    const child = spawn("python3", [SCRIPT, "--port", String(port), ...sasl], { stdio: ["ignore", "pipe", "pipe"] });
     const ended = once(child, "close");
     let errors = "";
     child.stderr.on("data", (chunk) => (errors += chunk));
@@ -26,6 +29,7 @@ export async function startKafka() {
       child.stdout.resume();
       return {
         bootstrap: `127.0.0.1:${port}`,
+        secured: saslPort && `127.0.0.1:${saslPort}`,
         async stop() {
           child.kill("SIGTERM");
           await once(child, "exit");

@@ -101,6 +101,7 @@ async function readBroker() {
     if (broker.durability === "upstream") await enterUpstream();
   } catch (error) {
     if (error.code === "standby") await enterUpstream();
+    else if (error.status === 403) upstream.role = await session.role().catch(() => upstream.role);
   }
 }
 

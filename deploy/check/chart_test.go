@@ -246,7 +246,7 @@ func TestNotesSayWhatClientsMustKnow(t *testing.T) {
 			"ports 9092 to 9093",
 			"port-forward pod/events-anabranch-0 9099",
 		},
-		"relay":   {"SASL_SSL and their Kafka login", "HTTP port has no login", "https://localhost:9099"},
+		"relay":   {"SASL_SSL and their Kafka login", "need a Kafka login too", "https://localhost:9099"},
 		"service": {"1 node in front", "The super user admin"},
 	} {
 		release, err := render(found, "events", cases(t)[name])

@@ -257,6 +257,9 @@ func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 		}
 		node := startedAt(t, release, "CLUSTER://127.0.0.1:0", flags...)
 		for _, path := range []string{"/api/v1/overview", "/metrics"} {
+			if status := statusOf(t, release, node, path, "", ""); status != 401 {
+				t.Errorf("%s: %s without a login: %d", name, path, status)
+			}
 			if status := statusOf(t, release, node, path, "node", "sesame-sesame"); status != one.status {
 				t.Errorf("%s: %s: %d", name, path, status)
 			}

@@ -11,3 +11,5 @@ scrape_configs:
   - job_name: anabranch
     static_configs:
       - targets: ["127.0.0.1:9099"]
+    # Where Kafka clients need a login, so does Prometheus (docs/operate/security.md):
+    # basic_auth: {username: prometheus, password_file: prometheus.password}

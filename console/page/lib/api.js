@@ -46,11 +46,15 @@ export async function checklist() {
   return answer(await reach("/console/checklist", {}));
 }
 
-/** The login to a broker with ACLs. */
+/** The login to a broker whose HTTP port needs one. */
 export const session = {
   /** The name of the user; null without a login. */
   async user() {
     return (await answer(await reach("/console/session", {}))).user;
+  },
+  /** What this node is for its shard; null on the embedded log, and without a login. */
+  async role() {
+    return (await answer(await reach("/console/session", {}))).role;
   },
   async logIn(user, password) {
     await answer(await reach("/console/login", { method: "POST", body: JSON.stringify({ user, password }) }));

@@ -38,7 +38,7 @@ upstream:
   # Secret with the client properties of the service account. They may name its other keys as files: ssl.ca.location=ca.crt
   configSecret: {name: "", key: client.properties}
   # Required with configSecret or security.enabled.
-  #   relay: clients log in with their Kafka users, by SASL. Set security.enabled: true for TLS, or false.
+  #   relay: clients log in with their Kafka users, also at the HTTP port. Set security.enabled: true for TLS, or false.
   #   service: the users and ACLs of security.enabled, within the rights of the service account.
   #   none: Kafka has no logins, and configSecret has only TLS settings.
   auth: ""

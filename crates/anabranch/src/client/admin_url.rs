@@ -18,6 +18,9 @@ use super::{Admin, AdminApi, Connection, is_loopback};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
 
+/// The value of [`ADMIN_LOGIN_VARIABLE`] that sends the login of the properties to a named listener, even over plain HTTP.
+const OF_PROPERTIES: &str = "properties";
+
 /// The flag that says where the broker's HTTP listener is.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Connection")]
@@ -103,7 +106,12 @@ impl AdminUrl {
         let origin = self.origin(|instance| instance.owner_url.as_deref())?;
         let is_chosen = self.is_named(&origin) || is_loopback(&host_of(&origin));
         let login = match std::env::var(ADMIN_LOGIN_VARIABLE) {
-            Ok(login) if !login.is_empty() && (is_chosen || self.may_log_in(&origin)) => Some(basic(&login)),
+            Ok(login) if login == OF_PROPERTIES && self.is_named(&origin) => self.login()?,
+            Ok(login)
+                if !login.is_empty() && login != OF_PROPERTIES && (is_chosen || self.may_log_in(&origin)) =>
+            {
+                Some(basic(&login))
+            }
             _ if self.may_log_in(&origin) => self.login()?,
             _ => None,
         };

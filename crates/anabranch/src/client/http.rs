@@ -32,8 +32,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLE_OF_ADDRESS: &str = "write http://HOST:PORT, for example http://127.0.0.1:9099";
 
-const LOGIN_HINT: &str = "give a login by --command-config or --profile, which is sent only over https or on this machine, \
-                          or put NAME:PASSWORD into ANABRANCH_ADMIN_LOGIN; see `anabranch help security`";
+const LOGIN_HINT: &str = "give a login by --command-config or --profile, which is sent only over https or on this machine \
+                          unless ANABRANCH_ADMIN_LOGIN=properties; or put NAME:PASSWORD or :TOKEN into that variable; \
+                          see `anabranch help security`";
 
 /// The largest answer that is read: a group of 1,000 divided partitions is about 10 MB.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;

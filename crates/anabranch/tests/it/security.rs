@@ -146,7 +146,6 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
         "wrong password for the user",
         "cannot read the keys of OAUTHBEARER",
         "anabranch_login_failures_total",
-        "the HTTP port has no login",
         "the TLS files of SSL://",
     ] {
         assert!(output.contains(expected), "{expected}");
@@ -191,7 +190,7 @@ fn a_node_without_a_tls_listener_reloads_its_client_certificate_on_sighup() {
                    ssl.endpoint.identification.algorithm=none";
     std::fs::write(path("account"), account).unwrap();
     let settings = format!(
-        "listen = '127.0.0.1:0'\nupstream = '{address}'\n'upstream.cache.disk.bytes' = 0\n'upstream.config' = '{}'",
+        "listen = 'PLAINTEXT://127.0.0.1:0'\nupstream = '{address}'\n'upstream.cache.disk.bytes' = 0\n'upstream.config' = '{}'",
         path("account").display()
     );
     let (node, _) = serve(&path("node.toml"), &settings);
@@ -277,6 +276,15 @@ fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
         .args(decisions)
         .env("ANABRANCH_ADMIN_LOGIN", format!("admin:{password}"));
     crate::support::finish(&mut command, b"").expect(0);
+    // This address reaches the broker too, and the command takes it for another machine.
+    let distant = decisions[2].replace("127.0.0.1", "0.0.0.0");
+    for (login, code) in [("", 1), ("properties", 0)] {
+        let mut command = crate::support::program();
+        command.args(["decisions", "--admin", &distant, "--command-config"]);
+        command.arg(directory.join("client.properties"));
+        command.env("ANABRANCH_ADMIN_LOGIN", login);
+        crate::support::finish(&mut command, b"").expect(code);
+    }
 
     // The audit log is written at every level, and has no password, wrong or right, and no cookie.
     let agent = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());

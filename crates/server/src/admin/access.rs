@@ -1,116 +1,51 @@
-//! Logins and rights on the HTTP port, if ACLs are on. Then loopback is no privilege: a proxy makes every client local.
+//! Which requests need a login, and which rights each route needs. With a login, loopback is no privilege: a proxy makes
+//! every client local.
 //!
-//! A request logs in by Basic, checked as PLAIN is, or by the token of `admin.token.file`, as `User:admin-token`. The
-//! console's requests have the cookie of [`super::sessions`].
+//! A request logs in by Basic or Bearer ([`super::logins`]). The console's requests have the cookie of [`super::sessions`].
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anabranch_core::limits::LOGIN_FAILURE_DELAY_MS;
 use anabranch_core::security::Operation::{
-    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use anabranch_core::security::{CLUSTER_NAME, ResourceType};
-use axum::extract::{ConnectInfo, RawPathParams, Request, State};
+use axum::extract::{ConnectInfo, Query, RawPathParams, Request, State};
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use serde::Deserialize;
 
-use super::routes::{broker, refused};
+use super::identity::{Identity, Right, UNCHECKED, unchecked};
+use super::logins::{self, User, note_failure, note_unchecked};
+use super::routes::{bad_request, broker, refused};
 use super::sessions::secret_of;
 use super::state::Admin;
 use super::visibility::Visibility;
 use crate::broker::Broker;
-use crate::security::logins::{Login, check_password};
-use crate::security::{Access, Principal};
+use crate::security::kafka_users::{Granted, LoginFailure, ResourceNames};
+use crate::security::{Principal, RelayedClient};
 
-/// Who sent a request. Handlers find it among the request's extensions if ACLs are on.
-#[derive(Clone)]
-pub(super) struct Identity {
-    principal: Principal,
-    peer: SocketAddr,
-    /// `None` without a user.
-    login: Option<Login>,
-    /// The sessions and the secret of its own, for a request of the console.
-    session: Option<(Admin, String)>,
+/// How long a scrape waits for Kafka to confirm its login. Prometheus gives up after 10 s.
+const SCRAPE_WAIT: Duration = Duration::from_secs(4);
+
+/// The longest name that the Kafka protocol can carry.
+const NAME_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Marks a scrape whose login Kafka accepted earlier, and cannot confirm now. It may learn only that the node is cut off.
+#[derive(Clone, Copy)]
+pub(crate) struct UnconfirmedScrape;
+
+impl IntoResponse for UnconfirmedScrape {
+    fn into_response(self) -> Response {
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{UNCHECKED}\n")).into_response()
+    }
 }
-
-/// An operation on a resource.
-pub(super) type Right<'a> = (Operation, ResourceType, &'a str);
 
 const DESCRIBE_CLUSTER: Right<'static> = (Describe, ResourceType::Cluster, CLUSTER_NAME);
-
-impl Identity {
-    pub(super) fn principal(&self) -> &Principal {
-        &self.principal
-    }
-
-    /// Returns what the principal may see now, for a response that is limited to `group`, if any. The error is the
-    /// response: the login has ended, or the group is hidden.
-    pub(super) fn visibility(
-        identity: Option<&Self>,
-        broker: &Broker,
-        group: Option<&str>,
-    ) -> Result<Visibility, Box<Response>> {
-        let Some(identity) = identity else {
-            return Ok(Visibility::All);
-        };
-        if !identity.is_valid() {
-            return Err(Box::new(refused(
-                StatusCode::FORBIDDEN,
-                "forbidden",
-                "the login has ended",
-            )));
-        }
-        if let Some(group) = group {
-            identity.require(broker, (Describe, ResourceType::Group, group))?;
-        }
-        let access = broker.rights.of(&identity.principal, identity.peer);
-        Ok(access.map_or(Visibility::All, Visibility::Restricted))
-    }
-
-    /// Returns a user that another node has authenticated.
-    pub(super) fn vouched_for(user: &str, peer: SocketAddr) -> Self {
-        Self {
-            principal: Principal::user(user),
-            peer,
-            login: None,
-            session: None,
-        }
-    }
-
-    pub(super) fn is_valid(&self) -> bool {
-        let is_live =
-            |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
-        !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live)
-    }
-
-    /// Checks a right against the rules as they are now. The error is the response.
-    pub(super) fn require(&self, broker: &Broker, right: Right<'_>) -> Result<(), Box<Response>> {
-        self.require_by(broker, right, |access| access.check(right.0, right.1, right.2))
-    }
-
-    /// Checks a right with `allows`. The error names `right`.
-    fn require_by(
-        &self,
-        broker: &Broker,
-        (operation, resource_type, name): Right<'_>,
-        allows: impl FnOnce(Access) -> bool,
-    ) -> Result<(), Box<Response>> {
-        let access = broker.rights.of(&self.principal, self.peer);
-        if self.is_valid() && access.is_none_or(allows) {
-            return Ok(());
-        }
-        let text = format!(
-            "{} may not {operation:?} the {resource_type:?} {name:?}",
-            self.principal
-        );
-        Err(Box::new(refused(StatusCode::FORBIDDEN, "forbidden", &text)))
-    }
-}
 
 /// Returns the rights that a route needs; `None` for a route without a rule, which no client may use. `name` is the group or
 /// topic in the path. The handlers check a topic or group that is named in a body or a query, and filter what
@@ -163,151 +98,209 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
     })
 }
 
-/// Lets a request through if its principal has the route's rights, and logs admin requests.
+/// Lets a request through if it needs no login, or if its user has the route's rights. Logs admin requests.
 pub(crate) async fn authorize(
     State(admin): State<Admin>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     parameters: RawPathParams,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
-    let path = request.uri().path().to_owned();
-    if !admin.guard().has_acls
-        || path.starts_with("/console/")
-        || (path == "/metrics" && admin.guard().opens_metrics)
-    {
-        request.extensions_mut().insert(Visibility::All);
-        return next.run(request).await;
+    let (mut parts, body) = request.into_parts();
+    match admit(&admin, peer, &parameters, &mut parts).await {
+        Ok(()) => next.run(Request::from_parts(parts, body)).await,
+        Err(response) => *response,
     }
-    let credentials = request.headers().get(AUTHORIZATION).cloned();
-    let secret = broker(admin.door())
-        .ok()
-        .and_then(|broker| secret_of(&broker, request.headers()));
-    let session = secret
-        .as_ref()
-        .and_then(|secret| admin.sessions().find(secret, Instant::now()));
-    let is_anonymous = credentials.is_none() && session.is_none();
-    let is_browser = secret.is_some() || request.headers().contains_key("sec-fetch-site");
-    let identity = async {
-        let broker = broker(admin.door())?;
-        let identity = match (&credentials, session) {
-            (Some(credentials), _) => log_in(&admin, &broker, credentials, peer)
-                .await
-                .ok_or_else(challenge)?,
-            (None, Some(login)) => Identity {
-                principal: login.principal,
-                peer,
-                login: None,
-                session: secret.map(|secret| (admin.clone(), secret)),
-            },
-            // A scraper without a login has the rights of `User:ANONYMOUS`.
-            (None, None) if path == "/metrics" => Identity {
-                principal: Principal::anonymous(),
-                peer,
-                login: None,
-                session: None,
-            },
-            (None, None) if path == "/" => {
-                return Err(Box::new(Redirect::to("/console/login.html").into_response()));
-            }
-            // Without a challenge, for which the browser would show a dialog of its own.
-            (None, None) if is_browser => {
-                return Err(Box::new(refused(
-                    StatusCode::UNAUTHORIZED,
-                    "no-session",
-                    "log in to the console again",
-                )));
-            }
-            (None, None) => return Err(challenge()),
-        };
-        let name = parameters.iter().next().map_or("", |(_, name)| name);
-        let unknown = || {
-            Box::new(refused(
-                StatusCode::FORBIDDEN,
-                "forbidden",
-                "this route has no access rule",
+}
+
+/// Adds the [`Visibility`] to a request that may pass, and the [`Identity`] if it needed a login.
+async fn admit(
+    admin: &Admin,
+    peer: SocketAddr,
+    parameters: &RawPathParams,
+    request: &mut Parts,
+) -> Result<(), Box<Response>> {
+    let path = request.uri.path().to_owned();
+    let guard = admin.guard();
+    let is_public = path.starts_with("/console/") || (path == "/metrics" && guard.opens_metrics);
+    if is_public || !guard.needs_login(peer.ip(), &request.headers) {
+        request.extensions.insert(Visibility::All);
+        return Ok(());
+    }
+    let broker = broker(admin.door())?;
+    let identity = identify(admin, &broker, peer, request).await?;
+    // Parameters are percent-decoded, as the handlers see them.
+    let name = parameters.iter().next().map_or("", |(_, name)| name);
+    let unknown = || {
+        refused(
+            StatusCode::FORBIDDEN,
+            "forbidden",
+            "this route has no access rule",
+        )
+    };
+    let rights = rights(&path, name).ok_or_else(unknown)?;
+    let confirmation = identity.confirm(&broker, named(request, &rights)?);
+    let confirmed = if path == "/metrics" {
+        let late = |_| {
+            Err(LoginFailure::Unchecked(
+                "Kafka has not responded in time".to_owned(),
             ))
         };
-        let rights = rights(&path, name).ok_or_else(unknown)?;
-        // As in Kafka, the same right on the cluster also allows creating or deleting a topic.
-        let is_cluster_enough = matches!(rights[..], [(Create | Delete, ResourceType::Topic, _)]);
-        for right in rights {
-            let denied = |response| {
-                if is_anonymous { challenge() } else { response }
-            };
-            let checked = match is_cluster_enough {
-                true => identity.require_by(&broker, right, |access| access.topic_or_cluster(right.0, name)),
-                false => identity.require(&broker, right),
-            };
-            checked.map_err(denied)?;
+        tokio::time::timeout(SCRAPE_WAIT, confirmation)
+            .await
+            .unwrap_or_else(late)
+    } else {
+        confirmation.await
+    };
+    if let Err(failure) = confirmed {
+        let was_scraper =
+            |granted: Arc<Granted>| granted.allows(Describe, ResourceType::Cluster, CLUSTER_NAME);
+        let is_known_scrape = matches!(failure, LoginFailure::Unchecked(_))
+            && path == "/metrics"
+            && identity.granted().is_some_and(was_scraper);
+        let rejection = reject(admin, &broker, peer, request, failure).await;
+        if !is_known_scrape {
+            return Err(rejection);
         }
-        Ok((Identity::visibility(Some(&identity), &broker, None)?, identity))
-    };
-    let (visible, identity) = match identity.await {
-        Ok(allowed) => allowed,
-        Err(response) => return *response,
-    };
+        let nothing: Arc<dyn RelayedClient> = Arc::new(Granted::default());
+        let access = broker
+            .rights
+            .of_client(identity.principal(), peer, Some(&nothing));
+        request
+            .extensions
+            .insert(Visibility::Restricted(access.ok_or(rejection)?));
+        request.extensions.insert(UnconfirmedScrape);
+        return Ok(());
+    }
+    // As in Kafka, the same right on the cluster also allows creating or deleting a topic.
+    let is_cluster_enough = matches!(rights[..], [(Create | Delete, ResourceType::Topic, _)]);
+    for right in rights {
+        let checked = if is_cluster_enough {
+            identity.require_by(&broker, right, |access| access.topic_or_cluster(right.0, name))
+        } else {
+            identity.require_for_route(&broker, right).await
+        };
+        if checked.is_err() && *identity.principal() == Principal::anonymous() {
+            return Err(challenge());
+        }
+        checked?;
+    }
+    let visible = Identity::visibility(Some(&identity), &broker, None)?;
     // Before the handler, which a client that disconnects would cancel after its change.
     let reads_records = ["/messages", "/record", "/signs"]
         .iter()
         .any(|end| path.ends_with(end));
-    if request.method() == Method::POST || reads_records {
-        tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "allowed an HTTP request");
+    if request.method == Method::POST || reads_records {
+        tracing::info!(target: "audit", principal = %identity.principal(), %peer, ?path, "allowed an HTTP request");
     }
-    request.extensions_mut().insert(identity);
-    request.extensions_mut().insert(visible);
-    next.run(request).await
+    request.extensions.insert(identity);
+    request.extensions.insert(visible);
+    Ok(())
 }
 
-/// Checks an `Authorization` header. A failure is logged, counted and delayed.
-async fn log_in(
+/// Finds the sender of a request that needs a login.
+async fn identify(
     admin: &Admin,
     broker: &Broker,
-    credentials: &HeaderValue,
     peer: SocketAddr,
-) -> Option<Identity> {
-    let text = credentials.to_str().unwrap_or_default();
-    let (scheme, given) = text.split_once(' ').unwrap_or_default();
-    let basic = scheme
-        .eq_ignore_ascii_case("basic")
-        .then(|| BASE64.decode(given.trim()).ok())
-        .flatten();
-    let basic = basic.and_then(|bytes| String::from_utf8(bytes).ok());
-    let checked = match basic.as_ref().and_then(|text| text.split_once(':')) {
-        Some((user, password)) => {
-            let login = check_password(broker, user, password).await;
-            login.map(|login| (login.principal.clone(), Some(login)))
-        }
-        None if scheme.eq_ignore_ascii_case("bearer") && admin.guard().is_token(given.trim()) => {
-            Ok((Principal::user("admin-token"), None))
-        }
-        None => Err("neither Basic nor the token of admin.token.file".to_owned()),
+    request: &Parts,
+) -> Result<Identity, Box<Response>> {
+    if let Some(header) = request.headers.get(AUTHORIZATION) {
+        let checked = match logins::by_header(header) {
+            Some(presented) => logins::check(admin, broker, presented).await,
+            None => Err(LoginFailure::Rejected(
+                "it is neither Basic nor Bearer".to_owned(),
+            )),
+        };
+        return match checked {
+            Ok(user) => Ok(Identity::new(user, peer, None)),
+            Err(failure) => Err(reject(admin, broker, peer, request, failure).await),
+        };
+    }
+    let secret = secret_of(broker, &request.headers);
+    if let Some(secret) = &secret
+        && let Some(user) = admin.sessions().find(secret, Instant::now())
+    {
+        return Ok(Identity::new(user, peer, Some((admin.clone(), secret.clone()))));
+    }
+    // With ACLs, a scraper without a login has the rights of `User:ANONYMOUS`.
+    let guard = admin.guard();
+    if guard.trusts_certificates || (guard.has_acls && request.uri.path() == "/metrics") {
+        return Ok(Identity::new(User::lasting(Principal::anonymous()), peer, None));
+    }
+    Err(ask_for_login(broker, request))
+}
+
+#[derive(Default, Deserialize)]
+struct NamesInQuery {
+    topic: Option<String>,
+    group: Option<String>,
+}
+
+/// Returns the topics and groups in a request's path and query.
+fn named(request: &Parts, rights: &[Right<'_>]) -> Result<ResourceNames, Box<Response>> {
+    let query = Query::<NamesInQuery>::try_from_uri(&request.uri);
+    let query = query.map(|query| query.0).unwrap_or_default();
+    let in_path = |wanted| {
+        let of_type = rights
+            .iter()
+            .filter(move |(_, resource_type, _)| *resource_type == wanted);
+        of_type.map(|(.., name)| (*name).to_owned())
     };
-    match checked {
-        Ok((principal, login)) => Some(Identity {
-            principal,
-            peer,
-            login,
-            session: None,
-        }),
-        Err(why) => {
+    let named = ResourceNames {
+        topics: in_path(ResourceType::Topic).chain(query.topic).collect(),
+        groups: in_path(ResourceType::Group).chain(query.group).collect(),
+    };
+    if named
+        .topics
+        .iter()
+        .chain(&named.groups)
+        .any(|name| name.len() > NAME_BYTES_MAX)
+    {
+        let text = format!("the name of a topic or group has more than {NAME_BYTES_MAX} bytes");
+        return Err(Box::new(bad_request(&text)));
+    }
+    Ok(named)
+}
+
+/// Logs a login that does not hold, and returns the response.
+async fn reject(
+    admin: &Admin,
+    broker: &Broker,
+    peer: SocketAddr,
+    request: &Parts,
+    failure: LoginFailure,
+) -> Box<Response> {
+    match failure {
+        LoginFailure::Rejected(why) => {
             note_failure(admin, broker, peer, &why).await;
-            None
+            ask_for_login(broker, request)
+        }
+        LoginFailure::Unchecked(why) => {
+            note_unchecked(admin, peer, &why);
+            unchecked()
         }
     }
 }
 
-/// Logs, counts and delays a failed login.
-pub(super) async fn note_failure(admin: &Admin, broker: &Broker, peer: SocketAddr, why: &str) {
-    broker.shared.metrics.logins_failed.inc();
-    if let Some(suppressed) = admin.failed_logins().admit(peer.ip(), Instant::now()) {
-        tracing::warn!(target: "audit", %peer, suppressed, "an HTTP login failed: {why}");
+fn ask_for_login(broker: &Broker, request: &Parts) -> Box<Response> {
+    let headers = &request.headers;
+    let is_browser = secret_of(broker, headers).is_some() || headers.contains_key("sec-fetch-site");
+    if headers.contains_key(AUTHORIZATION) || request.uri.path() == "/metrics" {
+        challenge()
+    } else if request.uri.path() == "/" {
+        Box::new(Redirect::to("/console/login.html").into_response())
+    } else if is_browser {
+        // Without a challenge, for which the browser would show a dialog of its own.
+        let text = "log in to the console again";
+        Box::new(refused(StatusCode::UNAUTHORIZED, "no-session", text))
+    } else {
+        challenge()
     }
-    tokio::time::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
 }
 
 fn challenge() -> Box<Response> {
-    let text = "this broker has ACLs: log in with the name and password of a user";
+    let text = "the login is missing or wrong: send the name and password of a Kafka user, or a token";
     let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", text);
     let scheme = HeaderValue::from_static("Basic realm=\"Anabranch\", charset=\"UTF-8\"");
     response.headers_mut().insert(WWW_AUTHENTICATE, scheme);

@@ -3,14 +3,15 @@
 use std::net::SocketAddr;
 
 use anabranch_core::meta::Resource;
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::model::{BrokerConfigs, BrokerInfo, Cluster, DataFormat, DiskSpace, ListenerInfo};
 use super::routes::{Live, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::config;
+use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::config::{Advertised, Config, Durability, Listener};
 
@@ -109,8 +110,15 @@ pub(super) async fn finalize(Live(broker): Live) -> Result<Json<DataFormat>, Rej
     Ok(Json(data_format_of(&broker)))
 }
 
-pub(super) async fn cluster(Live(broker): Live) -> Result<Json<DescribedCluster>, Rejection> {
-    let described = broker.backend.cluster();
+pub(super) async fn cluster(
+    Live(broker): Live,
+    Extension(visible): Extension<Visibility>,
+) -> Result<Json<DescribedCluster>, Rejection> {
+    let mut described = broker.backend.cluster();
+    if let Some(knot) = described.as_mut().and_then(|cluster| cluster.knot.as_mut()) {
+        knot.topics.retain(|name| visible.topic(name));
+        knot.groups.retain(|id| visible.group(id));
+    }
     let text = "this broker runs on its embedded log, and has no nodes or shards";
     Ok(Json(DescribedCluster {
         cluster: described.ok_or_else(|| refused(StatusCode::NOT_FOUND, "not-found", text))?,
@@ -118,18 +126,31 @@ pub(super) async fn cluster(Live(broker): Live) -> Result<Json<DescribedCluster>
     }))
 }
 
-pub(super) async fn drain(live: Live, Path(node): Path<i32>) -> Result<Json<DescribedCluster>, Rejection> {
-    set_drained(live, node, true).await
+pub(super) async fn drain(
+    live: Live,
+    visible: Extension<Visibility>,
+    Path(node): Path<i32>,
+) -> Result<Json<DescribedCluster>, Rejection> {
+    set_drained(live, visible, node, true).await
 }
 
-pub(super) async fn undrain(live: Live, Path(node): Path<i32>) -> Result<Json<DescribedCluster>, Rejection> {
-    set_drained(live, node, false).await
+pub(super) async fn undrain(
+    live: Live,
+    visible: Extension<Visibility>,
+    Path(node): Path<i32>,
+) -> Result<Json<DescribedCluster>, Rejection> {
+    set_drained(live, visible, node, false).await
 }
 
-async fn set_drained(live: Live, node: i32, is_drained: bool) -> Result<Json<DescribedCluster>, Rejection> {
+async fn set_drained(
+    live: Live,
+    visible: Extension<Visibility>,
+    node: i32,
+    is_drained: bool,
+) -> Result<Json<DescribedCluster>, Rejection> {
     let changed = live.0.backend.set_drained(node, is_drained).await;
     changed.map_err(|why| refused(StatusCode::BAD_REQUEST, "not-possible", &why))?;
-    cluster(live).await
+    cluster(live, visible).await
 }
 
 pub(super) async fn configs(Live(broker): Live) -> Result<Json<BrokerConfigs>, Rejection> {

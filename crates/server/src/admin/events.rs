@@ -29,8 +29,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
-use super::access::Identity;
 use super::durably::seen_is_durable;
+use super::identity::Identity;
 use super::model::{Decisions, LagHistory, Verdict};
 use super::nodes::Origin;
 use super::records::SeesRecords;

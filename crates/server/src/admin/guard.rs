@@ -1,6 +1,6 @@
 //! Who may ask, and who may order.
 //!
-//! Without ACLs the API has no users; with them, [`super::access`] decides who may do what. Either way it is kept
+//! Where a request needs a login, [`super::access`] decides who may do what; elsewhere the API has no users. Either way it is kept
 //! from web pages of others, which a browser on a trusted machine may be made to load:
 //!
 //! - *DNS rebinding*: a page of `evil.example` whose name has come to mean 127.0.0.1. Its requests carry that name as their
@@ -9,7 +9,7 @@
 //! - *Forged orders*: a page that has the browser send a POST. The browser says where it came from (`Origin`), and that must be this
 //!   server.
 //!
-//! Orders come from this machine, or with the token of `admin.token.file`. Who comes through a proxy (`Forwarded`,
+//! Without a login, orders come from this machine, or with the token of `admin.token.file`. Who comes through a proxy (`Forwarded`,
 //! `X-Forwarded-For`) is not on this machine, wherever the proxy is.
 
 use std::net::{IpAddr, SocketAddr};
@@ -20,8 +20,12 @@ use axum::http::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, ORIGIN, WWW
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
+use subtle::ConstantTimeEq;
 
+use super::identity::Identity;
 use super::routes::refused;
+use crate::config::HttpLogin;
+use crate::security::OAuthConfig;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -38,11 +42,13 @@ pub(crate) struct Guard {
     pub(crate) hosts: Vec<String>,
     /// Lets orders in from elsewhere.
     pub(crate) token: Option<String>,
-    /// ACLs are on, and decide instead of the client's address and the token.
+    /// The issuers of the listeners that offer OAUTHBEARER.
+    pub(crate) token_issuers: Vec<OAuthConfig>,
+    pub(crate) login: HttpLogin,
     pub(crate) has_acls: bool,
-    /// No listener admits anonymous clients, so being on this machine is not enough to change topics or to produce.
-    pub(crate) needs_login: bool,
-    /// `/metrics` is exempt from ACLs.
+    /// The certificate that this port demands is the login, as it is at the Kafka listeners.
+    pub(crate) trusts_certificates: bool,
+    /// `/metrics` needs no login.
     pub(crate) opens_metrics: bool,
     /// The port speaks HTTPS.
     pub(crate) has_tls: bool,
@@ -89,6 +95,9 @@ pub(crate) async fn may_order(
     request: Request,
     next: Next,
 ) -> Response {
+    if request.extensions().get::<Identity>().is_some() {
+        return same_origin(request, next).await;
+    }
     let verdict = guard.judge(
         peer.ip(),
         host_of(&request).unwrap_or_default(),
@@ -102,29 +111,13 @@ pub(crate) async fn may_order(
             "forbidden",
             "admin requests are accepted only from the broker's machine; send it from there, or set admin.token.file",
         ),
-        Verdict::NoToken => ask_for_token("admin requests from another machine need"),
+        Verdict::NoToken => ask_for_token(),
     }
 }
 
-/// Keeps the HTTP port from being a way around the logins of the Kafka listeners.
-pub(crate) async fn may_change_topics(
-    State(guard): State<Arc<Guard>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if guard.has_acls || !guard.needs_login || guard.has_token(request.headers()) {
-        return next.run(request).await;
-    }
-    if guard.token.is_some() {
-        return ask_for_token("every Kafka listener needs a login, so this request needs");
-    }
-    let text = "every Kafka listener needs a login; to change topics or produce over HTTP, turn ACLs on or set admin.token.file";
-    refused(StatusCode::FORBIDDEN, "forbidden", text)
-}
-
-fn ask_for_token(what_needs: &str) -> Response {
-    let text = format!("{what_needs} the token of admin.token.file (Authorization: Bearer TOKEN)");
-    let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", &text);
+fn ask_for_token() -> Response {
+    let text = "admin requests from another machine need the token of admin.token.file (Authorization: Bearer TOKEN)";
+    let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", text);
     let scheme = HeaderValue::from_static("Bearer");
     response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
     response
@@ -164,6 +157,14 @@ enum Verdict {
 }
 
 impl Guard {
+    pub(super) fn needs_login(&self, peer: IpAddr, headers: &HeaderMap) -> bool {
+        match self.login {
+            HttpLogin::Never => false,
+            HttpLogin::FromOtherMachines => !is_local(peer, headers),
+            HttpLogin::Always => true,
+        }
+    }
+
     fn is_known(&self, host: &str) -> bool {
         let Some(name) = name_of(host) else {
             return false;
@@ -177,14 +178,16 @@ impl Guard {
     }
 
     pub(super) fn is_token(&self, given: &str) -> bool {
-        self.token.as_ref().is_some_and(|token| is_same(given, token))
+        self.token
+            .as_ref()
+            .is_some_and(|token| given.as_bytes().ct_eq(token.as_bytes()).into())
     }
 
     fn judge(&self, peer: IpAddr, host: &str, headers: &HeaderMap) -> Verdict {
         if !is_own_page(host, headers) {
             return Verdict::OtherOrigin;
         }
-        if self.has_acls || is_local(peer, headers) {
+        if is_local(peer, headers) {
             return Verdict::Welcome;
         }
         match &self.token {
@@ -230,12 +233,6 @@ fn is_own_page(host: &str, headers: &HeaderMap) -> bool {
         .strip_prefix("http://")
         .or_else(|| origin.strip_prefix("https://"));
     !host.is_empty() && place.is_some_and(|place| place.eq_ignore_ascii_case(host))
-}
-
-/// Compares in a time that does not tell how far they agree.
-fn is_same(given: &str, token: &str) -> bool {
-    let pairs = given.bytes().zip(token.bytes());
-    given.len() == token.len() && pairs.fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@
 //! |---|---|
 //! | `routes` | which path is answered by whom; orders to the planner |
 //! | `guard` | who may ask and order |
-//! | `access`, `visibility` | with ACLs: the permissions that a route needs; the resources that its response may show |
+//! | `logins`, `sessions`, `identity` | checking credentials; the console's cookies; the sender of one request |
+//! | `access`, `visibility` | the permissions that a route needs; the resources that its response may show |
 //! | `nodes` | requests that another node serves, and lists of all nodes |
 //! | `durably` | when an answer may leave |
 //! | `overview`, `rates`, `unread` | everything in a few numbers, and how fast they grow |
@@ -58,6 +59,8 @@ mod groups;
 pub(crate) mod guard;
 mod health;
 pub(crate) mod history;
+mod identity;
+mod logins;
 mod messages;
 pub mod model;
 pub(crate) mod monitor;

@@ -14,8 +14,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tower_service::Service;
 
-use super::access::Identity;
 use super::durably::unavailable;
+use super::identity::Identity;
 use super::model::{Decisions, Overview};
 use super::outlook::OverviewWithOutlooks;
 use super::records::SeesRecords;
@@ -29,7 +29,9 @@ use crate::support::clock::wall_ms;
 /// Who has sent a request, and whether it has come through another node.
 #[derive(Clone)]
 pub(super) struct Origin {
+    /// Without the permissions, which may change while the request lasts.
     pub(super) requester: Requester,
+    pub(super) identity: Option<Identity>,
     /// That node asks the others itself.
     pub(super) is_relayed: bool,
 }
@@ -38,26 +40,30 @@ impl FromRequestParts<Admin> for Origin {
     type Rejection = Rejection;
 
     async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, Rejection> {
+        let identity = parts.extensions.get::<Identity>().cloned();
         if let Some(requester) = parts.extensions.get::<Requester>().cloned() {
             return Ok(Self {
                 requester,
+                identity,
                 is_relayed: true,
             });
         }
         let SeesRecords(sees_records) = SeesRecords::from_request_parts(parts, admin).await?;
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let requester = Requester {
-            user: parts
-                .extensions
-                .get::<Identity>()
+            user: identity
+                .as_ref()
                 .map(|identity| identity.principal().name().to_owned()),
             peer: peer
                 .ok_or_else(|| unavailable("unavailable", "the client's address is not known"))?
                 .0,
-            sees_records,
+            // A node before 0.9.0 ignores `granted`, and must not show every record then.
+            sees_records: sees_records && identity.as_ref().and_then(Identity::granted).is_none(),
+            granted: None,
         };
         Ok(Self {
             requester,
+            identity,
             is_relayed: false,
         })
     }
@@ -71,7 +77,7 @@ struct OfGroup {
 /// Lets the back end choose the node for a request about one group or topic.
 pub(super) async fn route(
     Live(broker): Live,
-    Origin { requester, .. }: Origin,
+    origin: Origin,
     parameters: RawPathParams,
     request: Request,
     next: Next,
@@ -89,14 +95,19 @@ pub(super) async fn route(
     let Some(subject) = subject else {
         return next.run(request).await;
     };
-    let identity = request.extensions().get::<Identity>().cloned();
+    let identity = origin.identity.clone();
     let is_valid = Box::new(move || identity.as_ref().is_none_or(Identity::is_valid));
+    let granted = move |origin: &Origin| origin.identity.as_ref().and_then(Identity::granted);
+    let sent = granted(&origin);
+    let requester = origin.requester();
+    let is_unchanged = Box::new(move || granted(&origin) == sent);
     Arc::clone(&broker.backend)
         .route_http(
             Addressed {
                 subject,
                 requester,
                 is_valid,
+                is_unchanged,
             },
             request,
             next,
@@ -117,13 +128,11 @@ impl Relayed {
     pub(crate) async fn serve(
         mut self,
         broker: &Broker,
-        requester: Requester,
+        mut requester: Requester,
         mut request: Request,
     ) -> Response {
-        let identity = requester
-            .user
-            .as_deref()
-            .map(|user| Identity::vouched_for(user, requester.peer));
+        let identity = Identity::vouched_for(&requester);
+        requester.granted = None;
         let extensions = request.extensions_mut();
         match Identity::visibility(identity.as_ref(), broker, None) {
             Ok(visible) => extensions.insert(visible),
@@ -140,14 +149,20 @@ impl Relayed {
 }
 
 impl Origin {
+    /// Describes the sender to another node, with the permissions that Kafka has last granted.
+    fn requester(&self) -> Requester {
+        let granted = self.identity.as_ref().and_then(Identity::granted);
+        Requester {
+            granted: granted.map(Arc::unwrap_or_clone),
+            ..self.requester.clone()
+        }
+    }
+
     /// Returns the documents of the other nodes, and the nodes that have sent none.
     async fn ask<T: DeserializeOwned>(&self, broker: &Broker, uri: String) -> (Vec<T>, Vec<i32>) {
         let (mut documents, mut missing) = (Vec::new(), Vec::new());
         if !self.is_relayed {
-            for (node, body) in Arc::clone(&broker.backend)
-                .ask_nodes(self.requester.clone(), uri)
-                .await
-            {
+            for (node, body) in Arc::clone(&broker.backend).ask_nodes(self.requester(), uri).await {
                 match body.and_then(|body| serde_json::from_slice(&body).ok()) {
                     Some(document) => documents.push(document),
                     None => missing.push(node),

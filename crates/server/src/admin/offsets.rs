@@ -14,8 +14,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 
-use super::access::Identity;
 use super::durably::{durable, unavailable};
+use super::identity::Identity;
 use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::reset_plan::{Proposal, plan};

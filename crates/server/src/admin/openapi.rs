@@ -180,9 +180,10 @@ fn document() -> Value {
         "info": {
             "title": "Anabranch administration API",
             "version": "1",
-            "description": "Without ACLs, reading needs no credentials, and admin requests (POST, except a search) are accepted from \
-                            the broker's machine, or with the token of the setting admin.token.file. With ACLs, every request needs a \
-                            login and the route's rights. A POST from a web page of another origin is always rejected. A request whose \
+            "description": "With ACLs, or where Kafka clients need a login, every request needs one too (Basic or Bearer), and the \
+                            route's rights. Otherwise reading needs no credentials, and admin requests (POST, except a search) are accepted \
+                            from the broker's machine, or with the token of the setting admin.token.file. \
+                            A POST from a web page of another origin is always rejected. A request whose \
                             Host is no address, no localhost, no name without a dot and not in the setting admin.hosts gets 421. Ignore \
                             response fields that you do not know.",
         },

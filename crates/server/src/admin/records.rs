@@ -28,10 +28,10 @@ use super::state::Admin;
 use super::topics::no_partition;
 use crate::broker::Broker;
 
-/// Whether a request may see records, as far as ACLs do not decide that.
+/// Whether a request may see records, as far as permissions do not decide that.
 ///
-/// Where Kafka has the permissions, the HTTP port knows no user. It then shows records only to a client that could
-/// fetch them from this node anyway: a local one, if a listener needs no login.
+/// Where Kafka has the permissions, a client that is no user of Kafka sees records only if it could fetch them from this
+/// node anyway: it is local, and a listener needs no login.
 #[derive(Clone, Copy)]
 pub(super) struct SeesRecords(pub(super) bool);
 
@@ -39,12 +39,15 @@ impl FromRequestParts<Admin> for SeesRecords {
     type Rejection = Rejection;
 
     async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, Rejection> {
+        let identity = parts.extensions.get::<super::identity::Identity>();
+        if identity.is_some_and(|identity| identity.granted().is_some()) {
+            return Ok(Self(true));
+        }
         if let Some(relayed) = parts.extensions.get::<crate::broker::cluster::Requester>() {
             return Ok(Self(relayed.sees_records));
         }
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
-        let could_fetch =
-            !admin.guard().needs_login && peer.is_some_and(|peer| is_local(peer.ip(), &parts.headers));
+        let could_fetch = identity.is_none() && peer.is_some_and(|peer| is_local(peer.ip(), &parts.headers));
         Ok(Self(
             could_fetch || broker(admin.door())?.backend.relay_login().is_none(),
         ))

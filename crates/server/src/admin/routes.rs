@@ -23,9 +23,9 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
 use serde::Deserialize;
 
-use super::access::Identity;
 use super::durably::{durable, not_held, unavailable, when_durable};
 use super::groups::{count, no_group};
+use super::identity::Identity;
 use super::model::{Counters, Order as OrderBody, PlannerSwitch, Refusal, RefusalDetail};
 use super::nodes::Origin;
 use super::queues::{force_queues, queues, wish_queues};
@@ -144,10 +144,6 @@ pub(crate) fn routes(admin: Admin) -> Router {
         router.route(path, handler.route_layer(to_node.clone()))
     };
     let changes = topic_orders().into_iter().fold(Router::new(), add);
-    let changes = changes.route_layer(middleware::from_fn_with_state(
-        admin.guard(),
-        guard::may_change_topics,
-    ));
     let orders = orders().into_iter().fold(changes, add);
     let orders = orders.layer(middleware::from_fn_with_state(admin.guard(), guard::may_order));
     let reads = reads().into_iter().fold(Router::new(), add);

@@ -1,6 +1,6 @@
 //! Logins to the console: a password is exchanged for a random cookie, which scripts cannot read and other sites do not send.
 //!
-//! Sessions are in memory. One ends at its logout, at its age limit, with its user's credential, or with the broker.
+//! Sessions are in memory. One ends at its logout, at its age limit, with a change of its user's password, or with the broker.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -21,17 +21,18 @@ use ring::digest;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::access::note_failure;
 use super::guard;
+use super::identity::unchecked;
+use super::logins::{self, Proof, User, note_failure, note_unchecked};
 use super::routes::{Live, broker, refused};
 use super::state::Admin;
 use crate::broker::Broker;
-use crate::security::logins::{Login, check_password};
+use crate::security::kafka_users::{LoginFailure, ResourceNames};
 use crate::support::clock::fresh_id;
 
 /// The sessions by the hash of their cookie, so that the time of a lookup says nothing about it.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<HashMap<Vec<u8>, (Login, Instant)>>);
+pub(super) struct Sessions(Mutex<HashMap<Vec<u8>, (User, Instant)>>);
 
 fn hash(secret: &str) -> Vec<u8> {
     digest::digest(&digest::SHA256, secret.as_bytes())
@@ -39,17 +40,17 @@ fn hash(secret: &str) -> Vec<u8> {
         .to_vec()
 }
 
-fn is_live((login, begun): &(Login, Instant), now: Instant) -> bool {
-    !login.is_revoked() && now.duration_since(*begun) < Duration::from_millis(CONSOLE_SESSION_MS)
+fn is_live((login, begun): &(User, Instant), now: Instant) -> bool {
+    !login.has_ended(now) && now.duration_since(*begun) < Duration::from_millis(CONSOLE_SESSION_MS)
 }
 
 impl Sessions {
-    fn all(&self) -> MutexGuard<'_, HashMap<Vec<u8>, (Login, Instant)>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<Vec<u8>, (User, Instant)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Begins a session and returns its secret.
-    fn begin(&self, login: Login, now: Instant) -> String {
+    fn begin(&self, login: User, now: Instant) -> String {
         let secret = URL_SAFE_NO_PAD.encode([fresh_id(), fresh_id()].concat());
         let mut all = self.all();
         all.retain(|_, session| is_live(session, now));
@@ -68,7 +69,7 @@ impl Sessions {
     }
 
     /// Returns the login of a live session.
-    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<Login> {
+    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<User> {
         let all = self.all();
         let session = all.get(&hash(secret)).filter(|session| is_live(session, now))?;
         Some(session.0.clone())
@@ -105,19 +106,27 @@ pub(crate) fn routes(admin: Admin) -> Router {
     Router::new()
         .route("/console/login", post(log_in))
         .route("/console/logout", post(log_out))
-        .route_layer(middleware::from_fn_with_state(admin.guard(), guard::may_order))
+        .route_layer(middleware::from_fn(guard::same_origin))
         .route("/console/session", get(session))
         .layer(DefaultBodyLimit::max(LOGIN_FRAME_BYTES_MAX))
         .with_state(admin)
 }
 
 async fn session(State(admin): State<Admin>, headers: HeaderMap) -> Response {
-    let secret = broker(admin.door())
-        .ok()
-        .and_then(|broker| secret_of(&broker, &headers));
+    let broker = broker(admin.door()).ok();
+    let secret = broker.as_ref().and_then(|broker| secret_of(broker, &headers));
     let login = secret.and_then(|secret| admin.sessions().find(&secret, Instant::now()));
     let user = login.map(|login| login.principal.name().to_owned());
-    ([(CACHE_CONTROL, "no-store")], Json(json!({ "user": user }))).into_response()
+    // A user who may not describe the cluster learns only here that the broker is a node.
+    let cluster = broker
+        .filter(|_| user.is_some())
+        .and_then(|broker| broker.backend.cluster());
+    let role = cluster.map(|cluster| cluster.role);
+    (
+        [(CACHE_CONTROL, "no-store")],
+        Json(json!({ "user": user, "role": role })),
+    )
+        .into_response()
 }
 
 #[derive(Deserialize)]
@@ -133,11 +142,11 @@ async fn log_in(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    if !admin.guard().has_acls {
+    if !admin.guard().needs_login(peer.ip(), &headers) {
         return refused(
             StatusCode::BAD_REQUEST,
             "not-possible",
-            "ACLs are off, so the console needs no login",
+            "a Kafka listener lets you in without a login, so the console needs none",
         );
     }
     // The parser's error could quote the password.
@@ -148,24 +157,36 @@ async fn log_in(
             "expected JSON with the strings user and password",
         );
     };
-    let login = match check_password(&*broker, &user, &password).await {
+    let checked = async {
+        let login = logins::check(&admin, &broker, logins::by_password(&user, &password)).await?;
+        if let Proof::Kafka(user) = &login.proof {
+            user.renew(ResourceNames::default()).await?;
+        }
+        Ok(login)
+    };
+    let login = match checked.await {
         Ok(login) => login,
-        Err(why) => {
+        Err(LoginFailure::Rejected(why)) => {
             note_failure(&admin, &broker, peer, &why).await;
-            return refused(
-                StatusCode::FORBIDDEN,
-                "forbidden",
-                "invalid user name or password",
-            );
+            let text = if user.is_empty() {
+                "invalid token"
+            } else {
+                "invalid user name or password"
+            };
+            return refused(StatusCode::FORBIDDEN, "forbidden", text);
+        }
+        Err(LoginFailure::Unchecked(why)) => {
+            note_unchecked(&admin, peer, &why);
+            return *unchecked();
         }
     };
     tracing::info!(target: "audit", principal = %login.principal, %peer, "logged in to the console");
     let secret = admin.sessions().begin(login, Instant::now());
-    // A proxy may end TLS.
-    let is_https = admin.guard().has_tls
-        || headers
-            .get(ORIGIN)
-            .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+    // The browser's scheme counts, which behind a proxy is not this port's.
+    let origin = headers.get(ORIGIN);
+    let is_https = origin.map_or(admin.guard().has_tls, |origin| {
+        origin.as_bytes().starts_with(b"https:")
+    });
     with_cookie(&broker, &secret, if is_https { "; Secure" } else { "" })
 }
 
@@ -197,12 +218,14 @@ fn with_cookie(broker: &Broker, secret: &str, more: &str) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::security::Principal;
+    use crate::security::logins::Login;
 
     #[test]
     fn a_session_ends_with_its_age_or_its_users_newer_ones() {
         let (sessions, start) = (Sessions::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
-        let begin = |user, ms| sessions.begin(Login::by_token(user, Duration::ZERO), at(ms));
+        let begin = |user, ms| sessions.begin(User::lasting(Principal::user(user)), at(ms));
         let (other, first, second) = (begin("bob", 0), begin("ann", 1), begin("ann", 2));
         for _ in 1..CONSOLE_SESSIONS_MAX {
             begin("ann", 3);
@@ -212,5 +235,15 @@ mod tests {
             [true, false, true]
         );
         assert!(sessions.find(&other, at(CONSOLE_SESSION_MS)).is_none());
+    }
+
+    #[test]
+    fn a_session_ends_with_its_token() {
+        let sessions = Sessions::default();
+        let start = Instant::now();
+        let minute = Duration::from_secs(60);
+        let secret = sessions.begin(User::own(Login::by_token("ann", minute), start), start);
+        assert!(sessions.find(&secret, start + minute / 2).is_some());
+        assert!(sessions.find(&secret, start + minute).is_none());
     }
 }

@@ -9,8 +9,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 
-use super::access::Identity;
 use super::durably::{durable, not_held};
+use super::identity::Identity;
 use super::model::Skip;
 use super::routes::{Live, Rejection, key_of, refused};
 

@@ -11,8 +11,8 @@ use anabranch_wire::batch::{BatchBuilder, HeaderField};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 
-use super::access::Identity;
 use super::durably::durable;
+use super::identity::Identity;
 use super::messages::partition_of_key;
 use super::model::{
     ChangedTopic, ConfigChanges, NewRecord, NewTopic, PartitionCount, ProducedRecord, TopicDeletion,

@@ -14,7 +14,7 @@ const HIDDEN: &str = "(hidden)";
 /// The permissions of a request's principal at one moment. Every handler finds it among the request's extensions.
 #[derive(Clone)]
 pub(crate) enum Visibility {
-    /// ACLs are off, or do not apply to the route.
+    /// Neither ACLs nor Kafka restrict the request.
     All,
     Restricted(Access),
 }

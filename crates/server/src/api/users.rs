@@ -62,19 +62,18 @@ pub(crate) fn alter(call: Call<'_>, request: AlterUserScramCredentialsRequest) -
     }
     let (outcomes, after) = call.broker.update(|update| {
         let mut apply = |alteration: UserAlteration| {
-            let (user, mechanism) = (alteration.user.clone(), alteration.mechanism);
+            let mechanism = alteration.mechanism;
             let is_deletion = alteration.credential.is_none();
             let change = update.node().state().security().users().alter(alteration)?;
             update.run(vec![Command::Security(change)]);
-            if is_deletion {
-                call.broker.logins.revoke(&user, mechanism);
-            }
             Ok::<_, Refused>((mechanism, if is_deletion { "deleted" } else { "set" }))
         };
         let outcomes = by_user
             .into_iter()
             .map(|(user, one)| (user, one.and_then(&mut apply)));
-        outcomes.collect::<Vec<_>>()
+        let outcomes = Vec::from_iter(outcomes);
+        call.broker.logins.follow(update.node().state().security());
+        outcomes
     });
     let result = |(user, outcome): (String, Result<(ScramMechanism, &str), Refused>)| {
         if let Ok((mechanism, verb)) = outcome {

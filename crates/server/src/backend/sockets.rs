@@ -19,8 +19,8 @@ use crate::broker::background::until_drained;
 use crate::metrics::Metrics;
 use crate::net::connection::Shared;
 use crate::net::listener::{self, Bound, Door};
-use crate::security::Tls;
 use crate::security::certificates::{self, Certificates};
+use crate::security::{ClientAuth, SaslConfig, SaslMechanism, Tls, TlsConfig};
 use crate::support::budget::{Budget, RequestBudget};
 use crate::support::durable::Durable;
 use crate::{Config, StartError, http};
@@ -186,13 +186,21 @@ fn guard(config: &Config) -> Result<Guard, StartError> {
                 why,
             })
     };
+    let security = &config.security;
+    let offers_tokens = |sasl: &&SaslConfig| sasl.mechanisms.contains(&SaslMechanism::OAuthBearer);
+    let demands_certificate = |tls: &TlsConfig| tls.client_auth == ClientAuth::Required;
     Ok(Guard {
         hosts: config.admin_hosts.clone(),
-        has_acls: config.security.authorizer.is_some(),
-        needs_login: (0..config.listeners.len()).all(|index| {
-            let security = config.security.listeners.get(&index);
-            security.is_some_and(crate::security::ListenerSecurity::needs_login)
-        }),
+        token_issuers: security
+            .sasl()
+            .filter(offers_tokens)
+            .map(|sasl| sasl.oauth.clone())
+            .collect(),
+        login: config.http_login(),
+        has_acls: security.authorizer.is_some(),
+        trusts_certificates: security.authorizer.is_none()
+            && security.sasl().next().is_none()
+            && security.http_tls.as_ref().is_some_and(demands_certificate),
         opens_metrics: config.security.opens_metrics,
         has_tls: config.security.http_tls.is_some(),
         token: config.admin_token_file.as_ref().map(read).transpose()?,

@@ -31,6 +31,7 @@ use super::retention::RetentionLimits;
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
+use crate::security::kafka_users::KafkaLogins;
 use crate::support::BoxFuture;
 use crate::support::durable::Failed;
 
@@ -183,6 +184,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Returns the first step of a SASL login; `None` if the broker's own users decide.
     fn relay_login(&self) -> Option<RelayStep> {
+        None
+    }
+
+    /// Returns who checks the logins of the HTTP port; `None` if the broker's own users decide.
+    fn kafka_logins(&self) -> Option<Arc<dyn KafkaLogins>> {
         None
     }
 

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::security::kafka_users::Granted;
+
 /// The deployment, as one shard of one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -100,10 +102,13 @@ pub struct ClusterShard {
 /// The sender of an HTTP request, as the node that has authenticated it describes it to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Requester {
-    /// `None` if ACLs are off.
+    /// `None` if the request needed no login.
     pub(crate) user: Option<String>,
     pub(crate) peer: std::net::SocketAddr,
     pub(crate) sees_records: bool,
+    /// The user's permissions, if Kafka decides them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) granted: Option<Granted>,
 }
 
 /// What an HTTP request is about.
@@ -119,6 +124,8 @@ pub(crate) struct Addressed {
     pub(crate) requester: Requester,
     /// Returns whether the requester's login still holds.
     pub(crate) is_valid: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Returns whether the permissions in `requester` are still the user's.
+    pub(crate) is_unchanged: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Whether Kafka or the node coordinates a group.

@@ -14,9 +14,11 @@ pub(crate) mod deployment;
 pub(crate) mod error;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anabranch_client::Address;
 use anabranch_core::limits;
 
 use crate::security::{ListenerSecurity, SecurityConfig};
@@ -67,6 +69,26 @@ pub struct Listener {
     pub bind: String,
     /// What clients are told to connect to. `None`: the address that the client itself dialled.
     pub advertise: Option<Advertised>,
+}
+
+impl Listener {
+    /// Returns whether only this machine reaches it.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let is_local =
+            |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        self.bind
+            .parse::<Address>()
+            .is_ok_and(|address| is_local(&address.host))
+    }
+}
+
+/// Which requests to the HTTP port need a login.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HttpLogin {
+    #[default]
+    Never,
+    FromOtherMachines,
+    Always,
 }
 
 /// A host and port that clients are told to connect to.
@@ -164,6 +186,26 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Decides who needs a login at the HTTP port: whoever the Kafka listeners, or the Kafka behind them, would ask for one.
+    pub(crate) fn http_login(&self) -> HttpLogin {
+        let security = &self.security;
+        let is_open = |index: &usize| {
+            !security
+                .listeners
+                .get(index)
+                .is_some_and(ListenerSecurity::needs_login)
+        };
+        let open = Vec::from_iter((0..self.listeners.len()).filter(is_open));
+        let has_logins = open.len() < self.listeners.len() || security.has_service_account;
+        if security.authorizer.is_some() || open.is_empty() {
+            HttpLogin::Always
+        } else if has_logins && open.iter().all(|index| self.listeners[*index].is_loopback()) {
+            HttpLogin::FromOtherMachines
+        } else {
+            HttpLogin::Never
+        }
+    }
+
     /// Adds a listener at `HOST:PORT` that advertises whatever address the client dialled.
     #[must_use]
     pub fn listen(mut self, bind: impl Into<String>) -> Self {

@@ -60,6 +60,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
+use crate::admin::access::UnconfirmedScrape;
 use crate::admin::monitor::desired_share_members;
 use crate::admin::routes::broker;
 use crate::admin::state::Admin;
@@ -99,6 +100,7 @@ const ROWS: [&[Row]; 20] = [
 pub(crate) async fn handle(
     State((admin, insight)): State<(Admin, Arc<Insight>)>,
     Extension(visible): Extension<Visibility>,
+    unconfirmed: Option<Extension<UnconfirmedScrape>>,
     headers: HeaderMap,
 ) -> Response {
     let broker = match broker(admin.door()) {
@@ -118,6 +120,9 @@ pub(crate) async fn handle(
         Ok(is_serving) => is_serving,
         Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
     };
+    if is_serving && let Some(Extension(unconfirmed)) = unconfirmed {
+        return unconfirmed.into_response();
+    }
     let render = move || {
         let mut outlook = if is_serving {
             unprocessed::mark_stalls(&admin, &broker, &mut scrape);
@@ -139,7 +144,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Removes the series of topics and groups that a Deny rule hides from the scraper, and those of excluded groups.
+/// Removes the series of topics and groups that a Deny rule or Kafka hides from the scraper, and those of excluded groups.
 fn remove_hidden(families: &mut [Family], visible: &Visibility, excluded: &GroupPattern) {
     for family in families {
         for (at, label) in family.row.labels.iter().enumerate() {

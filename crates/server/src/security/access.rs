@@ -61,7 +61,7 @@ impl Rights {
         })
     }
 
-    /// Returns what a client of the Kafka protocol may do now. If its login was relayed, Kafka decides.
+    /// Returns what a client may do now. If its login was relayed, Kafka decides.
     pub(crate) fn of_client(
         &self,
         principal: &Principal,
@@ -131,11 +131,12 @@ impl Access {
 
     /// Returns whether `other` has the same principal, host and version of the rules.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let (Authority::Own(rules, _), Authority::Own(others, _)) = (&self.authority, &other.authority)
-        else {
-            return false;
+        let has_same_rules = match (&self.authority, &other.authority) {
+            (Authority::Own(rules, _), Authority::Own(others, _)) => Arc::ptr_eq(rules, others),
+            (Authority::Kafka(granted), Authority::Kafka(others)) => Arc::ptr_eq(granted, others),
+            _ => false,
         };
-        Arc::ptr_eq(rules, others) && self.principal == other.principal && self.peer.ip() == other.peer.ip()
+        has_same_rules && self.principal == other.principal && self.peer.ip() == other.peer.ip()
     }
 
     pub(crate) fn allows_on_cluster(&self, operation: Operation) -> bool {
@@ -150,7 +151,22 @@ impl Access {
     /// Returns whether the operation is allowed, and logs that if it is administrative. Logs a denial, at most one a minute
     /// for each address.
     pub(crate) fn check(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        let is_allowed = self.allows(operation, resource_type, name);
+        self.record(
+            self.allows(operation, resource_type, name),
+            operation,
+            resource_type,
+            name,
+        )
+    }
+
+    /// Logs a verdict as [`Self::check`] does, and returns it.
+    pub(crate) fn record(
+        &self,
+        is_allowed: bool,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> bool {
         if is_allowed {
             self.note_allowed(operation, resource_type, name);
         }

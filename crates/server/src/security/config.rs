@@ -21,8 +21,19 @@ pub struct SecurityConfig {
     pub may_disable_acls: bool,
     /// TLS for the HTTP port.
     pub http_tls: Option<TlsConfig>,
-    /// Serves `/metrics` without a login although ACLs are on.
+    /// Serves `/metrics` without a login, although the other routes need one.
     pub opens_metrics: bool,
+    /// Whether the broker is a node that has a login or a certificate at Kafka. The node sets this when it starts.
+    pub has_service_account: bool,
+}
+
+impl SecurityConfig {
+    /// Returns the SASL settings of each listener that has some.
+    pub(crate) fn sasl(&self) -> impl Iterator<Item = &SaslConfig> {
+        self.listeners
+            .values()
+            .filter_map(|listener| listener.sasl.as_ref())
+    }
 }
 
 /// The security protocol of one listener, with its settings.

@@ -1,6 +1,6 @@
 //! Checks users against their stored credentials, and tracks the logins that rest on each credential.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ pub(crate) trait Users: Send + Sync + 'static {
 pub(crate) struct Login {
     pub(crate) principal: Principal,
     revoked: Arc<AtomicBool>,
+    /// Set when any credential of the user changes.
+    replaced: Arc<AtomicBool>,
     /// How long its token was still valid; `None` for a password.
     valid_for: Option<Duration>,
 }
@@ -40,6 +42,7 @@ impl Login {
         Self {
             principal: Principal::user(user),
             revoked: Arc::default(),
+            replaced: Arc::default(),
             valid_for,
         }
     }
@@ -55,6 +58,12 @@ impl Login {
     /// Returns whether the credential has been deleted since, even if the user exists again.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a login at the HTTP port is over at this age. Unlike a Kafka connection, it ends with a new password.
+    pub(crate) fn is_outdated(&self, age: Duration) -> bool {
+        let has_expired = self.valid_for.is_some_and(|valid_for| age >= valid_for);
+        has_expired || self.is_revoked() || self.replaced.load(Ordering::Relaxed)
     }
 }
 
@@ -73,6 +82,19 @@ struct UsedCredential {
     revoked: Arc<AtomicBool>,
     /// A keyed hash of the credential and the password that last passed, and when it passed.
     passed: Option<(Vec<u8>, Instant)>,
+    /// All credentials of the user, and the flag of the logins that were made while the user had these.
+    credentials: BTreeMap<ScramMechanism, ScramCredential>,
+    replaced: Arc<AtomicBool>,
+}
+
+impl UsedCredential {
+    /// Marks the logins so far as replaced, if the user's credentials have changed.
+    fn follow(&mut self, credentials: &BTreeMap<ScramMechanism, ScramCredential>) {
+        if self.credentials != *credentials {
+            std::mem::take(&mut self.replaced).store(true, Ordering::Relaxed);
+            self.credentials.clone_from(credentials);
+        }
+    }
 }
 
 impl Default for Logins {
@@ -91,21 +113,17 @@ impl Logins {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the logins whose credential no longer `exists`. Call it under the broker's lock.
-    pub(crate) fn revoke_all_but(&self, exists: impl Fn(&str, ScramMechanism) -> bool) {
-        for (_, used) in self
-            .used()
-            .extract_if(|(user, mechanism), _| !exists(user, *mechanism))
-        {
-            used.revoked.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Ends the logins that rest on a credential. Call it under the lock that deletes the credential.
-    pub(crate) fn revoke(&self, user: &str, mechanism: ScramMechanism) {
-        if let Some(used) = self.used().remove(&(user.to_owned(), mechanism)) {
-            used.revoked.store(true, Ordering::Relaxed);
-        }
+    /// Marks the logins whose credential was deleted or replaced. Call it under the lock that changes credentials.
+    pub(crate) fn follow(&self, security: &SecurityState) {
+        self.used().retain(|(user, mechanism), used| {
+            let credentials = security.users().credentials(user);
+            let credentials = credentials.filter(|credentials| credentials.contains_key(mechanism));
+            match credentials {
+                Some(credentials) => used.follow(credentials),
+                None => used.revoked.store(true, Ordering::Relaxed),
+            }
+            credentials.is_some()
+        });
     }
 }
 
@@ -131,13 +149,15 @@ pub(crate) fn admit(
     proved: &ScramCredential,
 ) -> Option<Login> {
     broker.with_security(|security| {
-        let stored = security.users().credential(user, mechanism);
-        (stored == Some(proved)).then(|| {
+        let credentials = security.users().credentials(user)?;
+        (credentials.get(&mechanism) == Some(proved)).then(|| {
             let mut used = broker.logins().used();
             let used = used.entry((user.to_owned(), mechanism)).or_default();
+            used.follow(credentials);
             Login {
                 principal: Principal::user(user),
                 revoked: Arc::clone(&used.revoked),
+                replaced: Arc::clone(&used.replaced),
                 valid_for: None,
             }
         })

@@ -14,6 +14,7 @@
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
 //! | `oauth`, `jwks`, `key_set`, `jwt` | OAUTHBEARER: the keys in use; reading them; parsing them; checking a token |
 //! | `first_users` | the users of a new data directory; turning ACLs on and off |
+//! | `kafka_users` | the users of a node's HTTP port, whom Kafka checks |
 //! | `access` | what a client may do; the rule of each API is in `api::rules` |
 
 mod access;
@@ -25,6 +26,7 @@ mod decisions;
 pub(crate) mod first_users;
 mod jwks;
 mod jwt;
+pub(crate) mod kafka_users;
 mod key_set;
 pub(crate) mod logins;
 pub(crate) mod oauth;

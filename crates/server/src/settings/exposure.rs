@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::{HostPort, Settings};
+use crate::config::HttpLogin;
 use crate::security::SaslMechanism;
 
 /// Something that others can reach without protection.
@@ -61,23 +62,18 @@ impl Settings {
                 "create an ACL for the cluster, or remove the setting",
             );
         }
-        match http {
-            Some(address) if authorizer.is_some() && !is_loopback(&address) && !self.http_tls => add(
-                format!("passwords and messages cross the network unencrypted at the HTTP port {address}"),
-                "set admin.tls=true, or let it listen on 127.0.0.1",
-            ),
-            _ if authorizer.is_some() => {}
-            Some(address) if !is_loopback(&address) => add(
+        let mut config = self.config();
+        config.security.has_service_account = self.upstream.properties.is_some();
+        match (http.filter(|address| !is_loopback(address)), config.http_login()) {
+            (Some(address), HttpLogin::Never) => add(
                 format!(
                     "the HTTP port has no login: every client that reaches {address} can read all messages"
                 ),
-                "turn ACLs on, let it listen on 127.0.0.1, or put a proxy that authenticates before it",
+                "give every listener SASL, let the port listen on 127.0.0.1, or put a proxy that authenticates before it",
             ),
-            Some(address) if !secured.is_empty() => add(
-                format!(
-                    "the HTTP port has no login: every local user can read all messages and reset offsets at {address}"
-                ),
-                "turn ACLs on, or set http=none, if this machine has users that you do not trust",
+            (Some(address), _) if !self.http_tls => add(
+                format!("passwords and messages cross the network unencrypted at the HTTP port {address}"),
+                "set admin.tls=true, or let it listen on 127.0.0.1",
             ),
             _ => {}
         }

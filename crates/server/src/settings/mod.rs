@@ -78,7 +78,7 @@ pub const BOOTSTRAP_VARIABLE: &str = "ANABRANCH_BOOTSTRAP";
 /// Names the broker's HTTP listener for client commands where no flag does.
 pub const ADMIN_VARIABLE: &str = "ANABRANCH_ADMIN";
 
-/// Has `NAME:PASSWORD` for that listener, if the broker has ACLs.
+/// Has `NAME:PASSWORD` for that listener, if it needs a login; `:TOKEN` for a token.
 pub const ADMIN_LOGIN_VARIABLE: &str = "ANABRANCH_ADMIN_LOGIN";
 
 /// Names the file of client properties that the client commands read.

@@ -301,8 +301,7 @@ pub(super) const DISABLE_ACLS: Item = Item {
 pub(super) const HTTP_TLS: Item = Item {
     name: "admin.tls",
     summary: "whether the HTTP port speaks HTTPS",
-    details: "It takes the ssl.* settings like an SSL listener named HTTP. The anabranch commands that use this port speak no \
-              HTTPS.",
+    details: "It takes the ssl.* settings like an SSL listener named HTTP.",
     set: |settings, item, texts| item.boolean(texts).map(|has_tls| settings.http_tls = has_tls),
     get: |settings| settings.http_tls.to_string(),
     ..DISABLE_ACLS
@@ -310,7 +309,7 @@ pub(super) const HTTP_TLS: Item = Item {
 
 pub(super) const OPEN_METRICS: Item = Item {
     name: "admin.metrics.open",
-    summary: "whether /metrics needs no login although ACLs are on",
+    summary: "whether /metrics needs no login although the HTTP port does",
     details: "The metrics have the names of topics, groups and members, and no records.",
     set: |settings, item, texts| {
         item.boolean(texts)

@@ -120,8 +120,8 @@ pub static ITEMS: &[Item] = &[
         default: "127.0.0.1:9099",
         summary: "where the console, its API, metrics and health listen; none turns them off",
         details: "/ is the console, /api/v1 its API, /metrics is for Prometheus; /healthz responds as long as the process lives, /readyz once \
-                  clients are served and until a shutdown begins. Without ACLs, everyone who reaches this port can read, messages included: \
-                  open it to machines you trust. Admin requests are accepted from this machine only, unless admin.token.file is set. If the \
+                  clients are served and until a shutdown begins. The port needs a login where Kafka clients do. Otherwise everyone \
+                  who reaches it can read, messages included, and admin requests need this machine or admin.token.file. If the \
                   default address is in use, the broker starts without it and warns; an address that was set must be free.",
         set: |settings, item, texts| {
             let text = item.one(texts)?;
@@ -169,8 +169,8 @@ pub static ITEMS: &[Item] = &[
         details: "Splitting, merging, pausing and resetting over HTTP is for this machine alone, until this names a file with one \
                   line: then it is for everyone who sends it (Authorization: Bearer TOKEN). 16 to 1,024 characters without \
                   spaces; `openssl rand -hex 32` makes a good one. It is read when the broker starts. Requests that came through a \
-                  proxy need it as well, wherever the proxy is. With ACLs the token is the principal User:admin-token, \
-                  and needs rights like any other. Set admin.tls where others can listen.",
+                  proxy need it as well, wherever the proxy is. It is also a login: with ACLs that of User:admin-token, \
+                  who needs rights like any other. Set admin.tls where others can listen.",
         set: |settings, item, texts| {
             let text = item.one(texts)?;
             settings.server.admin_token_file = (text != "none").then(|| text.into());

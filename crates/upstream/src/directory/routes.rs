@@ -108,6 +108,17 @@ impl Routes {
         self.table.transfers.is_empty() && self.table.shards.keys().all(has_owner)
     }
 
+    /// Returns the groups that are placed in a shard.
+    pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.table.groups.keys().map(String::as_str)
+    }
+
+    /// Returns the topics that are placed in a shard, or that a group has read lately. A name may repeat.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        let read = self.table.groups.values().flat_map(|entry| &entry.topics);
+        self.table.topics.keys().chain(read).map(String::as_str)
+    }
+
     /// Returns the topics that a group has read lately.
     pub fn topics_of(&self, group: &str) -> BTreeSet<String> {
         self.table

@@ -36,6 +36,7 @@ use crate::broker::retention::RetentionLimits;
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
+use crate::security::kafka_users::KafkaLogins;
 use crate::support::BoxFuture;
 use crate::support::durable::Failed;
 
@@ -279,6 +280,10 @@ impl Backend for Shard {
 
     fn relay_login(&self) -> Option<RelayStep> {
         (self.node.config.auth == Auth::Relay).then(|| relay::step(Arc::clone(&self.node), None))
+    }
+
+    fn kafka_logins(&self) -> Option<Arc<dyn KafkaLogins>> {
+        (self.node.config.auth == Auth::Relay).then(|| Arc::clone(&self.node) as _)
     }
 
     fn cluster(&self) -> Option<Cluster> {

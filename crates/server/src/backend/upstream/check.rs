@@ -56,7 +56,7 @@ pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
 
 /// Checks as [`check`] does, for a node with further options.
 pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &NodeOptions) -> Vec<Checked> {
-    let account = match upstream.account(server) {
+    let account = match upstream.account(server, options) {
         Ok(account) => account,
         Err(why) => return vec![Checked::Error(why, "see docs/upstream.md")],
     };

@@ -1,11 +1,7 @@
 //! The rules across the settings of upstream mode.
 
-use std::net::IpAddr;
-
-use anabranch_client::Address;
-
 use super::account::Account;
-use super::{Auth, UpstreamConfig};
+use super::{Auth, NodeOptions, UpstreamConfig};
 use crate::Config;
 use crate::settings::client_properties;
 
@@ -16,17 +12,16 @@ impl UpstreamConfig {
     ///
     /// # Errors
     /// The first reason why a node would not start.
-    pub fn validate(&self, server: &Config) -> Result<(), String> {
-        self.client_config(server).map(drop)
+    pub fn validate(&self, server: &Config, options: &NodeOptions) -> Result<(), String> {
+        self.account(server, options).map(drop)
     }
 
-    /// Returns the client of [`Self::account`], for a caller that reloads nothing.
-    pub(super) fn client_config(&self, server: &Config) -> Result<anabranch_client::Config, String> {
-        self.account(server).map(|account| account.client)
+    /// Returns the client of the service account, for a caller that has no listeners and reloads nothing.
+    pub(super) fn client_config(&self) -> Result<anabranch_client::Config, String> {
+        self.read_account().map(|account| account.client)
     }
 
-    /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
-    pub(super) fn account(&self, server: &Config) -> Result<Account, String> {
+    fn read_account(&self) -> Result<Account, String> {
         let mut account = match &self.properties {
             Some(path) => {
                 Account::read(path).map_err(|why| format!("{} (upstream.config): {why}", path.display()))?
@@ -34,6 +29,12 @@ impl UpstreamConfig {
             None => Account::default(),
         };
         account.client.client_id.push_str(&format!("-{}", self.name));
+        Ok(account)
+    }
+
+    /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
+    pub(super) fn account(&self, server: &Config, options: &NodeOptions) -> Result<Account, String> {
+        let account = self.read_account()?;
         if server
             .broker
             .get("elastic.mode")
@@ -41,7 +42,7 @@ impl UpstreamConfig {
         {
             return Err(super::api::NO_QUEUES.to_owned());
         }
-        self.check_listeners(server, &account.client)?;
+        self.check_listeners(server, options, &account.client)?;
         Ok(account)
     }
 
@@ -58,7 +59,12 @@ impl UpstreamConfig {
             .filter(|rack| !rack.is_empty()))
     }
 
-    fn check_listeners(&self, server: &Config, client: &anabranch_client::Config) -> Result<(), String> {
+    fn check_listeners(
+        &self,
+        server: &Config,
+        options: &NodeOptions,
+        client: &anabranch_client::Config,
+    ) -> Result<(), String> {
         let security = &server.security;
         if self.auth == Auth::Service {
             return match security.authorizer {
@@ -88,12 +94,23 @@ impl UpstreamConfig {
                     "the logins at {bind} cannot be relayed, since upstream.config has no SASL; set upstream.auth=service"
                 ));
             }
-            if !has_sasl && has_identity(client) && !is_loopback(bind) {
-                return Err(format!(
-                    "every client that reaches {bind} would have the rights of the service account; give the listener \
-                     SASL, let it listen on 127.0.0.1, or set upstream.auth=service"
-                ));
+            // The default listener has no name, so a name is the operator's decision.
+            let is_named = options.listener_names.get(index).is_some_and(Option::is_some);
+            if has_sasl || !has_identity(client) || (listener.is_loopback() && is_named) {
+                continue;
             }
+            let port = bind.rsplit(':').next().unwrap_or_default();
+            let remedy = if client.credentials.is_some() {
+                format!(
+                    "let clients log in as Kafka's users, with --listen SASL_SSL://{bind} or SASL_PLAINTEXT://{bind}"
+                )
+            } else {
+                "set upstream.auth=service, with users and ACLs of the node's own".to_owned()
+            };
+            return Err(format!(
+                "every client that reaches {bind} would have the rights of the service account; {remedy}. To lend the \
+                 account to every user of this machine, write --listen PLAINTEXT://127.0.0.1:{port}"
+            ));
         }
         Ok(())
     }
@@ -103,13 +120,6 @@ impl UpstreamConfig {
 pub(super) fn has_identity(client: &anabranch_client::Config) -> bool {
     let mut tls = client.tls.iter();
     client.credentials.is_some() || tls.any(|tls| tls.rustls().client_auth_cert_resolver.has_certs())
-}
-
-fn is_loopback(bind: &str) -> bool {
-    let is_local =
-        |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    bind.parse::<Address>()
-        .is_ok_and(|address| is_local(&address.host))
 }
 
 #[cfg(test)]
@@ -140,20 +150,23 @@ mod tests {
                 sasl: Some(SaslConfig::default()),
             },
         );
-        for (upstream, server, error) in [
-            (&open, plain("0.0.0.0:1"), None),
-            (&secured, plain("127.0.0.1:1"), None),
-            (&secured, sasl.clone(), None),
-            (
-                &secured,
-                plain("0.0.0.0:1"),
-                Some("rights of the service account"),
-            ),
-            (&open, sasl.clone(), Some("cannot be relayed")),
-            (&service, sasl, Some("needs ACLs")),
+        let lends = Some("rights of the service account");
+        for (upstream, server, name, error) in [
+            (&open, plain("0.0.0.0:1"), None, None),
+            (&secured, plain("127.0.0.1:1"), None, lends),
+            (&secured, plain("localhost:1"), None, lends),
+            (&secured, plain("127.0.0.1:1"), Some("PLAINTEXT"), None),
+            (&secured, sasl.clone(), Some("SASL_PLAINTEXT"), None),
+            (&secured, plain("0.0.0.0:1"), Some("PLAINTEXT"), lends),
+            (&open, sasl.clone(), None, Some("cannot be relayed")),
+            (&service, sasl, None, Some("needs ACLs")),
         ] {
-            match (upstream.client_config(&server), error) {
-                (Ok(_), None) => {}
+            let options = NodeOptions {
+                listener_names: vec![name.map(str::to_owned)],
+                ..NodeOptions::default()
+            };
+            match (upstream.validate(&server, &options), error) {
+                (Ok(()), None) => {}
                 (Err(text), Some(error)) => assert!(text.contains(error), "{text}"),
                 (found, _) => panic!("{found:?}, expected {error:?}"),
             }

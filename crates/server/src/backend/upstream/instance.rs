@@ -292,9 +292,7 @@ async fn follow_security(broker: Arc<Broker>, mut changes: watch::Receiver<()>) 
             let security = core.node().state().security();
             broker.rights.publish(security.authorizer());
             broker.throttle.publish(security.quotas());
-            broker
-                .logins
-                .revoke_all_but(|user, mechanism| security.users().credential(user, mechanism).is_some());
+            broker.logins.follow(security);
         });
         if changes.changed().await.is_err() {
             return;

@@ -13,7 +13,8 @@
 //! | `profile` | what it announces of its listeners and settings |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `disk_cache` | the disk space for batches and for the spill |
-//! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `relay`, `relay_http` | a client's login and rights, as Kafka judges them; the same for the HTTP port |
+//! | `relay_probes` | the requests that show those rights |
 //! | `shared_logins` | the connections that clients with the same credentials share |
 //! | `peers` | requests to the other nodes |
 //! | `liveness` | which of Kafka's brokers are silent |
@@ -37,6 +38,8 @@ mod node;
 mod peers;
 mod profile;
 mod relay;
+mod relay_http;
+mod relay_probes;
 mod shared_logins;
 mod shown;
 mod skip;
@@ -64,6 +67,7 @@ pub(crate) struct Context {
     has_identity: bool,
     account: account::Account,
     shared_logins: shared_logins::SharedLogins,
+    http_logins: relay_http::HttpLogins,
     skipped_time: Arc<crate::support::clock::SkippedTime>,
     liveness: Arc<liveness::Liveness>,
     /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.

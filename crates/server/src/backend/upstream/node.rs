@@ -19,6 +19,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::liveness::Liveness;
+use super::relay_http::HttpLogins;
 use super::{Auth, Context, NodeOptions, UpstreamConfig};
 use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
@@ -101,7 +102,9 @@ impl Node {
         if !upstream.is_on() {
             return Err(NodeError::Upstream("no Kafka cluster is named".to_owned()));
         }
-        let account = upstream.account(&config).map_err(NodeError::Upstream)?;
+        let account = upstream.account(&config, &options).map_err(NodeError::Upstream)?;
+        let has_identity = super::config::has_identity(&account.client);
+        config.security.has_service_account = has_identity;
         let certificates = account.certificates();
         let bind = |config| Sockets::bind(config, Arc::default(), certificates.clone(), async { Ok(()) });
         let mut sockets = vec![bind(config.clone()).await?.0];
@@ -111,7 +114,6 @@ impl Node {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
             sockets.push(bind(shifted).await?.0);
         }
-        let has_identity = super::config::has_identity(&account.client);
         let rack = options
             .rack
             .clone()
@@ -151,6 +153,7 @@ impl Node {
             spreading: spreads.then(|| membership.offer_spreading()),
             layout: watch::Sender::new(if spreads { Layout::Undecided } else { Layout::Fixed }),
             profile: super::profile::of(&config, upstream.auth, &options, &node),
+            http_logins: HttpLogins::new(&config, account.client.credentials.as_ref()),
             config: upstream,
             options,
             has_identity,
@@ -304,9 +307,7 @@ impl Node {
 /// # Errors
 /// [`NodeError`] if either may still exist.
 pub async fn remove_deployment(upstream: &UpstreamConfig) -> Result<(), NodeError> {
-    let client = upstream
-        .client_config(&Config::default())
-        .map_err(NodeError::Upstream)?;
+    let client = upstream.client_config().map_err(NodeError::Upstream)?;
     let (cluster, name, group) = (
         Cluster::new(&upstream.bootstrap, client, 1),
         upstream.state_topic(),

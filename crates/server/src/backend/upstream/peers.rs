@@ -240,6 +240,7 @@ impl Peers {
                 subject,
                 requester,
                 is_valid,
+                is_unchanged,
             },
             (parts, body),
         ) = (addressed, request.into_parts());
@@ -292,8 +293,12 @@ impl Peers {
             return response;
         }
         // The console then connects again.
-        let holds =
-            move || is_valid() && self.node_of(&subject) == node && !shard.host.0.shared.durable.has_failed();
+        let holds = move || {
+            is_valid()
+                && (node == Some(self.own) || is_unchanged())
+                && self.node_of(&subject) == node
+                && !shard.host.0.shared.durable.has_failed()
+        };
         response.map(|body| {
             let mut body = body.into_data_stream();
             piped(|chunks| {

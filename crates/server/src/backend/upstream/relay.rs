@@ -11,12 +11,10 @@ use std::time::Duration;
 
 use anabranch_client::{Connection, Credentials, ErrorKind, Secret, Token};
 use anabranch_core::security::{Operation, ResourceType};
-use anabranch_upstream::cluster::{Cluster, TIMEOUT, metadata_request};
-use anabranch_upstream::{Failure, error_code};
+use anabranch_upstream::Failure;
+use anabranch_upstream::cluster::{Cluster, TIMEOUT};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::{
-    EndTxnRequest, FindCoordinatorRequest, HeartbeatRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
-};
+use anabranch_wire::msg::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use anabranch_wire::prim::Request;
 use anabranch_wire::sasl::{Bearer, ClientFirst, Plain};
 use base64::Engine;
@@ -24,6 +22,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::relay_probes::TRANSACTION_KEY;
 use super::shared_logins::Slot;
 use super::{Context, lock};
 use crate::net::connection::Close;
@@ -31,7 +30,7 @@ use crate::net::session::{RelayStep, Relayed};
 use crate::security::{RelayedClient, SaslMechanism};
 
 /// A revoked right ends here after this time.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// With more resources than this, those that are outdated are forgotten.
 const REMEMBERED_MAX: usize = 1_000;
@@ -59,7 +58,7 @@ pub(crate) struct Relay {
     rights: Mutex<BTreeMap<Resource, (i32, Instant)>>,
 }
 
-const fn bit(operation: Operation) -> i32 {
+pub(super) const fn bit(operation: Operation) -> i32 {
     1 << operation as i32
 }
 
@@ -81,6 +80,16 @@ impl RelayedClient for Relay {
 }
 
 impl Relay {
+    /// Logs in at Kafka with credentials that the node has been given.
+    pub(super) async fn connect(node: &Context, credentials: Credentials) -> Result<Self, Failure> {
+        let as_client = node.cluster.as_user(credentials, FORWARDS_MAX);
+        Ok(Self {
+            connection: Arc::new(Some(as_client.connect().await?).into()),
+            as_client: Some(as_client),
+            ..Self::default()
+        })
+    }
+
     /// Returns what [`log_in`] has left in a client's session.
     pub(super) fn of(client: &Arc<dyn RelayedClient>) -> &Self {
         let client: &dyn std::any::Any = &**client;
@@ -157,47 +166,44 @@ impl Relay {
 
     /// Asks for the rights on those of these resources that are not known and current.
     pub(super) async fn learn(&self, resources: BTreeSet<Resource>) -> Result<(), Close> {
+        let learned = self.ask_and_remember(resources).await;
+        learned.map_err(|failure| Close::Upstream(failure.to_string()))
+    }
+
+    async fn ask_and_remember(&self, resources: BTreeSet<Resource>) -> Result<(), Failure> {
         let (now, mut learned, mut topics) = (Instant::now(), Vec::new(), Vec::new());
         let until = now + REMEMBERED_FOR;
         for (resource_type, name) in resources.iter().filter(|resource| !self.knows(resource)).cloned() {
             match resource_type {
                 ResourceType::Topic => topics.push(name),
-                ResourceType::Group => learned.push((
-                    (resource_type, name.clone()),
-                    (self.ask_group(name).await?, until),
-                )),
+                ResourceType::Group => {
+                    let mut operations = 0;
+                    for operation in [Operation::Read, Operation::Describe] {
+                        operations |=
+                            i32::from(self.allows_on_group(operation, &name).await?) * bit(operation);
+                    }
+                    learned.push(((resource_type, name), (operations, until)));
+                }
                 ResourceType::TransactionalId => {
-                    let describes = self.describes(1, name.clone()).await?;
+                    let describes = self.describes(TRANSACTION_KEY, &name).await?;
                     let writes = describes && self.is_written_for && self.writes_transaction(&name).await?;
                     let operations = i32::from(describes) * bit(Operation::Describe)
                         + i32::from(writes) * bit(Operation::Write);
                     learned.push(((resource_type, name), (operations, until)));
                 }
-                _ => {
-                    let mut request = metadata_request(&[]);
-                    request.include_cluster_authorized_operations = true;
-                    let operations = self.call(8..=10, &request).await?.cluster_authorized_operations;
-                    learned.push(((resource_type, name), (operations.max(0), until)));
-                }
+                _ => learned.push(((resource_type, name), (self.cluster_operations().await?, until))),
             }
         }
         if !topics.is_empty() {
-            let mut request = metadata_request(&topics);
-            request.include_topic_authorized_operations = true;
+            let found = self.topic_operations(Some(&topics)).await?;
             learned.extend(
                 topics
                     .into_iter()
                     .map(|name| ((ResourceType::Topic, name), (0, now))),
             );
-            for topic in self.call(8..=12, &request).await?.topics {
-                let operations = topic.topic_authorized_operations.max(0);
-                let known = match error_code(topic.error_code) {
-                    ErrorCode::None => (operations, until),
-                    ErrorCode::TopicAuthorizationFailed => (0, until),
-                    // It may be created at any moment.
-                    _ => (operations | bit(Operation::Describe), now),
-                };
-                learned.push(((ResourceType::Topic, topic.name.unwrap_or_default()), known));
+            for (name, topic) in found {
+                let until = if topic.is_missing { now } else { until };
+                learned.push(((ResourceType::Topic, name), (topic.operations, until)));
             }
         }
         let mut rights = lock(&self.rights);
@@ -211,95 +217,28 @@ impl Relay {
         Ok(())
     }
 
-    /// Adds Delete to what [`Self::learn`] has found of a group, by deleting none of its offsets. Kafka logs each denial, so
-    /// only a client that deletes is checked.
-    pub(super) async fn learn_deletion(&self, group: &str) -> Result<(), Close> {
-        use ErrorCode::{
-            CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, NonEmptyGroup,
-            NotCoordinator,
-        };
-        let request = anabranch_wire::msg::OffsetDeleteRequest {
-            group_id: group.to_owned(),
-            topics: Vec::new(),
-        };
-        let may_delete = matches!(
-            error_code(self.call(0..=0, &request).await?.error_code),
-            ErrorCode::None
-                | NotCoordinator
-                | GroupIdNotFound
-                | NonEmptyGroup
-                | CoordinatorLoadInProgress
-                | CoordinatorNotAvailable
-        );
-        if may_delete
-            && let Some((operations, _)) =
-                lock(&self.rights).get_mut(&(ResourceType::Group, group.to_owned()))
-        {
-            *operations |= bit(Operation::Delete);
+    /// Adds an administrative operation to what [`Self::learn`] has found of a group, or removes it. Kafka logs each
+    /// denial, so only a client that attempts the operation is checked.
+    pub(super) async fn learn_on_group(&self, operation: Operation, group: &str) -> Result<(), Close> {
+        let is_allowed = self.allows_on_group(operation, group).await;
+        let is_allowed = is_allowed.map_err(|failure| Close::Upstream(failure.to_string()))?;
+        if let Some((operations, _)) = lock(&self.rights).get_mut(&(ResourceType::Group, group.to_owned())) {
+            *operations &= !bit(operation);
+            *operations |= i32::from(is_allowed) * bit(operation);
         }
         Ok(())
     }
+}
 
-    /// Returns whether the client may look up the coordinator of a group (0) or a transactional id (1).
-    async fn describes(&self, key_type: i8, key: String) -> Result<bool, Close> {
-        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable};
-        let lookup = FindCoordinatorRequest {
-            key,
-            key_type,
-            ..Default::default()
-        };
-        let error = error_code(self.call(1..=3, &lookup).await?.error_code);
-        Ok(matches!(
-            error,
-            ErrorCode::None | CoordinatorNotAvailable | CoordinatorLoadInProgress
-        ))
-    }
-
-    /// Any broker checks Write on a transactional id before it finds that no producer has this id.
-    async fn writes_transaction(&self, id: &str) -> Result<bool, Close> {
-        use ErrorCode::{
-            CoordinatorLoadInProgress, CoordinatorNotAvailable, InvalidProducerIdMapping, NotCoordinator,
-        };
-        let request = EndTxnRequest {
-            transactional_id: id.to_owned(),
-            producer_id: i64::MAX,
-            ..Default::default()
-        };
-        Ok(matches!(
-            error_code(self.call(0..=3, &request).await?.error_code),
-            NotCoordinator | InvalidProducerIdMapping | CoordinatorLoadInProgress | CoordinatorNotAvailable
-        ))
-    }
-
-    /// Any broker checks the right on a group before it finds that it is not the coordinator.
-    async fn ask_group(&self, group: String) -> Result<i32, Close> {
-        use ErrorCode::{
-            CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, IllegalGeneration,
-            NotCoordinator, UnknownMemberId,
-        };
-        let heartbeat = HeartbeatRequest {
-            group_id: group.clone(),
-            member_id: "anabranch-probe".to_owned(),
-            ..Default::default()
-        };
-        let reads = error_code(self.call(0..=4, &heartbeat).await?.error_code);
-        let mut operations = 0;
-        if matches!(
-            reads,
-            NotCoordinator
-                | UnknownMemberId
-                | IllegalGeneration
-                | GroupIdNotFound
-                | CoordinatorLoadInProgress
-                | CoordinatorNotAvailable
-        ) {
-            operations |= bit(Operation::Read) | bit(Operation::AlterConfigs);
-        }
-        if self.describes(0, group).await? {
-            operations |= bit(Operation::Describe) | bit(Operation::DescribeConfigs);
-        }
-        Ok(operations)
-    }
+/// Returns the user that a token names. It is only a label for logs: the rights are those that Kafka gives the token.
+pub(super) fn user_of_token(token: &str) -> String {
+    let claims = token
+        .split('.')
+        .nth(1)
+        .and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
+    let claims: Option<serde_json::Value> = claims.and_then(|claims| serde_json::from_slice(&claims).ok());
+    let subject = claims.as_ref().and_then(|claims| claims["sub"].as_str());
+    subject.unwrap_or("token").to_owned()
 }
 
 /// A login that Kafka has not judged yet.
@@ -330,18 +269,7 @@ fn identify(
         }
         SaslMechanism::OAuthBearer => {
             let token = Bearer::parse(message)?.token;
-            // Only a label for logs: the rights are those that Kafka gives the token.
-            let claims = token
-                .split('.')
-                .nth(1)
-                .and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
-            let claims: Option<serde_json::Value> =
-                claims.and_then(|claims| serde_json::from_slice(&claims).ok());
-            let user = claims
-                .as_ref()
-                .and_then(|claims| claims["sub"].as_str())
-                .unwrap_or("token")
-                .to_owned();
+            let user = user_of_token(token);
             let text = String::from_utf8_lossy(message);
             let pairs = text.split('\x01').skip(1).filter_map(|pair| pair.split_once('='));
             let extensions = pairs

@@ -241,8 +241,13 @@ fn what_is_open_beyond_this_machine_is_named() {
     assert!(open("http=:1").contains("can read all messages"));
     let plain = open("listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=PLAIN");
     assert!(
-        plain.contains("passwords unencrypted") && plain.contains("every local user"),
+        plain.contains("passwords unencrypted") && !plain.contains("HTTP"),
         "{plain}"
+    );
+    let with_logins = open("listeners=SASL_PLAINTEXT://:1\nhttp=:2");
+    assert!(
+        with_logins.contains("unencrypted at the HTTP port") && !with_logins.contains("no login"),
+        "{with_logins}"
     );
 }
 

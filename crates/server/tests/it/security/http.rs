@@ -1,5 +1,7 @@
 //! Every route of the HTTP port, with no login, no right, each single right and all rights.
 
+use std::net::SocketAddr;
+
 use anabranch_core::security::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -111,14 +113,37 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
 ];
 
 pub(super) fn basic(password: &str) -> String {
+    basic_of("ann", password)
+}
+
+pub(super) fn basic_of(user: &str, password: &str) -> String {
     format!(
         "Authorization: Basic {}\r\n",
-        BASE64.encode(format!("ann:{password}"))
+        BASE64.encode(format!("{user}:{password}"))
     )
 }
 
-/// Sends a request. Returns its status, and the connection after the head of the response.
+/// Logs in to the console, and returns the header with the cookie.
+pub(super) async fn session_at(address: SocketAddr, user: &str, password: &str) -> String {
+    let body = serde_json::json!({ "user": user, "password": password }).to_string();
+    let response = http_post(address, "/console/login", &body).await;
+    let set = response
+        .lines()
+        .find_map(|line| line.strip_prefix("set-cookie: "));
+    format!("Cookie: {}\r\n", set.expect(&response).split(';').next().unwrap())
+}
+
 async fn open(server: &TestServer, method: &str, path: &str, headers: &str) -> (u16, TcpStream) {
+    open_at(server.http(), method, path, headers).await
+}
+
+/// Sends a request. Returns its status, and the connection after the head of the response.
+pub(super) async fn open_at(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &str,
+) -> (u16, TcpStream) {
     // The names are percent-encoded, which must not change the decision.
     let path = path
         .replace("{group}", "%67")
@@ -130,7 +155,7 @@ async fn open(server: &TestServer, method: &str, path: &str, headers: &str) -> (
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let mut stream = TcpStream::connect(server.http()).await.unwrap();
+    let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let head = hear(&mut stream, |text| text.contains("\r\n\r\n")).await;
     (parts(&head).0, stream)
@@ -325,28 +350,112 @@ async fn a_session_has_its_users_rights_until_its_logout_or_the_users_deletion()
 }
 
 #[tokio::test]
-async fn without_acls_local_clients_cannot_go_around_the_logins_of_the_listeners() {
+async fn a_new_password_ends_sessions_and_streams_but_no_kafka_connection() {
+    // Ann's session rests on SCRAM-SHA-512, and the change is of SCRAM-SHA-256 first.
+    let (server, mut admin) = start_with_admin(|_| {}).await;
+    let mut connection = ann(&server).await;
+    let mut deletion = alter_user("ann", None);
+    deletion.deletions[0].mechanism = 2;
+    let of_root = session_at(server.http(), "root", "root").await;
+    for (password, change) in [
+        (PASSWORD, alter_user("ann", Some("second"))),
+        (PASSWORD, deletion),
+        ("second", alter_user("ann", Some("third"))),
+    ] {
+        connection.call(12, &request::all_metadata()).await;
+        let cookie = session_at(server.http(), "ann", password).await;
+        let (status, mut events) = open(&server, "GET", "/api/v1/events", &basic(password)).await;
+        assert_eq!(status, 200);
+        assert_eq!(open(&server, "GET", "/api/v1/overview", &cookie).await.0, 200);
+        assert_eq!(admin.call(0, &change).await.results[0].error_code, 0);
+        assert_eq!(open(&server, "GET", "/api/v1/overview", &cookie).await.0, 401);
+        soon(events.read_to_end(&mut Vec::new())).await.unwrap();
+        if !change.deletions.is_empty() {
+            connection = Client::connect(server.running.addresses()[1]).await;
+            super::login::log_in(&mut connection, "PLAIN", "ann", "second").await;
+        }
+    }
+    connection.call(12, &request::all_metadata()).await;
+    assert_eq!(open(&server, "GET", "/api/v1/overview", &of_root).await.0, 200);
+}
+
+#[tokio::test]
+async fn without_acls_the_port_needs_a_login_if_every_listener_does() {
     let ca = Ca::new();
-    for (token, expected) in [(None, 403), (Some(ca.write("token", "0123456789abcdef")), 401)] {
-        let server = start(|config| {
+    let server = start(|config| {
+        http_too(config);
+        config.admin_token_file = Some(ca.write("token", "0123456789abcdef"));
+        config.security.authorizer = None;
+        let sasl = config.security.listeners[&1].clone();
+        config.security.listeners.insert(0, sasl);
+    })
+    .await;
+    let logins = [
+        basic(PASSWORD),
+        session_at(server.http(), "ann", PASSWORD).await,
+        session_at(server.http(), "", "0123456789abcdef").await,
+        "Authorization: Bearer 0123456789abcdef\r\n".to_owned(),
+    ];
+    for (method, path, _) in ROUTES {
+        let expected = if *path == "/" { 303 } else { 401 };
+        assert_eq!(open(&server, method, path, "").await.0, expected, "{path}");
+        for login in &logins {
+            let (status, _) = open(&server, method, path, login).await;
+            assert!(
+                !matches!(status, 303 | 401 | 403),
+                "{path} with {login}: {status}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_listener_without_a_login_on_loopback_opens_the_port_only_to_this_machine() {
+    let proxied = "X-Forwarded-For: 192.0.2.7\r\n";
+    let mixed = start(|config| {
+        http_too(config);
+        config.security.authorizer = None;
+    })
+    .await;
+    let open_broker = TestServer::with_http().await;
+    for (server, headers, expected) in [
+        (&mixed, String::new(), 200),
+        (&mixed, proxied.to_owned(), 401),
+        (&mixed, basic(PASSWORD) + proxied, 200),
+        (&open_broker, String::new(), 200),
+        (&open_broker, proxied.to_owned(), 200),
+    ] {
+        assert_eq!(
+            open(server, "GET", "/api/v1/overview", &headers).await.0,
+            expected,
+            "{headers}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn where_listeners_demand_a_certificate_the_port_demands_it_or_a_login() {
+    let ca = Ca::new();
+    let tls = anabranch_server::security::TlsConfig {
+        client_auth: anabranch_server::security::ClientAuth::Required,
+        truststore: Some(ca.write("trusted", ca.pem())),
+        ..ca.listener()
+    };
+    for (http_tls, expected) in [(ca.listener(), 401), (tls.clone(), 200)] {
+        let server = TestServer::with(|config| {
             http_too(config);
-            config.admin_token_file = token;
-            config.security.authorizer = None;
-            let sasl = config.security.listeners[&1].clone();
-            config.security.listeners.insert(0, sasl);
+            config.security.listeners.entry(0).or_default().tls = Some(tls.clone());
+            config.security.http_tls = Some(http_tls);
         })
         .await;
-        for route in ["create", "configure", "partitions", "produce", "delete"] {
-            let path = format!("/api/v1/topics/t/{route}");
-            assert_eq!(open(&server, "POST", &path, "").await.0, expected, "{route}");
-            let (status, _) = open(
-                &server,
-                "POST",
-                &path,
-                "Authorization: Bearer 0123456789abcdef\r\n",
-            )
-            .await;
-            assert_eq!(matches!(status, 401 | 403), expected == 403, "{route}: {status}");
-        }
+        let identity = ca.issue("ann", &[]);
+        let mut stream = connect(server.http(), ca.client_config(Some(&identity)))
+            .await
+            .unwrap();
+        let request = "GET /api/v1/overview HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        soon(stream.read_to_string(&mut response)).await.unwrap();
+        assert_eq!(parts(&response).0, expected);
     }
 }

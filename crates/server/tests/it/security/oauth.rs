@@ -95,6 +95,54 @@ async fn passes(server: &TestServer, token: &str) -> bool {
 }
 
 #[tokio::test]
+async fn a_token_logs_in_at_the_http_port_of_a_broker_and_of_a_node_in_front_of_it() {
+    use anabranch_server::upstream::{Node, UpstreamConfig};
+    let issuer = Issuer::new("one");
+    let files = Ca::new();
+    let server = start(|config| {
+        http_too(config);
+        let sasl = config
+            .security
+            .listeners
+            .get_mut(&1)
+            .unwrap()
+            .sasl
+            .as_mut()
+            .unwrap();
+        sasl.mechanisms.push(SaslMechanism::OAuthBearer);
+        let url = format!("file:{}", files.write("keys", issuer.keys()).display());
+        sasl.oauth.keys = Some(url.parse().unwrap());
+        sasl.oauth.issuer = Some("issuer".to_owned());
+        sasl.oauth.audiences = vec!["kafka".to_owned()];
+        let super_users = &mut config.security.authorizer.as_mut().unwrap().super_users;
+        super_users.insert("User:ann".to_owned());
+    })
+    .await;
+    let account =
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=ann\nsasl.password=ann-secret";
+    let upstream = UpstreamConfig {
+        properties: Some(files.write("account", account)),
+        ..crate::upstream::in_front_of(server.running.addresses()[1])
+    };
+    let mut listener = super::relayed::with_sasl();
+    listener.sasl.as_mut().unwrap().mechanisms = vec![SaslMechanism::OAuthBearer];
+    let mut config = crate::upstream::node_config();
+    config.security.listeners.insert(0, listener);
+    let node = Node::start(config, upstream).await.unwrap();
+    for http in [server.http(), node.http_address().unwrap()] {
+        for (claims, expected) in [
+            (json!({}), 200),
+            (json!({"sub": "bob"}), 403),
+            (json!({"exp": now_s() - 600}), 401),
+        ] {
+            let header = format!("Authorization: Bearer {}\r\n", issuer.token(&claims));
+            let (status, _) = super::http::open_at(http, "GET", "/api/v1/broker", &header).await;
+            assert_eq!(status, expected, "{claims}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_a_valid_token_logs_in() {
     let (issuer, files) = (Issuer::new("one"), Ca::new());
     let server = start_with(

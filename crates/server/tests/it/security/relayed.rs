@@ -1,5 +1,6 @@
 //! Upstream mode in front of a secured cluster: a client can do no more through the node than it could directly.
 
+mod http_port;
 mod share;
 
 use std::io::Write;
@@ -41,7 +42,8 @@ async fn relaying() -> (TestServer, Node) {
     relaying_with(NodeOptions::default(), with_sasl()).await
 }
 
-async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (TestServer, Node) {
+/// Returns a cluster with the topic `t`, the settings of a node in front of it, and the file that those name.
+async fn secured_kafka(of_kafka: ListenerSecurity) -> (TestServer, UpstreamConfig, tempfile::NamedTempFile) {
     let users = file(&format!("ann={PASSWORD}\nnode=node-secret"));
     let kafka = secured::start(|config| {
         config.security.initial_users_file = Some(users.path().to_owned());
@@ -64,6 +66,18 @@ async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (Tes
         properties: Some(account.path().to_owned()),
         ..in_front_of(kafka.running.addresses()[1])
     };
+    (kafka, upstream, account)
+}
+
+/// Names the first listener, as an operator does who lends the service account to this machine.
+pub(super) fn lending(mut options: NodeOptions) -> NodeOptions {
+    options.listener_names = vec![Some("PLAINTEXT".to_owned())];
+    options
+}
+
+async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (TestServer, Node) {
+    let (kafka, upstream, _account) = secured_kafka(of_kafka).await;
+    let options = lending(options);
     let config = node_config().listen_secured("127.0.0.1:0", with_sasl());
     let names_setting = |one: &Checked| matches!(one, Checked::Warning(_, remedy) if remedy.contains("upstream.scram.writes"));
     let doctor_warns = check_with(&config, &upstream, &options)

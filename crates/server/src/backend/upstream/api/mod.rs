@@ -25,7 +25,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anabranch_core::security::{CLUSTER_NAME, ResourceType};
+use anabranch_core::security::{CLUSTER_NAME, Operation, ResourceType};
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::Cluster;
 use anabranch_upstream::directory::Cause;
@@ -323,11 +323,23 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
     };
     let resources = resources(&request);
     check_partitions([resources.len()].into_iter())?;
-    if resources.iter().all(|resource| Relay::of(&relay).knows(resource)) {
+    let on_settings = match R::KEY {
+        ApiKey::DescribeConfigs => Some(Operation::DescribeConfigs),
+        ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs => Some(Operation::AlterConfigs),
+        _ => None,
+    };
+    if on_settings.is_none() && resources.iter().all(|resource| Relay::of(&relay).knows(resource)) {
         return authorized(call, request, handle);
     }
     call.prepare(|mut call| async move {
-        Relay::of(&relay).learn(resources.into_iter().collect()).await?;
+        let relay = Relay::of(&relay);
+        let resources = BTreeSet::from_iter(resources);
+        relay.learn(resources.clone()).await?;
+        if let Some(operation) = on_settings {
+            for (_, id) in resources.iter().filter(|(kind, _)| *kind == ResourceType::Group) {
+                relay.learn_on_group(operation, id).await?;
+            }
+        }
         authorized(call.call(), request, handle)
     })
 }

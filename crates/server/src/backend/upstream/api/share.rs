@@ -216,7 +216,11 @@ fn alter_offsets(shard: Arc<Shard>, call: Call<'_>, request: AlterShareGroupOffs
 async fn learn_deletion(call: &OwnedCall, id: &str) -> Result<(), Close> {
     learn(call, [group(id)].into()).await?;
     match &call.relay {
-        Some(relay) => super::Relay::of(relay).learn_deletion(id).await,
+        Some(relay) => {
+            super::Relay::of(relay)
+                .learn_on_group(Operation::Delete, id)
+                .await
+        }
         None => Ok(()),
     }
 }

@@ -64,7 +64,12 @@ async fn a_relayed_member_of_a_share_group_needs_kafkas_permissions() {
         member.leave().await;
 
         assert_eq!(
-            configure(&mut with(&[(Group, Read)]).await, TOPIC_SETTING, "dlq.t").await,
+            configure(
+                &mut with(&[(Group, Operation::AlterConfigs)]).await,
+                TOPIC_SETTING,
+                "dlq.t"
+            )
+            .await,
             29
         );
         let request = DeleteGroupsRequest {
