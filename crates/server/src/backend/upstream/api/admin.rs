@@ -12,9 +12,14 @@ use anabranch_wire::frame::{Incoming, encode_request};
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::{Request, Writer};
 
+use super::configs::GROUP;
 use super::identity::{call_any, is_scram, scram_denial, to_any};
-use super::{Auth, Handled, Routed, Shard, add, brokers, cluster, forwarded, lost, patience, unserved};
-use crate::api::dispatch::{Call, OwnedCall};
+use super::{
+    Auth, Handled, Routed, Shard, add, brokers, cluster, configured, forwarded, lost, patience, served,
+    unserved,
+};
+use crate::api;
+use crate::api::dispatch::{Call, OwnedCall, decode};
 use crate::api::rules::Rule;
 use crate::net::connection::Close;
 use crate::net::throttle::Response;
@@ -60,6 +65,13 @@ pub(super) fn forward(routed: Routed<'_, '_>, route: Route) -> Handled {
     use ApiKey::*;
     let Routed(shard, call, incoming) = &routed;
     let key = call.header.api_key;
+    if key == ListConfigResources {
+        let types = decode::<ListConfigResourcesRequest>(call, incoming)?.resource_types;
+        // The settings of groups are the shard's, so Kafka is not asked, and may be too old for the request.
+        if types == [GROUP] {
+            return served(routed, |_| vec![configured(BROKER, "")], list_configured_groups);
+        }
+    }
     let is_for_one_broker = matches!(
         key,
         DescribeLogDirs | AlterReplicaLogDirs | DescribeProducers | DescribeTransactions | ListTransactions
@@ -163,17 +175,39 @@ fn reassign(shard: Arc<Shard>, call: Call<'_>, request: AlterPartitionReassignme
     pass(shard, call, request, Target::Controller, timeout_ms)
 }
 
-/// Lists the nodes in place of Kafka's brokers, whose configurations a client cannot reach.
+fn list_configured_groups(shard: Arc<Shard>, call: Call<'_>, request: ListConfigResourcesRequest) -> Handled {
+    if !shard.is_owner {
+        return Err(Close::Standby);
+    }
+    api::configs::list_resources(call, request)
+}
+
+/// Lists the nodes and the shard's groups in place of Kafka's, whose configurations a client cannot reach.
 fn list_config_resources(
     shard: Arc<Shard>,
     mut call: Call<'_>,
     request: ListConfigResourcesRequest,
 ) -> Handled {
     let nodes = cluster::brokers(&shard, call.peer)?;
+    let types = &request.resource_types;
+    let wants_groups = call.version() > 0 && (types.is_empty() || types.contains(&GROUP));
+    if wants_groups && !shard.is_owner {
+        return Err(Close::Standby);
+    }
+    let groups = call.broker.with(|core| {
+        let groups = core.node().state().groups_with_configs();
+        Vec::from_iter(groups.filter(|_| wants_groups).map(str::to_owned))
+    });
     call.amend(move |response: &mut ListConfigResourcesResponse| {
+        if response.error_code != 0 {
+            return;
+        }
         let all = &mut response.config_resources;
         let has_brokers = all.iter().any(|one| one.resource_type == BROKER);
-        all.retain(|one| !matches!(one.resource_type, BROKER | BROKER_LOGGER));
+        all.retain(|one| !matches!(one.resource_type, BROKER | BROKER_LOGGER | GROUP));
+        add(all, &groups, |group, to| {
+            (to.resource_type, to.resource_name) = (GROUP, group.clone());
+        });
         add(all, nodes.iter().filter(|_| has_brokers), |node, to| {
             (to.resource_type, to.resource_name) = (BROKER, node.node_id.to_string());
         });
