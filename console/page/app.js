@@ -176,10 +176,11 @@ const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"
 });
 const status = h("span", { class: "live waiting", role: "status" }, "connecting");
 const version = h("span", { class: "quiet version" });
-/** Returns an overview whose rows of groups have their suspensions and drain times. */
+/** Returns an overview whose rows of groups have their suspensions, drain times and gains. */
 function withOutlooks(all) {
   const outlooks = new Map(Object.entries(all.group_outlooks ?? {}));
-  return { ...all, groups: all.groups.map((row) => ({ ...row, ...outlooks.get(row.group) })) };
+  const gains = new Map(Object.entries(all.gains ?? {}));
+  return { ...all, groups: all.groups.map((row) => ({ ...row, ...outlooks.get(row.group), gain: gains.get(row.group) })) };
 }
 
 /** Asks for rows that the overview leaves out, once the typing has paused. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { canResume, statusBadge, statusText } from "../page/lib/status.js";
+import { canResume, orderBadge, splitText, statusBadge, statusText } from "../page/lib/status.js";
 
 const elastic = (more) => ({ mode: "slices", eligible: true, reason: null, paused: false, ...more });
 const textOf = (more) => statusText({ group: "billing", elastic: elastic(more) });
@@ -25,4 +25,14 @@ test("a mark is given once, with the way to clear it", () => {
   assert.match(textOf(marked), /anabranch group resume billing/);
   assert.equal(statusBadge(elastic(marked))[1], "warn");
   assert.equal(canResume(elastic(marked)), true);
+});
+
+test("a group's page and its row say whether it is enabled", () => {
+  assert.deepEqual(["partition", "key", "none"].map((order) => orderBadge(order)[0]), ["not enabled", "enabled: order key", "enabled: order none"]);
+  const cell = (more) => splitText({ members: 2, divided: 0, partitions: 4, ...more });
+  assert.equal(cell({}), "–");
+  assert.equal(cell({ order: "partition" }), "–");
+  assert.equal(cell({ order: "partition", gain: { text: "1 idle member" } }), "would gain");
+  assert.equal(cell({ order: "none" }), "enabled");
+  assert.equal(cell({ order: "key", divided: 1 }), "1 of 4");
 });

@@ -3,6 +3,7 @@
 /**
  * @typedef {object} Elastic The field `elastic` of a group in the HTTP API.
  * @property {string} mode
+ * @property {string} order
  * @property {boolean} eligible
  * @property {string | null} reason
  * @property {boolean} paused
@@ -18,6 +19,24 @@ export function statusBadge(elastic) {
   if (elastic.never_split) return ["marked: not split", "warn"];
   if (elastic.paused) return ["planner paused", "warn"];
   return elastic.eligible ? [`elastic: ${elastic.mode}`, "accent"] : ["not split", ""];
+}
+
+/**
+ * Returns the badge that says whether a group is enabled: its words and its tone.
+ * @param {string} order The `elastic.order` in force.
+ */
+export function orderBadge(order) {
+  return order === "partition" ? ["not enabled", ""] : [`enabled: order ${order}`, "accent"];
+}
+
+/**
+ * Returns a group's cell in the column Split of the overview.
+ * @param {{ members: number, divided: number, partitions: number, order?: string, gain?: { text: string } }} row
+ */
+export function splitText(row) {
+  if (splitPartitions(row) > 0) return `${row.divided} of ${row.partitions}`;
+  if (row.gain) return "would gain";
+  return row.order && row.order !== "partition" ? "enabled" : "–";
 }
 
 /**

@@ -8,7 +8,7 @@ import { loads as loadsOf } from "../lib/load.js";
 import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
-import { canResume, statusBadge, statusText, suspension } from "../lib/status.js";
+import { canResume, orderBadge, statusBadge, statusText, suspension } from "../lib/status.js";
 import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { limitDialog, suspensionDialog } from "./brakes.js";
@@ -143,7 +143,7 @@ export function groupView(app, name) {
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
-    badges.replaceChildren(row.suspended ? badge(suspension(row), "warn") : badge(row.state));
+    badges.replaceChildren(row.suspended ? badge(suspension(row), "warn") : badge(row.state), badge(...orderBadge(row.order)));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
     // The overview does not count the offsets that Kafka has.
     showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
@@ -188,7 +188,7 @@ function suspensionOf(health) {
 }
 
 function head(badges, about, group, suspended) {
-  const parts = [suspended ? [suspended, "warn"] : [group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
+  const parts = [suspended ? [suspended, "warn"] : [group.state, ""], [`${group.protocol} protocol`, ""], orderBadge(group.elastic.order), statusBadge(group.elastic)];
   const words = parts.map(([one]) => one).join("|");
   if (badges.dataset.words !== words) {
     badges.dataset.words = words;

@@ -1,16 +1,19 @@
 // Everything at one look: what comes in, what is done, what waits; groups and topics.
 
 import { cli } from "../lib/cli.js";
-import { children, h, text as put } from "../lib/dom.js";
+import { children, h, keyed, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, spark, tiles } from "../lib/parts.js";
-import { splitPartitions, suspension } from "../lib/status.js";
+import { splitPartitions, splitText, suspension } from "../lib/status.js";
 import { sorted, table } from "../lib/table.js";
 import { upstream } from "../lib/upstream.js";
 import { decisionList } from "./decisions.js";
 import { createDialog } from "./topic_changes.js";
 
 const DECISIONS = 12;
+
+/** The most groups whose gain is written out above the tables. */
+const GAINS = 3;
 
 export function overview(app) {
   const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Stored", "Disk free", "Transactions"]);
@@ -35,7 +38,8 @@ export function overview(app) {
 
   const columns = h("div", { class: "columns wide" }, h("div", { class: "stack" }, groups.element), h("div", { class: "stack" }, topics.element));
   const missing = h("p", { class: "notice", role: "status", hidden: true });
-  const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, columns, latest.element];
+  const gains = gainNotice();
+  const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, gains.element, columns, latest.element];
 
   return {
     title: "Overview",
@@ -46,6 +50,7 @@ export function overview(app) {
       const { totals, missing_nodes: silent = [] } = all;
       missing.hidden = silent.length === 0;
       put(missing, missing.hidden ? "" : `Groups and topics are missing here: no response from node ${silent.join(", ")}.`);
+      gains.show(all.gains ?? {});
       sums.set("In", text.rate(totals.in_rate));
       sums.set("Out", text.rate(totals.out_rate));
       cameIn.show(state.rates.map((one) => one.in));
@@ -76,6 +81,31 @@ export function overview(app) {
   };
 }
 
+/** Names the lagging groups that would gain if they were enabled, the largest backlogs first. */
+function gainNotice() {
+  const rows = h("div");
+  const rest = h("div");
+  const element = h("div", { class: "notice", hidden: true }, rows, rest);
+  const fill = keyed(rows, ([group]) => group, ([group]) => {
+    const words = h("span");
+    return {
+      element: h("div", {}, h("a", { href: link.group(group) }, group), words),
+      update: ([, gain]) => put(words, ` would gain from splitting: ${gain.text}.`),
+    };
+  });
+  return {
+    element,
+    /** @param {Record<string, { records: number, text: string }>} gains By group. */
+    show(gains) {
+      const all = sorted(Object.entries(gains), ([, gain]) => gain.records, -1);
+      element.hidden = all.length === 0;
+      fill(all.slice(0, GAINS));
+      const more = all.length > GAINS ? `So would ${text.plural(all.length - GAINS, "more group")}. ` : "";
+      put(rest, `${more}No group is split until it is enabled, on its page or with “anabranch group enable”.`);
+    },
+  };
+}
+
 function show(grid, box, rows, name, leftOut, filter) {
   const wanted = filter === "" ? rows : rows.filter((row) => name(row).toLowerCase().includes(filter));
   grid.update(wanted);
@@ -99,7 +129,7 @@ function groupsTable() {
       { title: "Unread", number: true, value: (row) => known(row, row.unread), show: (row) => text.count(known(row, row.unread)), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
       { title: "Drain", number: true, value: drainMs, show: (row) => known(row, text.drain(row).replace("empty in ", "")) ?? "–" },
-      { title: "Split", number: true, value: splitPartitions, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
+      { title: "Split", number: true, value: splitPartitions, show: splitText, hover: (row) => row.gain?.text ?? `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
   });
@@ -120,10 +150,6 @@ function stateOf(row) {
 function drainMs(row) {
   if (row.unread === 0) return 0;
   return row.drain ? (row.drain.empty_in_ms ?? Number.MAX_VALUE) : null;
-}
-
-function shared(row) {
-  return splitPartitions(row) === 0 ? "–" : `${row.divided} of ${row.partitions}`;
 }
 
 function topicsTable() {

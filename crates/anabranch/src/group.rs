@@ -5,6 +5,7 @@
 //! describe (slices), split ... explain          -> client::AdminApi  -> Anabranch's HTTP listener
 //! ```
 
+mod apply;
 mod brakes;
 mod connector;
 mod defer;
@@ -45,6 +46,7 @@ Examples:
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group enable billing --order-by value:/account/id      keep the order of a field instead
   anabranch group config billing elastic.order=partition           stop splitting it
+  anabranch group apply groups.toml --dry-run                      compare the groups with a file
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
   anabranch group defer billing --keepers 1                        the plan to read new records first
@@ -66,7 +68,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// List groups with their state, members and lag.
+    /// List groups with their state, members and lag, and those that are enabled or would gain from it.
     #[command(visible_alias = "ls")]
     List {
         /// Only groups whose name matches this regular expression.
@@ -92,6 +94,13 @@ enum GroupCommand {
     },
     /// Turn splitting on for a group, and say what its application needs of a partition.
     Enable(enable::Args),
+    /// Make the settings of groups match a TOML file, with the checks of `group enable`.
+    Apply(apply::Args),
+    /// Print the settings of groups as a file for `group apply`.
+    Export {
+        /// Only groups whose name matches this regular expression.
+        regex: Option<String>,
+    },
     /// For staging and CI: split a running group, delay its members and move their keys, in about two minutes.
     Drill(drill::Args),
     /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
@@ -127,17 +136,19 @@ enum GroupCommand {
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let only_reads = matches!(
         args.command,
-        GroupCommand::List { .. } | GroupCommand::Describe(_)
+        GroupCommand::List { .. } | GroupCommand::Describe(_) | GroupCommand::Export { .. }
     );
     let kafka = || args.admin.connect_broker(only_reads);
     let api = || args.admin.open();
     match &args.command {
-        GroupCommand::List { regex } => list::run(&kafka()?, regex.as_deref(), format),
+        GroupCommand::List { regex } => list::run(&kafka()?, &args.admin, regex.as_deref(), format),
         GroupCommand::Describe(what) => {
             describe::run(&kafka()?, &shares::Slices::of(&args.admin)?, what, format)
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Enable(what) => enable::run(&kafka()?, &args.connection, &args.admin, what, format),
+        GroupCommand::Apply(what) => apply::run(&args.connection, &args.admin, what, format),
+        GroupCommand::Export { regex } => apply::export::run(&kafka()?, regex.as_deref(), format),
         GroupCommand::Drill(what) => drill::run(&args.admin, what, format),
         GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),

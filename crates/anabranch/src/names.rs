@@ -80,6 +80,8 @@ mod tests {
             protocol: "classic".to_owned(),
             elastic: Elastic {
                 mode: "off".to_owned(),
+                enabled: true,
+                order: "key".to_owned(),
                 eligible: true,
                 reason: None,
                 paused: false,

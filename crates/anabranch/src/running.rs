@@ -8,8 +8,16 @@ use anabranch_server::{Config, Server};
 
 pub(crate) enum Running {
     Embedded(anabranch_server::Running),
-    /// With the `elastic.mode` that it was started with.
-    Upstream(Node, Mode),
+    /// With the settings that it was started with.
+    Upstream(Node, Splitting),
+}
+
+/// What holds for the topics and groups that have no settings of their own.
+#[derive(Clone, Copy)]
+pub(crate) struct Splitting {
+    pub(crate) mode: Mode,
+    /// Whether the broker's `elastic.order` is `key` or `none`.
+    pub(crate) enables_all_groups: bool,
 }
 
 impl Running {
@@ -25,17 +33,24 @@ impl Running {
         options: &NodeOptions,
     ) -> Result<Running, String> {
         if upstream.is_on() {
-            let is_off = config
-                .broker
-                .get("elastic.mode")
-                .is_some_and(|mode| mode.trim().eq_ignore_ascii_case("off"));
+            let has = |name: &str, value: &str| {
+                config
+                    .broker
+                    .get(name)
+                    .is_some_and(|set| set.trim().eq_ignore_ascii_case(value))
+            };
+            let splitting = Splitting {
+                mode: if has("elastic.mode", "off") {
+                    Mode::Off
+                } else {
+                    Mode::Slices
+                },
+                enables_all_groups: has("elastic.order", "key") || has("elastic.order", "none"),
+            };
             let node = Node::start_with(config, upstream.clone(), options.clone())
                 .await
                 .map_err(|error| error.to_string())?;
-            return Ok(Running::Upstream(
-                node,
-                if is_off { Mode::Off } else { Mode::Slices },
-            ));
+            return Ok(Running::Upstream(node, splitting));
         }
         if *upstream != UpstreamConfig::default() || options.writes_for_scram {
             return Err("upstream.* is set, but no cluster is named: add --upstream HOST:PORT".to_owned());
@@ -60,10 +75,13 @@ impl Running {
         }
     }
 
-    pub(crate) fn elastic_mode(&self) -> Mode {
+    pub(crate) fn splitting(&self) -> Splitting {
         match self {
-            Running::Embedded(server) => server.elastic_mode(),
-            Running::Upstream(_, mode) => *mode,
+            Running::Embedded(server) => Splitting {
+                mode: server.elastic_mode(),
+                enables_all_groups: server.enables_all_groups(),
+            },
+            Running::Upstream(_, splitting) => *splitting,
         }
     }
 

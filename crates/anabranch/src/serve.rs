@@ -11,7 +11,7 @@
 
 use std::io::{self, IsTerminal};
 
-use anabranch_core::elastic::{Mode, split_warning};
+use anabranch_core::elastic::Mode;
 use anabranch_server::security::ListenerSecurity;
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
 use anabranch_server::{Config, Durability};
@@ -26,7 +26,7 @@ use crate::descriptors;
 use crate::failure::{Failure, Outcome, reason};
 use crate::log_fields::Escaped;
 use crate::output::{self, Format};
-use crate::running::Running;
+use crate::running::{Running, Splitting};
 use crate::sourcing::{SettingFlags, Sourcing};
 
 const EXAMPLES: &str = "\
@@ -59,6 +59,10 @@ const THREADS_END_TIME: std::time::Duration = std::time::Duration::from_millis(5
 /// Is logged by a build of the profile `dev`.
 const UNOPTIMISED: &str = "this build is not optimised, so it is many times slower than a release; \
     for real work or measurements, run `cargo install --locked --path crates/anabranch` in the checkout";
+
+/// What a split can break, for the line of JSON at the start.
+const SPLIT_WARNING: &str = "a split of an enabled group gives wrong results in an application that fails the safety \
+    checklist; `anabranch group enable GROUP --dry-run` shows it";
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let resolved = args.sourcing.resolve(&args.flags)?;
@@ -268,9 +272,11 @@ struct Started {
     pid: u32,
     /// The broker's `elastic.mode`.
     elastic_mode: &'static str,
-    /// What a split can break, and the cure; absent if the mode is `off`.
+    /// Whether the broker's `elastic.order` enables the groups that have none of their own.
+    enables_all_groups: bool,
+    /// What a split can break; absent if the mode is `off`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
+    warning: Option<&'static str>,
     /// In upstream mode, the shards that this node owns.
     #[serde(skip_serializing_if = "Option::is_none")]
     owned_shards: Option<Vec<u16>>,
@@ -298,7 +304,10 @@ impl Started {
                 address: address.to_string(),
                 advertised: settings.advertised(listener).map(ToString::to_string),
             };
-        let mode = running.elastic_mode();
+        let Splitting {
+            mode,
+            enables_all_groups,
+        } = running.splitting();
         Started {
             event: "started",
             version: env!("CARGO_PKG_VERSION"),
@@ -326,7 +335,8 @@ impl Started {
                 Mode::Queues => "queues",
                 Mode::Off => "off",
             },
-            warning: (mode != Mode::Off).then(|| split_warning("GROUP")),
+            enables_all_groups,
+            warning: (mode != Mode::Off).then_some(SPLIT_WARNING),
         }
     }
 
@@ -345,21 +355,21 @@ impl Started {
 
     /// Returns the lines about splitting.
     fn splitting(&self) -> String {
-        let mode = self.elastic_mode;
-        if self.warning.is_none() {
-            return format!(
-                "  splitting   {mode}, except for topics and groups with an elastic.mode of their own\n"
-            );
-        }
-        let lines = [
-            &format!(
-                "  splitting   elastic.mode={mode}. A split gives wrong results in an application that fails the safety"
-            ),
-            "checklist, and the broker cannot detect that. To see the list: anabranch group enable GROUP --dry-run",
-            "To turn splitting off: anabranch group config GROUP elastic.mode=off",
-            "or for all groups: anabranch cluster config elastic.mode=off\n",
-        ];
-        lines.join("\n              ")
+        let lines: &[&str] = if !self.enables_all_groups {
+            &[
+                "no group is split until you enable it: anabranch group enable GROUP",
+                "To see which lagging groups would gain: anabranch group list",
+            ]
+        } else if self.warning.is_none() {
+            &["off, except for topics and groups with an elastic.mode of their own"]
+        } else {
+            &[
+                "elastic.order enables every group. A split gives wrong results in an application that fails",
+                "the safety checklist. To see the list: anabranch group enable GROUP --dry-run",
+                "To exempt a group: anabranch group config GROUP elastic.order=partition",
+            ]
+        };
+        format!("  splitting   {}\n", lines.join("\n              "))
     }
 
     /// Returns the lines about where records and state are kept.

@@ -1,4 +1,4 @@
-//! How the CLI gets from a broker's Kafka address to its HTTP listener, and to the facts that a redrive needs.
+//! How the CLI gets from a broker's Kafka address to its HTTP listener, and to the facts that some commands need.
 //!
 //! It sends a DescribeConfigs for the default broker resource with exactly the [`KEYS`]. That needs a login but no ACL, as the
 //! addresses in Metadata do, and Kafka responds with no entries. Since ports may be mapped, the CLI then compares the id
@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 
 use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 
 /// The id, the URL of this broker's HTTP listener, and that of the shard's owner, which differs at a standby.
 pub const KEYS: [&str; 3] = [
@@ -27,6 +28,29 @@ pub const REDRIVE_KEYS: [&str; 4] = [
     "elastic.mode",
     "max.message.bytes",
 ];
+
+/// A DescribeConfigs for exactly this key of a group gets its [`GroupStatus`] as JSON.
+pub const GROUP_STATUS_KEY: &str = "anabranch.group.status";
+
+/// What `group list` and `group apply` must know of a group beside its own settings. They work without the HTTP listener.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupStatus {
+    /// Whether this broker has a consumer group of that id.
+    pub exists: bool,
+    /// The `elastic.order` in force; `partition` if the group is not enabled.
+    pub order: String,
+    /// The order that its topics and the broker give it while it has none of its own.
+    pub inherited_order: String,
+    /// Whether it reads a topic whose mode is `slices` only by the group's own `elastic.mode`.
+    pub needs_own_mode: bool,
+    /// Whether it defers its backlog.
+    pub is_deferring: bool,
+    /// Whether it has a backlog that enabling it would split.
+    pub would_gain: bool,
+    /// Whether `elastic.mode=off` gives a group back to Kafka at this broker.
+    pub can_be_released: bool,
+}
 
 /// The header of `/healthz` that has the id.
 pub const ID_HEADER: &str = "anabranch-instance-id";

@@ -21,9 +21,9 @@ mod unlock;
 mod watch;
 
 pub(crate) use admin::{
-    Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription, GroupMember, NewTopic,
-    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE, STREAMS,
-    TopicDescription, TopicPartition, Transaction,
+    Admin, Alteration, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription,
+    GroupMember, NewTopic, Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE,
+    STREAMS, TopicDescription, TopicPartition, Transaction,
 };
 pub(crate) use admin_url::{AdminUrl, Invocation};
 pub(crate) use connection::{Connection, Early, is_loopback, property};

@@ -7,7 +7,7 @@ use rdkafka::ClientConfig;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::client::{Admin, AdminApi, ApiError, Connection, NewTopic};
+use crate::client::{Admin, AdminApi, Alteration, ApiError, ConfigChange, Connection, NewTopic};
 use crate::failure::{Failure, Outcome};
 use crate::output;
 use crate::running::Running;
@@ -159,7 +159,15 @@ impl Place {
     fn clean(&self) -> Outcome {
         let admin = Admin::open(&self.connection)??;
         let topics = admin.delete_topics(std::slice::from_ref(&self.topic))?;
-        let groups = admin.delete_groups(std::slice::from_ref(&self.group))?;
+        let mut groups = admin.delete_groups(std::slice::from_ref(&self.group))?;
+        // Settings outlive their group, and `group list` would show them. An older Kafka has none.
+        for (group, own) in admin.own_settings(std::slice::from_ref(&self.group))? {
+            let names = own.unwrap_or_default().into_keys();
+            let removals = Vec::from_iter(names.map(|name| ConfigChange { name, value: None }));
+            if !removals.is_empty() {
+                groups.extend(admin.alter_groups(&[(group, removals)], Alteration::Store)?);
+            }
+        }
         for (name, result) in topics.into_iter().chain(groups) {
             if let Err(error) = result {
                 output::say(&format!("could not delete {name}: {}", error.sentence()));

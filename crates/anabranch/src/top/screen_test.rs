@@ -115,6 +115,8 @@ fn picture(groups: usize) -> Picture {
             protocol: "classic".to_owned(),
             elastic: Elastic {
                 mode: "slices".to_owned(),
+                enabled: true,
+                order: "key".to_owned(),
                 eligible: true,
                 reason: None,
                 paused: false,

@@ -8,6 +8,7 @@ mod addressing;
 #[cfg(test)]
 mod advise;
 #[cfg(test)]
+mod apply;
 mod brakes;
 #[cfg(test)]
 mod broken_connection;

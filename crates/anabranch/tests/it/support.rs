@@ -85,6 +85,11 @@ impl Process {
         })
     }
 
+    /// Returns what a broker from [`serve`] has written so far.
+    pub(crate) fn log(&self) -> String {
+        self.0.output().unwrap_or_default()
+    }
+
     /// Sends a signal, named as for `kill`.
     #[track_caller]
     pub(crate) fn signal(&self, name: &str) {

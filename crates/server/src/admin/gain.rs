@@ -1,9 +1,41 @@
 //! Words what splitting would gain, with times that agree with the group's drain time.
 
+use std::collections::BTreeMap;
+
 use anabranch_core::elastic::{self, DrainTimes};
+use anabranch_core::limits::ADMIN_ROWS_MAX;
 
 use super::model::{Gain, LagSample};
 use super::monitor::drain;
+use super::state::Admin;
+use super::visibility::Visibility;
+use crate::broker::Broker;
+
+/// Describes the gains of the groups that enabling would split. A gain is a sum over topics, so all must be visible.
+pub(super) fn of_all(admin: &Admin, broker: &Broker, visible: &Visibility) -> BTreeMap<String, Gain> {
+    let gains = broker.with(|core| {
+        let node = core.node();
+        let is_visible = |group: &str| {
+            visible.group(group)
+                && node
+                    .topics_read_by(group)
+                    .iter()
+                    .all(|topic| visible.topic(topic))
+        };
+        let all = node.groups().gains();
+        let shown = all.filter(|(group, gain)| gain.obstacle.is_none() && is_visible(group));
+        Vec::from_iter(
+            shown
+                .take(ADMIN_ROWS_MAX)
+                .map(|(group, gain)| (group.to_owned(), gain.clone())),
+        )
+    });
+    let described = gains.into_iter().map(|(group, gain)| {
+        let samples = admin.monitor().recent_lag(&group, &Visibility::All);
+        (group, describe(gain, &samples))
+    });
+    described.collect()
+}
 
 /// Describes a gain. Its fields ignore new records, and its sentence allows for them by the lag's `samples`.
 pub(super) fn describe(gain: elastic::Gain, samples: &[LagSample]) -> Gain {

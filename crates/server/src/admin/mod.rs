@@ -28,6 +28,7 @@
 //! | `checklist` | what an application must fulfil to be split |
 //! | `signs`, `order_watch` | what a group's records show against a split: on request, and of new and newly split topics |
 //! | `enable` | enabling a group, unless a sign refuses that |
+//! | `gain`, `enabling_log` | what enabling a group would gain; the log lines about groups that are not enabled |
 //! | `history` | what has happened to a group, and which member had a record |
 //! | `brakes` | suspending, continuing and limiting a group |
 //! | `deferral` | letting a group read new records first |
@@ -53,6 +54,7 @@ mod deferral;
 mod drill;
 mod durably;
 mod enable;
+pub(crate) mod enabling_log;
 mod events;
 mod gain;
 mod groups;

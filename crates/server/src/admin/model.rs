@@ -71,6 +71,12 @@ pub struct Group {
 pub struct Elastic {
     /// The value of `elastic.mode` that holds for the group.
     pub mode: String,
+    /// Whether the group is enabled, by its own `elastic.order` or by that of its topics or the broker.
+    #[serde(default)]
+    pub enabled: bool,
+    /// The `elastic.order` in force: `key` or `none`, or `partition` if the group is not enabled.
+    #[serde(default)]
+    pub order: String,
     /// Whether the group may be split.
     pub eligible: bool,
     /// Why it is not split, as a sentence; `None` if it may be split.

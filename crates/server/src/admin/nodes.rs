@@ -256,6 +256,7 @@ fn join(all: &mut Overview, others: Vec<Overview>, rows_max: usize) {
         all.groups_left_out += other.groups_left_out;
         all.topics.extend(other.topics);
         all.groups.extend(other.groups);
+        all.gains.extend(other.gains);
     }
     all.topics.sort_by(|a, b| a.topic.cmp(&b.topic));
     all.groups.sort_by(|a, b| a.group.cmp(&b.group));

@@ -20,6 +20,7 @@ use super::state::Admin;
 use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
+use crate::api::group_status::order_name;
 use crate::broker::progress::GroupProgress;
 use crate::broker::recalling::with_estimates;
 use crate::broker::{Broker, Core, ShareView};
@@ -138,6 +139,7 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
         topics_left_out: seen.left_out.0,
         groups: seen.groups,
         groups_left_out: seen.left_out.1,
+        gains: super::gain::of_all(admin, broker, visible),
         disk,
         open_transactions: seen.open_transactions,
         oldest_transaction: seen.oldest_transaction,
@@ -336,6 +338,7 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
         members: members.len() as u32,
         idle: idle.sum(),
         paused: state.is_some_and(|group| group.paused),
+        order: Some(order_name(node.order_of(id)).to_owned()),
         ..GroupRow::default()
     };
     let mut names = BTreeSet::new();

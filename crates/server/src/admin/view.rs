@@ -18,6 +18,7 @@ use super::monitor::Monitor;
 use super::state::Wish;
 use super::visibility::Visibility;
 use super::{bands, decisions};
+use crate::api::group_status::order_name;
 use crate::broker::{Broker, Core};
 
 /// A member without work keeps its rate for so long after its last commit.
@@ -79,6 +80,8 @@ fn elastic(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot) -> 
     let state = core.node().groups().groups().get(group);
     Elastic {
         mode: mode_name(mode).to_owned(),
+        enabled: core.node().is_enabled(group),
+        order: order_name(core.node().order_of(group)).to_owned(),
         eligible: reason.is_none(),
         reason,
         paused: state.is_some_and(|state| state.paused),

@@ -17,10 +17,11 @@ use anabranch_wire::msg::{
     ListConfigResourcesResponse, alter_configs, incremental_alter_configs,
 };
 
-use super::{check_names, check_partitions};
+use super::{check_names, check_partitions, group_status};
 use crate::api::dispatch::Call;
 use crate::api::rules::share::check_dead_letters;
 use crate::broker::Update;
+use crate::discovery::GROUP_STATUS_KEY;
 use crate::net::connection::{Close, Pending};
 
 /// Kafka's numbers of resource types.
@@ -38,6 +39,13 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeConfigsRequest) -> Resul
     let mut latest = Lsn(0);
     let mut results = Vec::with_capacity(resources.len());
     for resource in resources {
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+        if resource.resource_type == GROUP && keys == [GROUP_STATUS_KEY] {
+            let (status, after) = group_status::describe(call.broker, &resource.resource_name);
+            latest = latest.max(after);
+            results.push(described(&call, resource, Ok(vec![status])));
+            continue;
+        }
         // One short look each: tools ask for hundreds at once, with all their texts.
         let (entries, after) = call.broker.update(|update| {
             let node = update.node();

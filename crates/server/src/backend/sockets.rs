@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use crate::admin::guard::{Guard, parse_token};
 use crate::admin::model::BrokerInfo;
 use crate::admin::state::Admin;
-use crate::admin::{history, monitor, order_watch};
+use crate::admin::{enabling_log, history, monitor, order_watch};
 use crate::api::dispatch::Dispatch;
 use crate::broker::Broker;
 use crate::broker::background::until_drained;
@@ -131,6 +131,10 @@ impl Sockets {
         tasks.push(until_drained(
             broker,
             order_watch::run(admin.clone(), Arc::clone(broker)),
+        ));
+        tasks.push(until_drained(
+            broker,
+            enabling_log::run(admin.clone(), Arc::clone(broker)),
         ));
         if let Some((socket, tls)) = self.http_listener() {
             tasks.push(until_drained(

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::elastic::RecordOrder;
 use anabranch_core::limits::{METRIC_SERIES_MAX, reached};
 
 use super::row::{Family, Row, Value, level, rows};
 use super::scrape::{Group, Place, Scrape};
 use super::trend::{OfTopic, Outlook};
+use crate::api::group_status::order_name;
 use crate::broker::Broker;
 use crate::broker::bottleneck::PartitionLag;
 
@@ -22,6 +24,7 @@ rows! {
     DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read the unprocessed records, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be split; records that wait for a stalled member ask for no further members; no more than it has while `anabranch_group_bottleneck` is set, and as many while it is suspended; 0 if there is nothing to read";
     BOTTLENECK: Gauge "anabranch_group_bottleneck" ["consumergroup", "cause"] "1 while the broker cannot deliver the group's backlog faster, because of the group's `rate-limit`, its members' `quota`, a `kafka-quota`, its own `read-rate`, its `cache` or its `cpu`; else absent";
     SUSPENDED: Gauge "anabranch_group_suspended" ["consumergroup"] "1 while an operator has suspended the group; else absent";
+    ENABLED: Gauge "anabranch_group_enabled" ["consumergroup", "order"] "1 if the group is enabled, with the order `key` or `none`; else 0, with the order `partition`";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
     GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read, and in a topic that the group no longer reads; absent until it is known";
@@ -103,6 +106,10 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
                 .iter()
                 .map(|(group, cause)| (vec![group.clone(), cause.name().to_owned()], level(1))),
         ),
+        ENABLED.with(scrape.groups.iter().map(|group| {
+            let labels = vec![group.id.clone(), order_name(group.order).to_owned()];
+            (labels, level(usize::from(group.order != RecordOrder::Partition)))
+        })),
         GAIN_RECORDS.with(gains().map(|(group, gain)| (vec![group.clone()], Value::Count(gain.records)))),
         GAIN_SECONDS.with(gains().filter_map(|(group, gain)| {
             let saved_ms = gain

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use anabranch_core::config::GroupPattern;
 use anabranch_core::cursor::{ChainState, Divided};
-use anabranch_core::elastic::{Gain, Totals};
+use anabranch_core::elastic::{Gain, RecordOrder, Totals};
 use anabranch_core::group::deferral::DeferralReport;
 use anabranch_core::group::elastic::Limiter;
 use anabranch_core::group::{Brakes, Topics};
@@ -63,6 +63,8 @@ pub(super) struct Group {
     pub(super) members: usize,
     pub(super) stalled_members: usize,
     pub(super) brakes: Brakes,
+    /// The `elastic.order` in force.
+    pub(super) order: RecordOrder,
     /// What the broker holds it back by.
     pub(super) limiter: Option<Limiter>,
     /// When its last member left, in milliseconds since 1970; `None` if that is not known.
@@ -178,6 +180,7 @@ impl Scrape {
                 index,
                 Group {
                     brakes: node.groups().brakes(id),
+                    order: node.order_of(id),
                     longest_stay_ms: longest_stay_ms(node, id),
                     id: id.to_owned(),
                     idle: Some(0),

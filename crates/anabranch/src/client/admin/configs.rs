@@ -1,11 +1,14 @@
 //! Configuration of topics, groups and brokers.
 
 use anabranch_client::Route;
+use anabranch_core::config::{Source, Values};
 use anabranch_server::admin::model::DataFormat;
-use anabranch_server::discovery;
+use anabranch_server::discovery::{self, GroupStatus};
 use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use anabranch_wire::msg::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use anabranch_wire::msg::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 use serde::Serialize;
 
 use super::topics::in_order;
@@ -14,6 +17,9 @@ use crate::failure::Outcome;
 
 /// Keeps a response within the memory that the decoder allows.
 const TOPICS_PER_REQUEST: usize = 1_000;
+
+/// A broker changes the groups of one request under its lock.
+const GROUPS_PER_REQUEST: usize = 100;
 
 /// Kafka's numbers for the kinds of resource.
 const TOPIC: i8 = 2;
@@ -65,6 +71,14 @@ pub(crate) struct ConfigChange {
     pub(crate) name: String,
     /// `None` removes the resource's own value.
     pub(crate) value: Option<String>,
+}
+
+/// What a broker does with changes of settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Alteration {
+    /// It only says whether it would store them.
+    Validate,
+    Store,
 }
 
 /// An Anabranch broker, as it describes itself; see [`discovery`].
@@ -187,29 +201,138 @@ impl Admin {
         self.alter(owner.resource(), changes)
     }
 
+    /// Returns the groups that have settings, in no order. Kafka lists them from 4.1 on.
+    pub(crate) fn configured_groups(&self) -> Outcome<Vec<String>> {
+        let request = ListConfigResourcesRequest {
+            resource_types: vec![GROUP],
+        };
+        let listed = self.whole(self.call(Route::Controller, 1..=1, &request, |got| got.error_code))?;
+        ApiError::check(listed.error_code, None)
+            .map_err(|error| error.failure("list the groups that have settings"))?;
+        Ok(listed
+            .config_resources
+            .into_iter()
+            .map(|group| group.resource_name)
+            .collect())
+    }
+
+    /// Returns the settings that each group has of its own, in the order of `groups`.
+    pub(crate) fn own_settings(&self, groups: &[String]) -> Outcome<PerName<Values>> {
+        let own = |entries: Vec<ConfigEntry>| {
+            let own = entries
+                .into_iter()
+                .filter(|entry| entry.source == Source::Group as i32);
+            own.map(|entry| (entry.name, entry.value)).collect()
+        };
+        let mut all = Vec::new();
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            let described = self.describe_configs(Route::Controller, GROUP, some, None)?;
+            all.extend(
+                described
+                    .into_iter()
+                    .map(|(group, entries)| (group, entries.map(own))),
+            );
+        }
+        Ok(all)
+    }
+
+    /// Returns the status of each group, in the order of `groups`. It is `None` if a broker is Kafka or a release up to
+    /// 0.8.0. All nodes are asked, since asking for a group's coordinator would place the group.
+    pub(crate) fn group_statuses(&self, groups: &[String]) -> Outcome<PerName<Option<GroupStatus>>> {
+        let keys = [discovery::GROUP_STATUS_KEY];
+        let nodes = self.node_ids()?;
+        let mut all = Vec::new();
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            let mut of_nodes = Vec::new();
+            for node in &nodes {
+                of_nodes.push(
+                    self.describe_configs(Route::Node(*node), GROUP, some, Some(&keys))?
+                        .into_iter(),
+                );
+            }
+            for group in some {
+                let results = Vec::from_iter(of_nodes.iter_mut().filter_map(Iterator::next));
+                let statuses: Result<Option<Vec<GroupStatus>>, ApiError> = results
+                    .into_iter()
+                    .map(|(_, entries)| {
+                        Ok(entries?
+                            .first()
+                            .and_then(|entry| serde_json::from_str(&entry.value).ok()))
+                    })
+                    .collect();
+                // Two nodes may have a group that is moving.
+                let of_owner = |statuses: Vec<GroupStatus>| {
+                    statuses
+                        .into_iter()
+                        .max_by_key(|status| (status.exists, status.is_deferring, status.needs_own_mode))
+                };
+                all.push((
+                    group.clone(),
+                    statuses.map(|statuses| statuses.and_then(of_owner)),
+                ));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Changes or validates the settings of groups. Each group gets all its changes or none.
+    pub(crate) fn alter_groups(
+        &self,
+        groups: &[(String, Vec<ConfigChange>)],
+        alteration: Alteration,
+    ) -> Outcome<PerName> {
+        let mut all = Vec::new();
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            let resources = some
+                .iter()
+                .map(|(group, changes)| altered(GROUP, group.clone(), changes));
+            let results = self.alter_resources(Route::Controller, resources.collect(), alteration)?;
+            all.extend(in_order(some.iter().map(|(group, _)| group), results.into_iter()));
+        }
+        Ok(all)
+    }
+
     fn alter(
         &self,
         (route, resource_type, resource_name): (Route<'_>, i8, String),
         changes: &[ConfigChange],
     ) -> Outcome<Result<(), ApiError>> {
-        let config = |change: &ConfigChange| AlterableConfig {
-            name: change.name.clone(),
-            config_operation: if change.value.is_some() { SET } else { DELETE },
-            value: change.value.clone(),
-        };
+        let resources = vec![altered(resource_type, resource_name, changes)];
+        let result = self.alter_resources(route, resources, Alteration::Store)?.pop();
+        Ok(result.map_or_else(|| Err(ApiError::missing()), |(_, result)| result))
+    }
+
+    fn alter_resources(
+        &self,
+        route: Route<'_>,
+        resources: Vec<AlterConfigsResource>,
+        alteration: Alteration,
+    ) -> Outcome<PerName> {
         let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type,
-                resource_name,
-                configs: changes.iter().map(config).collect(),
-            }],
-            validate_only: false,
+            resources,
+            validate_only: alteration == Alteration::Validate,
         };
         let response = self.whole(self.call(route, 0..=1, &request, |response| {
             if_all_moved(response.responses.iter().map(|one| one.error_code))
         }))?;
-        let result = response.responses.first().ok_or_else(ApiError::missing);
-        Ok(result.and_then(|one| ApiError::check(one.error_code, one.error_message.as_deref())))
+        let results = response.responses.into_iter().map(|result| {
+            let checked = ApiError::check(result.error_code, result.error_message.as_deref());
+            (result.resource_name, checked)
+        });
+        Ok(results.collect())
+    }
+}
+
+fn altered(resource_type: i8, resource_name: String, changes: &[ConfigChange]) -> AlterConfigsResource {
+    let config = |change: &ConfigChange| AlterableConfig {
+        name: change.name.clone(),
+        config_operation: if change.value.is_some() { SET } else { DELETE },
+        value: change.value.clone(),
+    };
+    AlterConfigsResource {
+        resource_type,
+        resource_name,
+        configs: changes.iter().map(config).collect(),
     }
 }
 

@@ -1,6 +1,10 @@
 //! The broker at one look.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+
+use super::Gain;
 
 /// The broker with its topics and groups. Each row is from one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -24,6 +28,9 @@ pub struct Overview {
     pub groups: Vec<GroupRow>,
     /// How many groups match and are not in `groups`.
     pub groups_left_out: u64,
+    /// By group id: what enabling would gain, for the lagging groups that it would split, also those that are left out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gains: BTreeMap<String, Gain>,
     /// The file system of the data directory.
     #[serde(default)]
     pub disk: DiskSpace,
@@ -134,6 +141,9 @@ pub struct GroupRow {
     pub out_rate: Option<f64>,
     /// Whether an operator has paused the planner for the group.
     pub paused: bool,
+    /// The `elastic.order` in force: `key` or `none`, or `partition` if it is not enabled. Absent for a share group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<String>,
     /// For how long it has been stalled at a record, in milliseconds; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stalled_ms: Option<u64>,

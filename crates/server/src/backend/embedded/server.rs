@@ -286,6 +286,12 @@ impl Running {
             .with(|core| core.node().partitions().elastic_mode("", TopicId::default()))
     }
 
+    /// Returns whether the broker's own `elastic.order` enables groups. A stored value counts.
+    pub fn enables_all_groups(&self) -> bool {
+        // No group has the empty id.
+        self.broker.with(|core| core.node().is_enabled(""))
+    }
+
     /// Advances the clock of sessions, the planner and the search for stalls, so that a test need not wait for them.
     #[doc(hidden)]
     pub fn advance_clock(&self, time: Duration) {
