@@ -101,9 +101,6 @@ func TestNestedSettingsMeanTheSameAsDottedOnes(t *testing.T) {
 				t.Errorf("%s:\n%s", others, found.only(t, kind))
 			}
 		}
-		if !strings.Contains(found.notes, "Splitting is off") {
-			t.Errorf("%s:\n%s", others, found.notes)
-		}
 	}
 }
 

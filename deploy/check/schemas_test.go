@@ -66,7 +66,7 @@ func (s schemas) loadKubernetes() error {
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{"api__v1", "apis__apps__v1", "apis__networking.k8s.io__v1", "apis__policy__v1"} {
+	for _, name := range []string{"api__v1", "apis__apps__v1", "apis__batch__v1", "apis__networking.k8s.io__v1", "apis__policy__v1"} {
 		text, err := os.ReadFile(filepath.Join(folder, "api/openapi-spec/v3", name+"_openapi.json"))
 		if err != nil {
 			return err

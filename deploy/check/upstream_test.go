@@ -284,13 +284,10 @@ func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 	}
 }
 
-func TestNotesSayWhetherSplittingIsOn(t *testing.T) {
+func TestNotesSayHowAGroupIsEnabled(t *testing.T) {
 	for values, part := range map[string]string{
-		"":                                "Splitting is on (elastic.mode=slices)",
-		"settings: {elastic.mode: off}":   "Splitting is off",
-		"settings: {elastic.mode: 'off'}": "Splitting is off",
-		"extraEnv: [{name: ANABRANCH_ELASTIC_MODE, value: 'off'}]":  "Splitting is off",
-		"extraEnv: [{name: ANABRANCH_ELASTIC_MODE, valueFrom: {}}]": "unless the variable",
+		"":         "split only once it is enabled",
+		someGroups: "job/events-anabranch-groups",
 	} {
 		for _, upstream := range []string{"", inFront} {
 			notes := mustRender(t, fmt.Sprintf("{upstream: {%s}, %s}", upstream, values)).notes

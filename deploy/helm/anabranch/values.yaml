@@ -99,6 +99,15 @@ http:
 # Nested names mean the same, so `--set settings.elastic.mode=off` works.
 settings: {}
 
+# The settings of groups, which a hook applies with `anabranch group apply`. No group is split until it is enabled:
+#   billing: {elastic.order: key, elastic.slices.max: 8}
+groups: {}
+groupsHook:
+  # Also disable the enabled groups that `groups` lacks.
+  prune: false
+  # Secret with the client properties of its login. Required with upstream.auth=relay or security.usersSecret; else it is `admin`.
+  configSecret: {name: "", key: client.properties}
+
 persistence:
   enabled: true
   size: 20Gi
@@ -116,7 +125,7 @@ resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 1536Mi}
 
-# The pod of `helm test`.
+# The pod of `helm test`, and that of the hook for `groups`.
 test:
   # Empty: the broker's requests, up to 500m of CPU and 512Mi of memory, as requests and as limits.
   resources: {}

@@ -147,17 +147,6 @@ repair a bad upgrade. The field is immutable, so one broker gets Parallel only i
 {{- end -}}
 {{- end -}}
 
-{{/* The pods' elastic.mode. It is empty if a variable takes it from a source that the chart cannot read. */}}
-{{- define "anabranch.elasticMode" -}}
-{{- $mode := include "anabranch.settings" . | fromJson | dig "elastic.mode" "slices" | trimAll "\"" | default "off" -}}
-{{- range $name := list "KAFKA_CFG_ELASTIC_MODE" "KAFKA_ELASTIC_MODE" "ANABRANCH_ELASTIC_MODE" -}}
-{{- range $.Values.extraEnv -}}
-{{- if eq .name $name }}{{ $mode = get . "value" }}{{ end -}}
-{{- end -}}
-{{- end -}}
-{{- toString $mode | trim | lower -}}
-{{- end -}}
-
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
 {{- include "anabranch.upstream.check" . -}}

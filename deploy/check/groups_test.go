@@ -1,0 +1,146 @@
+package check
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The hook that applies the value `groups`.
+
+const someGroups = `groups: {
+  billing: {elastic.order: key, elastic: {slices: {max: 8}}, elastic.merge.delay.ms: 86400000},
+  "eu.größe \"<1>\"": {elastic.order: none, elastic.accept: [client]},
+  audit: {elastic.mode: off}}`
+
+type job struct {
+	Metadata struct{ Annotations map[string]string }
+	Spec     struct {
+		Template struct {
+			Metadata struct{ Labels map[string]string }
+			Spec     podSpec
+		}
+	}
+}
+
+// runHook runs the hook's container against a broker, with its volumes as directories, and returns what it has printed.
+func runHook(t *testing.T, release rendered, broker running, scheme string) string {
+	t.Helper()
+	pod := parse[job](release.only(t, "Job")).Spec.Template.Spec
+	root := t.TempDir()
+	for at, volume := range pod.Volumes {
+		mount := pod.Containers[0].VolumeMounts[at]
+		if mount.Name != volume.Name {
+			t.Fatalf("%s is not mounted", volume.Name)
+		}
+		files := secret(release, volume.Secret.SecretName)
+		if name := volume.ConfigMap.Name; name != "" {
+			files = map[string][]byte{"groups.toml": []byte(parse[object](release.of("ConfigMap")[name]).Data["groups.toml"])}
+		}
+		directory := filepath.Join(root, mount.MountPath)
+		if err := os.MkdirAll(directory, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		for name, text := range files {
+			if err := os.WriteFile(filepath.Join(directory, name), text, 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	hook := exec.Command(binary(t))
+	for _, word := range pod.Containers[0].Command[1:] {
+		if strings.HasPrefix(word, "--bootstrap=") {
+			word = "--bootstrap=" + broker.kafka
+		}
+		hook.Args = append(hook.Args, strings.Replace(word, "/etc/", root+"/etc/", 1))
+	}
+	if url := pod.Containers[0].Env[0].Value; !strings.HasPrefix(url, scheme+"://events-anabranch-http.") {
+		t.Errorf("the HTTP listener is %s", url)
+	}
+	hook.Dir, hook.Env = root, []string{"ANABRANCH_ADMIN=" + scheme + "://" + broker.http, "HOME=/nowhere", "TMPDIR=/nowhere"}
+	out, err := hook.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v: %s", hook.Args, err, out)
+	}
+	return string(out)
+}
+
+func TestTheHookAppliesTheGroups(t *testing.T) {
+	for scheme, listen := range map[string]string{"http": "127.0.0.1:0", "https": "CLUSTER://127.0.0.1:0"} {
+		security := fmt.Sprintf("security: {enabled: %t}", scheme == "https")
+		release := mustRender(t, "{"+security+", "+someGroups+"}")
+		broker := startedAt(t, release, listen, append(mounted(t, release), "--advertise", "none")...)
+		first := strings.Join(strings.Fields(runHook(t, release, broker, scheme)), " ")
+		for _, part := range []string{
+			"audit elastic.mode (default) off",
+			"billing elastic.merge.delay.ms (default) 86400000",
+			"billing elastic.slices.max (default) 8",
+			`eu.größe "<1>" elastic.accept (default) client`,
+			"3 groups changed. The file has 3 groups, 2 of them enabled.",
+		} {
+			if !strings.Contains(first, part) {
+				t.Errorf("no %q in %s", part, first)
+			}
+		}
+		if again := runHook(t, release, broker, scheme); !strings.HasPrefix(again, "Nothing to change") {
+			t.Error(again)
+		}
+		pruning := mustRender(t, "{"+security+", groupsHook: {prune: true}}")
+		// An upgrade keeps the Secrets.
+		for name, text := range release.of("Secret") {
+			pruning.objects["Secret "+name] = text
+		}
+		if pruned := runHook(t, pruning, broker, scheme); !strings.Contains(pruned, "2 groups changed, 2 by --prune") {
+			t.Error(pruned)
+		}
+	}
+}
+
+func TestTheHookFitsEveryKindOfRelease(t *testing.T) {
+	schemas := loadSchemas(t)
+	for name, values := range cases(t) {
+		maps.Copy(values, parse[map[string]any]("{groupsHook: {configSecret: {name: own}}, "+someGroups+"}"))
+		release, err := render(loadChart(t), strings.Repeat("long-name-", 5)+"abc", values)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := schemas.check([]byte(release.only(t, "Job"))); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		checkParts(t, release, name)
+		hook := parse[job](release.only(t, "Job"))
+		checkSafety(t, hook.Spec.Template.Spec)
+		if events := hook.Metadata.Annotations["helm.sh/hook"]; events != "post-install,post-upgrade,post-rollback" {
+			t.Errorf("%s: it runs at %s", name, events)
+		}
+		// checkParts has shown that no Service leads to the test's pod, and that the NetworkPolicy admits it.
+		if !selects(parse[object](release.only(t, "Pod")).Metadata.Labels, hook.Spec.Template.Metadata.Labels) {
+			t.Errorf("%s: its labels are %v", name, hook.Spec.Template.Metadata.Labels)
+		}
+		containers := hook.Spec.Template.Spec.Containers
+		last := containers[len(containers)-1].Command
+		if !slices.Contains(last, "--command-config=/etc/anabranch-login/client.properties") {
+			t.Errorf("%s: %v", name, last)
+		}
+		if isSharded := name == "upstream"; strings.Contains(strings.Join(last, " "), ".cluster.local:9093") != isSharded {
+			t.Errorf("%s: the last of %d containers runs %v", name, len(containers), last)
+		}
+	}
+}
+
+func TestTheHookNeedsALoginAndAPod(t *testing.T) {
+	for _, values := range []map[string]any{cases(t)["relay"], parse[map[string]any]("security: {enabled: true, usersSecret: own}")} {
+		maps.Copy(values, parse[map[string]any]("{"+someGroups+"}"))
+		if _, err := render(loadChart(t), "events", values); err == nil || !strings.Contains(err.Error(), "groupsHook.configSecret") {
+			t.Errorf("%v: %v", values, err)
+		}
+	}
+	if jobs := mustRender(t, "{replicas: 0, "+someGroups+"}").of("Job"); len(jobs) > 0 {
+		t.Errorf("a release without pods has %v", jobs)
+	}
+}
