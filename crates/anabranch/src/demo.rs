@@ -157,6 +157,9 @@ pub(crate) struct Args {
     /// The client properties with which that node connects to Kafka.
     #[arg(long, value_name = "FILE", requires = "upstream")]
     upstream_config: Option<std::path::PathBuf>,
+    /// Let local users act as that file's login while the demo runs.
+    #[arg(long, requires = "upstream_config")]
+    lend_account: bool,
     /// Set a property of librdkafka, for producer and members.
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,

@@ -22,12 +22,7 @@ pub(crate) struct Splitting {
 
 impl Running {
     /// Starts a broker within the current runtime. The error says what to do.
-    pub(crate) async fn start(config: Config, upstream: &UpstreamConfig) -> Result<Running, String> {
-        Self::start_with(config, upstream, &NodeOptions::default()).await
-    }
-
-    /// Starts a broker with further options for upstream mode.
-    pub(crate) async fn start_with(
+    pub(crate) async fn start(
         config: Config,
         upstream: &UpstreamConfig,
         options: &NodeOptions,

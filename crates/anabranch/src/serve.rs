@@ -107,7 +107,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
     let mut hangup = has_tls.then(catch_hangup).transpose()?;
     let running = tokio::select! {
-        running = Running::start_with(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,
+        running = Running::start(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,
         // Kafka can take long, and a node has nothing to lose.
         _ = signals.next(), if settings.upstream.is_on() => return Ok(()),
     };

@@ -272,7 +272,7 @@ impl Advisor<'_> {
         };
         let (group, bootstrap) = (argument(&advice.group), argument(self.bootstrap));
         let node_file = if self.has_properties {
-            " --set upstream.config=FILE"
+            " --set upstream.config=FILE  # with a login in FILE, listen by SASL: docs/operate/hosted-kafka.md"
         } else {
             ""
         };
@@ -290,7 +290,7 @@ impl Advisor<'_> {
             Verdict::Gains | Verdict::GainsWithMoreMembers => {
                 let node = node_address(self.bootstrap);
                 vec![
-                    format!("anabranch serve --upstream {bootstrap}{node_file} --listen {node}"),
+                    format!("anabranch serve --upstream {bootstrap} --listen {node}{node_file}"),
                     format!(
                         "# set {prefix}bootstrap.servers to the address of --listen, which the members must reach: {place}"
                     ),

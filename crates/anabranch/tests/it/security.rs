@@ -319,3 +319,33 @@ fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
             .all(|secret| !output.contains(secret))
     );
 }
+
+#[test]
+fn neither_serve_nor_the_demo_lends_a_service_account_unasked() {
+    let directory = TempDir::new().unwrap();
+    let (_kafka, address) = serve(&directory.path().join("kafka.toml"), "listen = '127.0.0.1:0'");
+    let account = directory.path().join("account").display().to_string();
+    let login =
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=sesame";
+    std::fs::write(&account, login).unwrap();
+    let setting = format!("upstream.config={account}");
+    let node = [
+        "serve",
+        "--upstream",
+        &address,
+        "--listen",
+        "127.0.0.1:0",
+        "--http",
+        "none",
+        "--data",
+        directory.path().to_str().unwrap(),
+        "--set",
+        &setting,
+    ];
+    let refused = run(&node).expect(1).err;
+    assert!(refused.contains("--listen PLAINTEXT://127.0.0.1:"), "{refused}");
+    let refused = run(&["demo", "--upstream", &address, "--upstream-config", &account])
+        .expect(2)
+        .err;
+    assert!(refused.contains("--lend-account"), "{refused}");
+}
