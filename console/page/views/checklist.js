@@ -2,7 +2,7 @@
 
 import { checklist, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { askToken, formDialog, isChanged } from "../lib/dialog.js";
+import { askToken, formDialog, isChanged, prepared } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
@@ -156,16 +156,10 @@ function trial(group) {
  * @param {string} group
  */
 export async function checklistDialog(group) {
-  /** @type {string[]} */
-  let requirements;
-  let health;
-  try {
-    [requirements, health] = await Promise.all([checklist(), get(["groups", group, "health"])]);
-  } catch (error) {
-    toast(/** @type {Error} */ (error).message, "bad");
-    return;
-  }
-  const items = requirements.map((requirement) => h("li", {}, requirement));
+  const loaded = await prepared(Promise.all([checklist(), get(["groups", group, "health"])]));
+  if (!loaded) return;
+  const [requirements, health] = loaded;
+  const items = requirements.map((/** @type {string} */ requirement) => h("li", {}, requirement));
   for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
   const vouched = h("input", { type: "checkbox" });
   const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small" });
