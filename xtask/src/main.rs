@@ -34,7 +34,7 @@ usage: cargo xtask COMMAND [ARGS]
 
   test     the product's own tests, the README's commands, format and documents; installs what they need
              --extended           the other steps of CI: real clients, the simulator, the console in a browser,
-                                  crash cycles, linters, the public Rust items, and the tests of the tools
+                                  crash cycles, linters, and the tests of the tools
              --full               both, and the whole client matrix, the chart, rustdoc, fuzzing and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps

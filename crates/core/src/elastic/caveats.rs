@@ -2,16 +2,6 @@
 
 use super::SignKind;
 
-/// Returns one line that names the safety checklist, and the command that switches splitting off for `group`.
-pub fn split_warning(group: &str) -> String {
-    let group = argument(group);
-    format!(
-        "a split gives wrong results, which the broker cannot detect, in an application that fails the safety \
-         checklist; `anabranch group enable {group} --dry-run` shows it. For such an application run \
-         `anabranch group config {group} elastic.mode=off`"
-    )
-}
-
 /// Returns the clause that ends each refusal which `elastic.order=key` lifts.
 pub(super) fn enable_hint(group: &str) -> String {
     format!(

@@ -27,7 +27,7 @@
 //! `Rebalance::Needed`. `hooks` routes the coordinator's events to the parts, `skip` an operator's skip, and
 //! [`Coordinator`](crate::group::Coordinator) routes everything else.
 //!
-//! The items of this module are the planner's, and those of `gain` and `caveats`, which inform the operator.
+//! The items of this module are the planner's, and those of `gain` and `sign`, which inform the operator.
 //! The other parts' public types are in [`crate::group::elastic`].
 
 pub(crate) mod brakes;
@@ -60,7 +60,6 @@ pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
 
-pub use caveats::split_warning;
 pub use gain::{DrainTimes, Gain};
 pub use planner::*;
 pub use sign::{Sign, SignKind};

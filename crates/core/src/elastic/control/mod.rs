@@ -1,7 +1,7 @@
 //! When the planner runs for a group, what it sees, and the record of what it decides.
 //!
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
-//! - `snapshot` and `slice_view`: the planner's view of a group.
+//! - `snapshot`, `slice_view` and `member_load`: the planner's view of a group.
 //! - `deferred`: the plan for which a node takes a group from Kafka.
 //! - `gains`: what splitting would gain in groups that are not split.
 //! - `hot_keys`: hot keys that must not move again.
@@ -24,6 +24,7 @@ mod gains;
 mod hot_keys;
 mod keepers;
 mod layout;
+mod member_load;
 mod planted;
 mod price;
 mod revocations;
