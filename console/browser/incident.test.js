@@ -65,6 +65,15 @@ test("a hot key is named, and the record of a stalled member is opened and skipp
   await page.getByText(`Skipped offset ${offset} of orders-0.`).waitFor();
   await row.waitFor({ state: "detached" });
 
+  // The member hangs, so it stalls at its next record, which is a good one.
+  await state.getByText(/^Restart the member billing-\d\. It has not polled/).waitFor();
+  const next = (await broker.api("groups/billing/health")).stalls.find((stall) => stall.needs_restart);
+  const nextRow = state.getByRole("listitem").filter({ has: page.getByText(`orders-0, offset ${next.offset}`, { exact: true }) });
+  await nextRow.getByRole("link", { name: "Open the record" }).waitFor();
+  assert.equal(await nextRow.getByRole("button", { name: "Skip…" }).count(), 0);
+  await assert.rejects(broker.run(["group", "skip", "billing", "orders:0", String(next.offset)]), /Restart the member/);
+  assert.doesNotMatch(await broker.run(["group", "explain", "billing"]), new RegExp(`orders:0 ${next.offset}\\b`));
+
   const past = page.getByRole("region", { name: "Who had what" });
   const lookUp = past.getByRole("button", { name: "Look up" });
   await lookUp.click();

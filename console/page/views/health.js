@@ -14,7 +14,7 @@ import { loadRecord } from "./record.js";
  * @import { Deferral } from "../lib/deferral.js"
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
- * @typedef {Address & { may_read: boolean, at_gap?: boolean }} Stall
+ * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
  * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral }} Health
  */
@@ -71,7 +71,7 @@ export function healthBanner(group) {
       putWithCode(advice, health.deferral?.advice ?? "");
       advice.hidden = !health.deferral?.advice;
       // Rows stay while they name the same records, so that their buttons keep the focus.
-      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap]), health.hot_keys.map(recordLink)]);
+      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
       shownRows = wanted;
       health.hot_keys.forEach((hot, at) => put(rows.querySelectorAll(".hot")[at], health.summary.includes(hot.text) ? "" : `A hot key: ${hot.text}.`));
@@ -91,7 +91,7 @@ export function healthBanner(group) {
  */
 function stallRow(group, stall) {
   const open = stall.may_read ? h("a", { href: recordLink(stall) }, "Open the record") : copyButton(() => cli.record(stall));
-  const skip = stall.at_gap ? null : button("Skip…", () => skipDialog(group, stall));
+  const skip = stall.at_gap || stall.needs_restart ? null : button("Skip…", () => skipDialog(group, stall));
   return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, skip);
 }
 

@@ -242,9 +242,9 @@ limits! {
         HTTP_IDLE_MS_MAX: u64 = 90_000, "http.idle.ms.max", "milliseconds",
             "An HTTP connection is closed after so long without a new request or a byte of a response. Event streams and the longest wait for a decision stay below it.";
         ADMIN_STREAMS_MAX: usize = 64, "admin.streams.max", "streams",
-            "Streams of events at a time, one for each page of the console: each looks at topics and groups every second, though they share what was seen.";
+            "Streams of events at a time, about one for each browser with the console: each looks at topics and groups every second, though they share what was seen.";
         ADMIN_DISK_WAIT_MS_MAX: u64 = 5_000, "admin.disk.wait.ms.max", "milliseconds",
-            "How long a response waits for its state to be durable; then it reports a stalled disk (503).";
+            "How long a response waits for its state to be durable; then it reports a stalled disk or a slow Kafka (503).";
         ADMIN_ROWS_MAX: usize = 1_000, "admin.rows.max", "rows",
             "Topics, groups, partitions or decisions in one response; what is left out is counted, and can be asked for by name.";
         ADMIN_PLACES_MAX: usize = 10_000, "admin.places.max", "rows",

@@ -287,6 +287,8 @@ impl Blocker {
         let mut ways_out = if stall.at_gap {
             // After a restart or a skip, the member would stall at the next gap.
             Vec::new()
+        } else if stall.needs_restart {
+            vec!["restart the member, which has not polled since a record was skipped".to_owned()]
         } else {
             vec![
                 "fix or restart the member, whose log shows whether a record fails".to_owned(),

@@ -60,7 +60,11 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     lines.extend(health.action.clone());
     lines.extend(health.deferral.iter().flat_map(deferral_lines));
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
-    for stall in health.stalls.iter().filter(|stall| !stall.at_gap) {
+    for stall in health
+        .stalls
+        .iter()
+        .filter(|stall| !stall.at_gap && !stall.needs_restart)
+    {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(
             "  {} prints the record. Only if the member's log shows that it fails: `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",

@@ -45,6 +45,19 @@ impl Coordinator {
         (result, step.effects)
     }
 
+    /// Returns the members that may be working on the record at a log offset.
+    pub fn holders_of(&self, group: &str, key: TopicPartition, offset: Offset) -> Vec<String> {
+        self.elastic().holders_of(self.model().view(group), key, offset)
+    }
+
+    /// Returns for how many milliseconds a member has not followed the skip of one of its records; `None` if no skip waits
+    /// for it. Until it polls, the member may still be working on that record, whatever its position is.
+    pub fn pending_skip_ms(&self, now: Now, group: &str, member_id: &str) -> Option<u64> {
+        let view = self.model().view(group);
+        let at_ms = self.elastic().delivery.pending_skip_ms(view, member_id)?;
+        Some(now.mono_ms.saturating_sub(at_ms))
+    }
+
     /// Returns the log offset to which a slice offset resets a group. Returns `None` for any other number, and if the reset
     /// would pass unprocessed records of other slices.
     pub fn reset_target(

@@ -3,7 +3,7 @@
 use crate::cursor::{Cursor, Plain, Record};
 use crate::elastic::Elastic;
 use crate::group::hooks::Rebalance;
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::ids::Offset;
 use crate::limits::{SKIPPED_RECORDS_MAX, reached};
 
@@ -40,7 +40,7 @@ impl Elastic {
         offset: Offset,
         inherited: Option<Plain>,
     ) -> Result<Rebalance, NotSkipped> {
-        let holders = super::delivery::holders_of(group.view(), &self.ownership, tp, offset);
+        let holders = self.holders_of(group.view(), tp, offset);
         let rebalance = self.skip_unannounced(group, tp, offset, inherited)?;
         self.delivery
             .record_skipped(group.now().mono_ms, group.id, holders);
@@ -52,6 +52,11 @@ impl Elastic {
         group.note_skip(tp, offset, &text);
         group.notice(text);
         Ok(rebalance)
+    }
+
+    /// Returns the members that may be working on a record.
+    pub(crate) fn holders_of(&self, group: GroupView<'_>, tp: TopicPartition, offset: Offset) -> Vec<String> {
+        super::delivery::holders_of(group, &self.ownership, tp, offset)
     }
 
     /// Skips a record without a line in the broker's log.

@@ -1,7 +1,8 @@
 //! A record that no member can process: the group goes on without it.
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::group::NotSkipped;
+use anabranch_core::group::{NotSkipped, Topics};
+use anabranch_core::ids::TopicId;
 use anabranch_core::limits::SKIPPED_RECORDS_MAX;
 use anabranch_core::security::{Operation, ResourceType};
 use axum::extract::Path;
@@ -12,7 +13,9 @@ use axum::{Extension, Json};
 use super::durably::{durable, not_held};
 use super::identity::Identity;
 use super::model::Skip;
+use super::monitor::FOLLOW_SKIP_MS;
 use super::routes::{Live, Rejection, key_of, refused};
+use crate::broker::Broker;
 
 pub(super) async fn skip(
     Live(broker): Live,
@@ -33,15 +36,37 @@ pub(super) async fn skip(
     let held = held.map_err(not_held)?;
     let key = key_of(&broker, &order.topic, order.partition)?;
     let inherited = held.as_ref().and_then(|held| held.committed.clone());
+    let end = broker.with(|core| core.node().partitions().high_watermark(key.0, key.1));
+    order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
+    if let Some(member) = hung_holder(&broker, &group, key, order.offset) {
+        let text = format!(
+            "member {member:?} has not polled since an earlier record was skipped, and may still be working on that one; \
+             skipping offset {} of {}-{} would not help it. Restart the member, and skip again only if it then fails",
+            order.offset, order.topic, order.partition
+        );
+        return Err(refused(StatusCode::CONFLICT, "needs-restart", &text).into());
+    }
     let (result, after) = broker.group(|groups, topics, now| {
-        let end = topics.high_watermark(key.0, key.1);
-        order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
         groups.skip_inheriting(now, topics, &group, key, order.offset, inherited)
     });
     result.map_err(|why| not_skipped(&group, &order, &why))?;
     durable(&broker, after).await?;
     drop(held);
     Ok(Json(order))
+}
+
+/// Returns a member that has a record and has not followed an earlier skip; `None` also if this record is skipped already.
+fn hung_holder(broker: &Broker, group: &str, key: (TopicId, i32), offset: i64) -> Option<String> {
+    broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        let groups = core.node().groups();
+        let skipped = groups.groups().get(group)?.skipped.get(&key);
+        if skipped.is_some_and(|skipped| skipped.contains(&offset)) {
+            return None;
+        }
+        let mut holders = groups.holders_of(group, key, offset).into_iter();
+        holders.find(|member| groups.pending_skip_ms(now, group, member) >= Some(FOLLOW_SKIP_MS))
+    })
 }
 
 fn not_skipped(group: &str, order: &Skip, why: &NotSkipped) -> Box<Response> {

@@ -181,3 +181,40 @@ async fn a_former_members_slice_offset_never_becomes_the_offset_of_the_partition
     let unknown = anabranch_wire::ErrorCode::UnknownMemberId.code();
     assert_eq!(found, vec![(vec![unknown, unknown, 0], 0); 4]);
 }
+
+#[tokio::test]
+async fn no_further_record_is_skipped_for_a_member_that_has_not_followed_a_skip() {
+    let server = TestServer::with_http().await;
+    let http = server.http();
+    let mut member = crate::http_health::behind_a_hot_key(&server).await;
+    assert_eq!(skip(http, 100).await.0, 200);
+    let mut health = Value::Null;
+    until(async || {
+        server.tick().await;
+        // Its client still sends heartbeats, but the application does not poll.
+        member.client.call(3, &request::heartbeat(&member.joined)).await;
+        let response = http_get(http, "/api/v1/groups/g/health").await;
+        health = serde_json::from_str(parts(&response).1).unwrap();
+        health["stalls"][0]["offset"] == 101
+    })
+    .await;
+    assert_eq!(health["stalls"][0]["needs_restart"], true, "{health}");
+    assert!(
+        health["action"]
+            .as_str()
+            .unwrap()
+            .starts_with("Restart the member rdkafka."),
+        "{health}"
+    );
+    assert_eq!(skip(http, 100).await.0, 200, "a repetition does no harm");
+    let (status, body) = skip(http, 101).await;
+    assert_eq!(
+        (status, &body["error"]["code"]),
+        (409, &json!("needs-restart")),
+        "{body}"
+    );
+    member.follow().await;
+    member.follow().await;
+    assert_eq!(member.position().await, Some(101));
+    assert_eq!(skip(http, 101).await.0, 200);
+}

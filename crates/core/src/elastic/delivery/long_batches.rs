@@ -14,7 +14,7 @@ use super::batch_cap::BATCH_PARTS;
 use crate::elastic::clients::{Absence, Clients};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
-use crate::group::state::Member;
+use crate::group::state::{Member, Sharing};
 use crate::group::{Connection, Topics};
 use crate::ids::Offset;
 use crate::limits::HANDED_OUT_AHEAD_MS;
@@ -44,7 +44,7 @@ struct Batches {
     long_until_ms: u64,
     /// The latest member that timed out while they did not.
     presumed_hung: Option<String>,
-    /// The members that had a record when an operator skipped it, and when that was.
+    /// The members that had a record when an operator skipped it, and when that was: the first time since their last commits.
     skipped_ms: BTreeMap<String, u64>,
 }
 
@@ -103,9 +103,7 @@ impl Delivery {
         let Some(state) = group.member(member_id).filter(|_| is_split) else {
             return 0;
         };
-        let batches = self.batches.groups.get(group.id);
-        let skipped_ms = batches.and_then(|batches| batches.skipped_ms.get(member_id).copied());
-        if skipped_ms.is_some() && skipped_ms >= self.committed_ms(group.id, member_id) {
+        if self.skipped_ms(group.id, member_id).is_some() {
             return 0;
         }
         let default_ms = WAIT_INTERVALS * state.member.poll_interval_ms();
@@ -177,8 +175,25 @@ impl Delivery {
     /// Notes that an operator has skipped a record that these members had. They are not waited for until they commit again.
     pub(in crate::elastic) fn record_skipped(&mut self, now_ms: u64, group: &str, holders: Vec<String>) {
         for member_id in holders {
-            self.batches.of(group).skipped_ms.insert(member_id, now_ms);
+            let first_ms = self.skipped_ms(group, &member_id).unwrap_or(now_ms);
+            self.batches.of(group).skipped_ms.insert(member_id, first_ms);
         }
+    }
+
+    /// Returns when a record of a member was skipped; `None` if it has committed since.
+    fn skipped_ms(&self, group: &str, member_id: &str) -> Option<u64> {
+        let at_ms = *self.batches.groups.get(group)?.skipped_ms.get(member_id)?;
+        (Some(at_ms) >= self.committed_ms(group, member_id)).then_some(at_ms)
+    }
+
+    /// Returns when a record of a member was skipped; `None` if it has committed since, or has no revocation to follow.
+    pub(crate) fn pending_skip_ms(&self, group: GroupView<'_>, member_id: &str) -> Option<u64> {
+        let at_ms = self.skipped_ms(group.id, member_id)?;
+        let is_revoking = !group.member(member_id)?.current.revoking.is_empty();
+        let must_yield = group.consumer()?.shared.iter().any(|(tp, sharers)| {
+            sharers.get(member_id) == Some(&Sharing::Yields) && group.is_owner(*tp, member_id)
+        });
+        (is_revoking || must_yield).then_some(at_ms)
     }
 }
 

@@ -60,6 +60,10 @@ pub(super) struct CommitHistory {
     /// What the clock showed at the latest two commits, and their records, the older first.
     waits_ms: [Option<u64>; 2],
     records: [u64; 2],
+    /// The most that the clock showed before each of those commits, and since. New records start it again, so it
+    /// shows little at the commit after a long call.
+    peaks_ms: [Option<u64>; 2],
+    peak_ms: Option<u64>,
     most_records: u64,
     batch_records: u64,
     /// Since when planning rounds have seen records for the member.
@@ -86,6 +90,7 @@ impl CommitHistory {
         if work.delivered == 0 {
             self.uncommitted_since_ms = None;
         }
+        self.peak_ms = self.peak_ms.max(self.busy_ms(now_ms));
     }
 
     /// Notes a commit in one partition. Those of one request count as one commit.
@@ -101,6 +106,7 @@ impl CommitHistory {
                 self.interval_ms = Some(wait_ms.saturating_mul(LATEST_PERCENT).saturating_add(before) / 100);
             }
             self.waits_ms = [self.waits_ms[1], wait_ms];
+            self.peaks_ms = [self.peaks_ms[1], self.peak_ms.take()];
             self.seen = self.seen.saturating_add(1);
             self.uncommitted_since_ms = Some(now_ms);
         }
@@ -197,7 +203,7 @@ impl CommitHistory {
 
     /// Returns the longer wait for the latest two commits, until a silence after them would be a stall even by that.
     pub(super) fn recent_wait_ms(&self, now_ms: u64) -> Option<u64> {
-        let wait_ms = self.waits_ms.into_iter().max().flatten()?;
+        let wait_ms = self.waits_ms.into_iter().chain(self.peaks_ms).max().flatten()?;
         (now_ms.saturating_sub(self.latest_ms()?) < stall_after_ms(Some(wait_ms))).then_some(wait_ms)
     }
 
@@ -252,5 +258,22 @@ impl CommitHistory {
     /// Returns how many records two commits in a row have had, as when an application commits by count.
     pub(super) fn batch_records(&self) -> u64 {
         self.batch_records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_was_committed_in_advance_counts_although_a_slice_follows_it() {
+        let mut commits = CommitHistory::default();
+        commits.observe(0, MemberState::Busy, Work::default());
+        commits.committed(5_000, 500);
+        commits.observe(29_000, MemberState::Busy, Work::default());
+        commits.delivered(30_000);
+        assert_eq!(commits.recent_wait_ms(30_000), None, "the member may still hang");
+        commits.committed(31_000, 500);
+        assert_eq!(commits.recent_wait_ms(60_000), Some(24_000));
     }
 }

@@ -15,6 +15,7 @@ mod former_topics;
 mod hot_keys;
 mod keepers;
 mod ordering;
+mod restarts;
 mod retention;
 mod share_groups;
 mod slice_ids;
@@ -181,6 +182,7 @@ pub(super) async fn take(
     });
     let deferring = Some(report::current(&broker, &visible, &facts.group)).filter(Deferral::is_active);
     let speed_up = facts.speed_up_deferred();
+    let client_ids = facts.client_ids.clone();
     let mut health = facts.into_health();
     if let Some(deferring) = &deferring {
         deferral::diagnose(&mut health, deferring, speed_up);
@@ -196,6 +198,7 @@ pub(super) async fn take(
         TopicLimit::visible(core.node(), limits, &visible)
     });
     fetch_limits::describe(&mut health, &limits);
+    restarts::describe(&mut health, &client_ids);
     bottleneck::describe(&mut health, &broker, &visible, limiter);
     if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
         health.summary = format!("{} {wait}", health.summary);

@@ -144,6 +144,9 @@ pub struct Stall {
     /// Whether the member seems to wait for offsets of other slices before this record. Skipping it would not help then.
     #[serde(default)]
     pub at_gap: bool,
+    /// Whether the member has not polled since an earlier record was skipped. It has not come to this one, which cannot be skipped.
+    #[serde(default)]
+    pub needs_restart: bool,
     /// Whether this user may read the record over HTTP.
     pub may_read: bool,
 }

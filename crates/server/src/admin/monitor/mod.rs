@@ -34,7 +34,7 @@ use crate::support::on_thread;
 use crate::support::shutdown::Phase;
 use history::{GroupSample, History};
 use share_demand::ShareDemand;
-pub(super) use stalls::STALL_MS_MIN;
+pub(super) use stalls::{FOLLOW_SKIP_MS, STALL_MS_MIN};
 use stalls::{FirstRecord, Place, Wait, Waits};
 
 /// The time between two rounds.

@@ -21,6 +21,9 @@ use crate::broker::progress::{GroupProgress, Progress};
 /// The shortest stall that is reported: three of Kafka's default commit intervals.
 pub(in crate::admin) const STALL_MS_MIN: u64 = 15_000;
 
+/// A member that polls follows a skip within so many milliseconds: two heartbeats of KIP-848.
+pub(in crate::admin) const FOLLOW_SKIP_MS: u64 = 10_000;
+
 /// Any member is stalled after Kafka's default `max.poll.interval.ms` without a commit.
 const STALL_MS_MAX: u64 = 300_000;
 
@@ -226,7 +229,11 @@ pub(super) fn current(
             let awaits_turn = snapshot
                 .zip(member.as_deref())
                 .is_some_and(|(all, id)| node.groups().awaiting_turn(all.now, group, place.0).contains(&id));
-            if wait.waited_ms >= needed_ms && !awaits_turn {
+            let pending_ms = member
+                .as_deref()
+                .and_then(|id| node.groups().pending_skip_ms(now, group, id));
+            let may_follow_skip = pending_ms.is_some_and(|ms| ms < FOLLOW_SKIP_MS);
+            if wait.waited_ms >= needed_ms && !awaits_turn && !may_follow_skip {
                 stalls.push(Stall {
                     topic: named.name.clone(),
                     partition: *partition,
@@ -234,6 +241,7 @@ pub(super) fn current(
                     waited_ms: wait.waited_ms,
                     member,
                     commits_elsewhere,
+                    needs_restart: pending_ms.is_some(),
                     ..Stall::default()
                 });
             }
