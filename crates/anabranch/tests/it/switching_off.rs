@@ -268,7 +268,9 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
     let mut members = ["one", "two"].map(|id| join_billing(&server, id));
     let group = || server.get("/api/v1/groups/billing");
     work_until(&mut members, "the advice", || {
-        group().contains("`anabranch group enable billing`")
+        let text = server.run("group explain billing").text();
+        text.contains("would gain now")
+            && text.contains("`anabranch group enable billing --accept compacted`")
     });
 
     let preview = server.run("group enable billing --dry-run").expect(0).text();
