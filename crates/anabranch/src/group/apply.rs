@@ -232,10 +232,12 @@ fn read_present(admin: &Admin, names: BTreeSet<String>) -> Outcome<BTreeMap<Stri
 
 /// Makes a failure the problem of one group, unless the broker is out of reach.
 fn problem_of(group: &GroupPlan<'_>, failure: Failure) -> Outcome<Problem> {
+    // The checks name the flag of `group enable`.
+    let message = failure.message.replace("--order-by", ORDER_BY);
     match &failure.hint {
         _ if failure.exit == Exit::Unreachable => Err(failure),
-        Some(hint) => Ok(group.problem(&format!("{}; {hint}", failure.message))),
-        None => Ok(group.problem(&failure.message)),
+        Some(hint) => Ok(group.problem(&format!("{message}; {hint}"))),
+        None => Ok(group.problem(&message)),
     }
 }
 

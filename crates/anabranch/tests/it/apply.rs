@@ -73,7 +73,7 @@ impl Server {
     fn lagging_members(&self) -> [Member; 2] {
         self.text("topic create jobs -p 1");
         let jobs = String::from_iter((0..20_000).map(|number| format!("k{}:a job\n", number % 500)));
-        self.run_with("produce jobs --input kv -X batch.num.messages=10", &jobs)
+        self.run_with("produce jobs --input kv -X batch.num.messages=100", &jobs)
             .expect(0);
         self.text("group reset billing --topic jobs --to-earliest --execute");
         ["one", "two"].map(|id| Member::connect(&self.kafka, "billing", "jobs", id).unwrap())
@@ -276,7 +276,7 @@ fn the_start_names_a_group_whose_stored_split_merges() {
     let server = Server::start(data.path(), &["--set", "elastic.order=key"]);
     let mut members = server.lagging_members();
     work_until(&mut members, "the split", || {
-        server.get("/api/v1/groups/billing").contains("\"divided\"")
+        server.json("/api/v1/overview")["groups"][0]["divided"] == 1
     });
     let is_named =
         |log: &str| log.contains("has a stored split") && log.contains("`anabranch group enable billing`");

@@ -3,12 +3,14 @@
 //! A group for which that fails is asked for alone, with the usual retries and errors. That also serves brokers
 //! before Kafka 3.0, which take only one group in a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_client::Route;
+use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::offset_fetch::OffsetFetchRequestGroup;
 use anabranch_wire::msg::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, FindCoordinatorRequest, OffsetFetchRequest,
+    ShareGroupDescribeRequest,
 };
 
 use super::groups::{classic_group, consumer_group};
@@ -41,13 +43,17 @@ impl Admin {
 
     /// Describes groups like [`Admin::describe_groups`], but may leave out their coordinators.
     pub(crate) fn describe_many(&self, groups: &[String]) -> Outcome<PerName<GroupDescription>> {
+        let not_found = ErrorCode::GroupIdNotFound.code();
         let mut found = BTreeMap::new();
         for (node, mut ids) in self.by_coordinator(groups) {
             let request = ConsumerGroupDescribeRequest {
                 group_ids: ids.clone(),
                 ..Default::default()
             };
+            let mut of_other_kinds = BTreeSet::new();
             if let Ok(Ok(got)) = self.call(Route::Node(node), 0..=1, &request, |_| 0) {
+                let unknown = got.groups.iter().filter(|group| group.error_code == not_found);
+                of_other_kinds.extend(unknown.map(|group| group.group_id.clone()));
                 found.extend(
                     got.groups
                         .into_iter()
@@ -60,14 +66,26 @@ impl Admin {
                 groups: ids,
                 ..Default::default()
             };
+            let mut dead = BTreeMap::new();
             if let Ok(Ok(got)) = self.call(Route::Node(node), 0..=5, &request, |_| 0) {
-                // A group of the consumer protocol is reported as dead here.
-                let classic = got
-                    .groups
-                    .into_iter()
-                    .flat_map(classic_group)
-                    .filter(|one| one.state != "Dead");
-                found.extend(classic.map(|one| (one.group.clone(), one)));
+                for group in got.groups.into_iter().flat_map(classic_group) {
+                    // A group of the consumer protocol is reported as dead here, and so is a share group.
+                    if group.state != "Dead" {
+                        found.insert(group.group.clone(), group);
+                    } else if of_other_kinds.contains(&group.group) {
+                        dead.insert(group.group.clone(), group);
+                    }
+                }
+            }
+            let request = ShareGroupDescribeRequest {
+                group_ids: dead.keys().cloned().collect(),
+                ..Default::default()
+            };
+            if !dead.is_empty()
+                && let Ok(Ok(got)) = self.call(Route::Node(node), 1..=1, &request, |_| 0)
+            {
+                let absent = got.groups.iter().filter(|group| group.error_code == not_found);
+                found.extend(absent.filter_map(|group| dead.remove_entry(&group.group_id)));
             }
         }
         let mut all = Vec::new();

@@ -224,14 +224,15 @@ impl Admin {
                 .filter(|entry| entry.source == Source::Group as i32);
             own.map(|entry| (entry.name, entry.value)).collect()
         };
+        let all = self.group_configs(groups)?.into_iter();
+        Ok(all.map(|(group, entries)| (group, entries.map(own))).collect())
+    }
+
+    /// Returns all settings of each group, in the order of `groups`.
+    pub(crate) fn group_configs(&self, groups: &[String]) -> Outcome<PerName<Vec<ConfigEntry>>> {
         let mut all = Vec::new();
         for some in groups.chunks(GROUPS_PER_REQUEST) {
-            let described = self.describe_configs(Route::Controller, GROUP, some, None)?;
-            all.extend(
-                described
-                    .into_iter()
-                    .map(|(group, entries)| (group, entries.map(own))),
-            );
+            all.extend(self.describe_configs(Route::Controller, GROUP, some, None)?);
         }
         Ok(all)
     }

@@ -190,7 +190,12 @@ impl Entry {
             }
             _ => {
                 let key = config::find(Scope::Group, name).map_err(|unknown| {
-                    self.unquoted_id(name, value)
+                    let is_short = config::lookup(Scope::Group, &format!("elastic.{name}")).is_some();
+                    let short = is_short.then(|| {
+                        format!("`{name}` is not a group configuration; did you mean `elastic.{name}`?")
+                    });
+                    short
+                        .or_else(|| self.unquoted_id(name, value))
                         .unwrap_or_else(|| unknown.message().to_owned())
                 })?;
                 let text = text_of(key, value)?;
@@ -221,13 +226,11 @@ fn text_of(key: &ConfigKey, value: &DeValue<'_>) -> Result<String, String> {
             "true or false, without quotes",
         ),
         ConfigType::Short | ConfigType::Int | ConfigType::Long => {
-            let number = value
-                .as_integer()
-                .and_then(|number| i64::from_str_radix(number.as_str(), number.radix()).ok());
-            (
-                number.map(|number| number.to_string()),
-                "a whole number of at most 64 bits, without quotes",
-            )
+            let number = value.as_integer().map(|number| {
+                let plain = i64::from_str_radix(number.as_str(), number.radix());
+                plain.map_or_else(|_| number.to_string(), |plain| plain.to_string())
+            });
+            (number, "a whole number, without quotes")
         }
         ConfigType::List => {
             let words = value.as_array().and_then(|words| {

@@ -128,7 +128,7 @@ fn notes(plans: &[GroupPlan<'_>]) -> Vec<String> {
     let may_be_split = |group: &GroupPlan<'_>| group.exists && group.present.is_enabled();
     let notes = [
         note(
-            "these groups do not exist here yet, and get their settings once they do",
+            "these groups have no members or offsets here yet; the settings apply once they have",
             &|group| !group.exists && !group.pruned && !group.plan.changes.is_empty(),
         ),
         note(

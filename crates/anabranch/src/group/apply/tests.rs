@@ -63,6 +63,7 @@ fn a_mistake_is_named_with_its_line() {
             2,
             "write [groups.\"eu.a\"]",
         ),
+        ("[groups.a]\norder = 'key'\n", 2, "did you mean `elastic.order`?"),
         ("[groups.eu.a]\n", 1, "write [groups.\"eu.a\"]"),
         ("[groups.a]\nelastic.order = 'auto'\n", 2, "must be one of"),
         ("[groups.a]\nelastic.order = true\n", 2, "a text in quotes"),

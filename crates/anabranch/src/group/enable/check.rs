@@ -12,7 +12,7 @@ use anabranch_server::admin::outlook::CheckedItem;
 use super::records::{Question, Samples};
 use super::refusal::Refusal;
 use crate::client::{
-    Admin, AdminUrl, ConfigChange, ConfigEntry, ConfigOwner, Connection, GroupDescription, TopicPartition,
+    Admin, AdminUrl, ApiError, ConfigChange, ConfigEntry, Connection, GroupDescription, TopicPartition,
 };
 use crate::evidence::{MemberSigns, RecordReport, stored_accept, stored_order_by, topics_of};
 use crate::failure::{Failure, Outcome};
@@ -70,13 +70,14 @@ pub(in crate::group) struct Checker<'a> {
     groups: BTreeMap<String, Outcome<Option<GroupDescription>>>,
     /// The topics in which each group has committed; absent if its offsets cannot be read.
     committed_topics: BTreeMap<String, BTreeSet<String>>,
+    configs: BTreeMap<String, Result<Vec<ConfigEntry>, ApiError>>,
     changelogs: OnceCell<Vec<String>>,
     members: MemberSigns<'a>,
     samples: Samples<'a>,
 }
 
 impl<'a> Checker<'a> {
-    /// Describes the groups that will be checked, and reads their offsets.
+    /// Describes the groups that will be checked, and reads their offsets and settings.
     pub(in crate::group) fn new(
         admin: &'a Admin,
         connection: &'a Connection,
@@ -87,6 +88,7 @@ impl<'a> Checker<'a> {
             let found = existing(&id, described);
             (id, found)
         });
+        let configs = BTreeMap::from_iter(admin.group_configs(groups)?);
         let groups = BTreeMap::from_iter(described);
         let known = groups.iter().filter(|(_, found)| matches!(found, Ok(Some(_))));
         let mut committed_topics = BTreeMap::new();
@@ -103,6 +105,7 @@ impl<'a> Checker<'a> {
             admin,
             groups,
             committed_topics,
+            configs,
             changelogs: OnceCell::new(),
             members: MemberSigns::new(url),
             samples: Samples::new(admin, connection, lowest),
@@ -122,7 +125,7 @@ impl<'a> Checker<'a> {
                 "--order none keeps no order, and --order-by keeps one; give one of them",
             ));
         }
-        let before = self.admin.configs_of(ConfigOwner::Group(group))?;
+        let before = self.configs.get(group).cloned().unwrap_or(Ok(Vec::new()));
         let before =
             before.map_err(|error| error.failure(&format!("read the settings of group \"{group}\"")))?;
         let kept = if wanted.keeps_stored { &before[..] } else { &[] };
