@@ -1,6 +1,7 @@
 package check
 
 import (
+	"encoding/base64"
 	"fmt"
 	"maps"
 	"os"
@@ -63,6 +64,9 @@ func runHook(t *testing.T, release rendered, broker running, scheme string) stri
 		t.Errorf("the HTTP listener is %s", url)
 	}
 	hook.Dir, hook.Env = root, []string{"ANABRANCH_ADMIN=" + scheme + "://" + broker.http, "HOME=/nowhere", "TMPDIR=/nowhere"}
+	for _, variable := range pod.Containers[0].Env[1:] {
+		hook.Env = append(hook.Env, variable.Name+"="+variable.Value)
+	}
 	out, err := hook.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %v: %s", hook.Args, err, out)
@@ -97,6 +101,25 @@ func TestTheHookAppliesTheGroups(t *testing.T) {
 		}
 		if pruned := runHook(t, pruning, broker, scheme); !strings.Contains(pruned, "2 groups changed, 2 by --prune") {
 			t.Error(pruned)
+		}
+	}
+}
+
+func TestTheHookLogsInAtANodeThatRelaysLogins(t *testing.T) {
+	kafka := startedAt(t, mustRender(t, "{}"), "SASL_PLAINTEXT://127.0.0.1:0", "--advertise", "none",
+		"--set", "sasl.enabled.mechanisms=PLAIN", "--set", "sasl.initial.users.file="+written(t, "node=sesame-sesame\n"))
+	for _, scheme := range []string{"http", "https"} {
+		others := fmt.Sprintf("security: {enabled: %t}, groupsHook: {configSecret: {name: own}}, %s", scheme == "https", someGroups)
+		release := mustRender(t, inFrontOf(kafka, "name: "+scheme+", auth: relay, configSecret: {name: login}", others))
+		release.objects["Secret own"] = "data: {client.properties: " + base64.StdEncoding.EncodeToString([]byte(nodeLogin)) + "}"
+		flags := append(mounted(t, release), "--set", "upstream.config="+written(t, nodeLogin), "--advertise", "none")
+		node := startedAt(t, release, "CLUSTER://127.0.0.1:0", flags...)
+		if scheme == "http" {
+			// This address reaches the node too, and the command takes it for another machine, as in a cluster.
+			node.http = strings.Replace(node.http, "127.0.0.1", "0.0.0.0", 1)
+		}
+		if out := runHook(t, release, node, scheme); !strings.Contains(out, "3 groups changed") || strings.Contains(out, "login") {
+			t.Errorf("%s: %s", scheme, out)
 		}
 	}
 }

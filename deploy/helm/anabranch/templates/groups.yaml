@@ -89,6 +89,11 @@ spec:
             # The checks ask it about the members.
             - name: ANABRANCH_ADMIN
               value: {{ printf "%s://%s:%d" (include "anabranch.httpScheme" $) (include "anabranch.httpHost" $) (add $.Values.http.port $shard) | quote }}
+            {{- if and (include "anabranch.hasLogins" $) (eq (include "anabranch.httpScheme" $) "http") }}
+            # The values have chosen logins without TLS.
+            - name: ANABRANCH_ADMIN_LOGIN
+              value: properties
+            {{- end }}
           {{- with get $.Values "test" | default dict | dig "resources" dict }}
           resources: {{- toYaml . | nindent 12 }}
           {{- else }}
