@@ -37,7 +37,8 @@ async fn health_and_metrics_show_a_shortage_before_the_ids_are_gone() {
         until(async || {
             let metrics = http_get(http, "/metrics").await;
             let left = metrics.lines().find_map(|line| line.strip_prefix(series));
-            left.is_some_and(|left| (1..32).contains(&left.parse::<u32>().unwrap()))
+            // It counts the ids that return, besides the fewer than 32 that are usable now.
+            left.is_some_and(|left| (96..127).contains(&left.parse::<u32>().unwrap()))
         })
         .await;
     })
