@@ -112,7 +112,9 @@ class Bench:
         stack.callback(node.stop)
         node.start()
         addresses = ["-b", node.bootstrap, "--admin", f"http://{node.host}:{node.port + 1}"]
-        subprocess.run([binary, "group", "enable", group, *addresses], check=True, stdout=subprocess.DEVNULL)
+        # A sample may be too small for one of the backlog's many keys to repeat.
+        command = [binary, "group", "enable", group, "--accept", "unique-keys", *addresses]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
         return node
 
     def drain(self, topic: Topic, members: Members) -> list[Sample]:
