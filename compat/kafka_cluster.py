@@ -80,7 +80,9 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     ports = range(options.port, options.port + 2 * options.brokers)
-    sasl_ports = range(options.sasl_port, options.sasl_port + options.brokers) if options.sasl_port else range(0)
+    sasl_ports = (
+        range(options.sasl_port, options.sasl_port + options.brokers) if options.sasl_port else range(0)
+    )
     listeners = [Listener("USERS", "SASL_PLAINTEXT", sasl_ports, sasl_ports)] if sasl_ports else []
     environment = setup.Environment(options.cache, "")
     try:
