@@ -77,7 +77,8 @@ class Workers(Shown):
             lines.append(self._line(key, 0 if null_every and number % null_every == null_every - 1 else size))
         arguments = ["--input", "json", "--partition", "0", "--compression", codec]
         if batch:
-            arguments += ["-X", f"batch.num.messages={batch}"]
+            # An idempotent librdkafka would wait for each of these small batches.
+            arguments += ["-X", f"batch.num.messages={batch}", "-X", "enable.idempotence=false"]
         console.run(self.writer, "produce", self.topic, *arguments, data="".join(lines).encode())
 
     def writing(self, rate, keys=64, size=120, **options):

@@ -54,6 +54,13 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Memory for records that wait, in KiB; full means that reading pauses.
 const QUEUE_KIB: &str = "65536";
 
+/// The most records that wait: librdkafka's default.
+const QUEUE_RECORDS: u32 = 100_000;
+
+/// The most batches that wait. An idempotent librdkafka sends a partition about one for each round trip, and the delivery
+/// timeout runs meanwhile.
+const QUEUE_BATCHES: u32 = 16;
+
 /// How many records go by between two updates of the progress line.
 const PROGRESS_RECORDS: u64 = 4096;
 
@@ -229,6 +236,18 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
     }
     if config.get("enable.idempotence").is_none() {
         config.set("enable.idempotence", allows_idempotence(&config).to_string());
+    }
+    let batch_records = config
+        .get("batch.num.messages")
+        .and_then(|count| count.parse::<u32>().ok());
+    if let Some(records) = batch_records.filter(|records| *records < QUEUE_RECORDS / QUEUE_BATCHES)
+        && config.get("enable.idempotence") != Some("false")
+        && config.get("queue.buffering.max.messages").is_none()
+    {
+        config.set(
+            "queue.buffering.max.messages",
+            (records * QUEUE_BATCHES).to_string(),
+        );
     }
     // In a transaction the default is its timeout.
     if config.get("message.timeout.ms").is_none() && args.transactional_id.is_none() {

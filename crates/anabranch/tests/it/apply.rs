@@ -73,8 +73,11 @@ impl Server {
     fn lagging_members(&self) -> [Member; 2] {
         self.text("topic create jobs -p 1");
         let jobs = String::from_iter((0..20_000).map(|number| format!("k{}:a job\n", number % 500)));
-        self.run_with("produce jobs --input kv -X batch.num.messages=100", &jobs)
-            .expect(0);
+        self.run_with(
+            "produce jobs --input kv -X batch.num.messages=100 -X enable.idempotence=false",
+            &jobs,
+        )
+        .expect(0);
         self.text("group reset billing --topic jobs --to-earliest --execute");
         ["one", "two"].map(|id| Member::connect(&self.kafka, "billing", "jobs", id).unwrap())
     }

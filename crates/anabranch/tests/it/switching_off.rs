@@ -203,7 +203,10 @@ fn the_gain_is_shown_until_the_group_is_enabled() {
     server.run("topic create jobs -p 1").expect(0);
     let jobs = "a job\n".repeat(20_000);
     server
-        .run_with("produce jobs -X batch.num.messages=10", jobs.as_bytes())
+        .run_with(
+            "produce jobs -X batch.num.messages=10 -X enable.idempotence=false",
+            jobs.as_bytes(),
+        )
         .expect(0);
     server
         .run("group reset billing --topic jobs --to-earliest --execute")
@@ -258,7 +261,7 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
         .collect();
     server
         .run_with(
-            "produce prices --input json -X batch.num.messages=10",
+            "produce prices --input json -X batch.num.messages=10 -X enable.idempotence=false",
             prices.join("\n").as_bytes(),
         )
         .expect(0);
@@ -329,7 +332,7 @@ fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of
         .collect();
     server
         .run_with(
-            "produce prices --input json -X batch.num.messages=50",
+            "produce prices --input json -X batch.num.messages=50 -X enable.idempotence=false",
             prices.join("\n").as_bytes(),
         )
         .expect(0);
