@@ -246,11 +246,11 @@ fn a_group_that_would_gain_is_named_until_it_is_enabled() {
     assert_eq!(overview["groups"][0]["order"], "partition");
     let metric =
         |order: &str| format!("anabranch_group_enabled{{consumergroup=\"billing\",order=\"{order}\"}}");
-    work_until(&mut members, "the metric", || {
+    assert!(
         server
             .get("/metrics")
             .contains(&format!("{} 0\n", metric("partition")))
-    });
+    );
     let is_advice = |line: &&str| line.contains("INFO") && line.contains("`anabranch group enable billing`");
     work_until(&mut members, "the gain in the log", || {
         server.process.log().lines().any(|line| is_advice(&line))
@@ -267,9 +267,7 @@ fn a_group_that_would_gain_is_named_until_it_is_enabled() {
         json!([elastic["enabled"], elastic["order"]]),
         json!([true, "key"])
     );
-    work_until(&mut members, "the metric", || {
-        server.get("/metrics").contains(&format!("{} 1\n", metric("key")))
-    });
+    assert!(server.get("/metrics").contains(&format!("{} 1\n", metric("key"))));
     drop(members);
     let log = server.stop();
     assert_eq!(log.lines().filter(is_advice).count(), 1, "{log}");

@@ -244,6 +244,7 @@ impl Scrape {
                 keepers,
                 deferral,
                 brakes: node.groups().brakes(id),
+                order: node.order_of(id),
                 limiter: node.groups().group_limiter(now, id),
                 ..Group::default()
             });
