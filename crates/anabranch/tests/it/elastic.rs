@@ -82,7 +82,7 @@ fn serve(mut stream: TcpStream, answer: &impl Fn(&str, &str) -> (u16, Value), te
 fn group(first: &str, second: &str) -> Value {
     json!({
         "group": "billing", "state": "Stable", "protocol": "classic",
-        "elastic": {"mode": "slices", "eligible": true, "reason": null, "paused": false},
+        "elastic": {"mode": "slices", "enabled": true, "order": "key", "eligible": true, "reason": null, "paused": false},
         "members": [
             {"member": first, "client_id": "worker-1", "host": "/127.0.0.1", "software": "librdkafka 2.12.1",
              "state": "busy", "since_ms": 4200, "rate": 998.5, "ineligible": null},

@@ -145,13 +145,13 @@ fn a_wrong_setting_changes_nothing_and_is_named() {
 }
 
 #[test]
-fn the_start_up_text_names_the_checklist_unless_the_mode_is_off() {
-    for (mode, is_listed) in [("slices", true), ("off", false)] {
+fn the_start_up_text_names_the_checklist_if_all_groups_are_enabled() {
+    for (order, is_listed) in [("key", true), ("partition", false)] {
         let data = TempDir::new().unwrap();
         let mut command = program();
         command
             .args(["serve", "--listen", "127.0.0.1:0", "--http", "none"])
-            .args(["--set", &format!("elastic.mode={mode}"), "--data"])
+            .args(["--set", &format!("elastic.order={order}"), "--data"])
             .arg(data.path());
         let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::null()));
         let lines = BufReader::new(child.stdout.take().unwrap())
@@ -160,10 +160,11 @@ fn the_start_up_text_names_the_checklist_unless_the_mode_is_off() {
         let lines: Vec<String> = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
         let text = lines.join("\n");
         assert!(text.contains("is ready"), "{text}");
+        assert_eq!(text.contains("no group is split until"), !is_listed, "{text}");
         for part in [
-            "fails the safety",
+            "the safety checklist",
             "group enable GROUP --dry-run",
-            "group config GROUP elastic.mode=off",
+            "group config GROUP elastic.order=partition",
         ] {
             assert_eq!(text.contains(part), is_listed, "{part}: {text}");
         }
