@@ -10,6 +10,7 @@ use anabranch_core::group::state::ConsumerGroup;
 use anabranch_core::ids::TopicId;
 use anabranch_core::node::Node;
 
+use super::boundary::Boundary;
 use super::commits::Key;
 use super::{Verdict, Violation, moves, slice_of};
 use crate::client::admin::QUEUED;
@@ -177,10 +178,13 @@ pub fn check_no_split(node: &Node, before: &BTreeMap<Key, usize>) -> Verdict {
 }
 
 /// Returns whether a partition is split, or one of its number in another topic. If the two are co-partitioned, the member
-/// that gets all slots of the split one is also listed for the other.
+/// that gets all slots of the split one is also listed for the other. The end of a deferral lists the
+/// owners of all partitions, since they revoke for it.
 fn may_follow_split(node: &Node, (group, tp): &Key) -> bool {
     let mut cursors = node.groups().groups()[group].cursors.iter();
-    cursors.any(|(other, cursor)| other.1 == tp.1 && matches!(cursor, Cursor::Divided(_)))
+    cursors.any(|(other, cursor)| {
+        (other.1 == tp.1 && matches!(cursor, Cursor::Divided(_))) || Boundary::of(cursor).is_some()
+    })
 }
 
 /// Checks that one member at most holds slices of a partition, if its group is disabled.
