@@ -208,11 +208,20 @@ impl Coordinator {
         // No topic has the default id, so that gives the mode of the group or the broker.
         let first = read.next().unwrap_or_default();
         let modes = SplitModes::new(view, topics);
+        // A return after each dead letter would cost two rebalances, and end the watch for an outage.
+        let has_letters = topics.dead_letter_topic(group).is_some();
+        let mode = |topic| {
+            if has_letters {
+                topics.elastic_mode(group, topic)
+            } else {
+                modes.of(topic)
+            }
+        };
         self.is_transactional(group)
             || [first]
                 .into_iter()
                 .chain(read)
-                .all(|topic| modes.of(topic) == Mode::Off)
+                .all(|topic| mode(topic) == Mode::Off)
     }
 
     /// Returns whether [`Self::mark_transactional`] has marked a group.

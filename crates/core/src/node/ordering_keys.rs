@@ -45,6 +45,10 @@ impl Node {
                 "`{SETTING}` needs `elastic.share.order=key` in share group {id:?}; set both"
             ));
         }
+        let own = self.ordering_keys(id, &setting);
+        if own.is_empty() {
+            return Ok(());
+        }
         let mut of_others = BTreeMap::<String, BTreeSet<OrderingKey>>::new();
         for (other, configs) in self.state.all_group_configs() {
             if other != id && configs.contains_key(SETTING) {
@@ -53,7 +57,7 @@ impl Node {
                 }
             }
         }
-        for (name, key) in self.ordering_keys(id, &setting) {
+        for (name, key) in own {
             let topic = self.topic_by_name(&name);
             if topic.is_some_and(|topic| self.partitions().is_compacted(topic.id))
                 && let Some(why) = unfit_for_compaction(&key)

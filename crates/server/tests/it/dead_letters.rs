@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use anabranch_wire::batch::{DecompressLimits, records};
 
-use crate::common::group::{LIBRDKAFKA, Member, enable, numbered};
+use crate::common::group::{LIBRDKAFKA, Member, numbered};
 use crate::common::*;
 use crate::share::consumer::{configure, transact};
 use crate::upstream;
@@ -218,8 +218,6 @@ async fn a_reader_of_aborted_and_open_transactions_gets_their_records_in_portion
 async fn the_commit_of_a_marker_does_not_end_an_outage_at_a_node() {
     let kafka = upstream::kafka().await;
     let node = upstream::node(&kafka).await;
-    // Otherwise the node gives the group back after each letter, and removes the member that joins meanwhile.
-    enable(&node).await;
     let mut admin = prepare(node.endpoint(), "dlq.t").await;
     admin.create_topic("dlq.t", 1, &ENABLED).await;
     let mut end = transact(&mut admin, 40..43).await;
