@@ -9,6 +9,7 @@ mod addressing;
 mod advise;
 #[cfg(test)]
 mod apply;
+#[cfg(test)]
 mod brakes;
 #[cfg(test)]
 mod broken_connection;

@@ -176,7 +176,7 @@ fn only_a_change_of_the_enabling_is_checked() {
     ));
     assert!(!needs_check(ENABLED, ""));
     let inheriting = present("order=partition", |status| {
-        "key".clone_into(&mut status.inherited_order)
+        "key".clone_into(&mut status.inherited_order);
     });
     assert!(inheriting.listed(&Values::new()).needs_check());
 }

@@ -244,7 +244,7 @@ impl<'a> Checker<'a> {
     /// Returns what is to be sampled: the group's topics, and those that its ordering keys name.
     fn question(&self, wanted: &Wanted, stored: &OrderBy) -> Question {
         let is_given = !wanted.order_by.is_empty();
-        let order_by = (!wanted.is_unordered).then(|| if is_given { &wanted.order_by } else { stored });
+        let order_by = (!wanted.is_unordered).then_some(if is_given { &wanted.order_by } else { stored });
         let mut topics = self.topics_read(&wanted.group);
         let entries = order_by.iter().flat_map(|order_by| order_by.entries());
         topics.extend(entries.filter_map(|(topic, _)| topic.map(str::to_owned)));

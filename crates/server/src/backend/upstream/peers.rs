@@ -56,7 +56,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Ask {
-    Http(HttpRequest),
+    Http(Box<HttpRequest>),
     /// Responds with an error code and a message, or null. Each change is a name, an operation and a value.
     CheckConfigs {
         group: String,
@@ -248,7 +248,7 @@ impl Peers {
             let text = format!("the request body is incomplete, or has more than {REQUEST_BYTES_MAX} bytes");
             return refused(StatusCode::PAYLOAD_TOO_LARGE, "bad-request", &text);
         };
-        let ask = Ask::Http(HttpRequest {
+        let ask = Ask::Http(Box::new(HttpRequest {
             subject: Some(subject.clone()),
             requester,
             method: parts.method.to_string(),
@@ -258,7 +258,7 @@ impl Peers {
                 .get(CONTENT_TYPE)
                 .and_then(|kind| Some(kind.to_str().ok()?.to_owned())),
             body: body.to_vec(),
-        });
+        }));
         let unavailable = |text: &str| refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", text);
         let mut deadline = None;
         let (node, response) = loop {
@@ -313,14 +313,14 @@ impl Peers {
 
     /// Sends a GET to every other node with a shard.
     pub(super) async fn ask_all(self, requester: Requester, uri: String) -> Vec<(i32, Option<Bytes>)> {
-        let ask = Arc::new(Ask::Http(HttpRequest {
+        let ask = Arc::new(Ask::Http(Box::new(HttpRequest {
             subject: None,
             requester,
             method: "GET".to_owned(),
             uri,
             content_type: None,
             body: Vec::new(),
-        }));
+        })));
         let (routes, mut calls) = (self.tenure.directory().routes(), JoinSet::new());
         for node in routes.nodes().filter(|node| *node != self.own) {
             let (peers, ask) = (self.clone(), Arc::clone(&ask));

@@ -43,12 +43,15 @@ const FIRST_LOGINS_MAX: usize = 4;
 /// a request to another node.
 const LISTED_TOPICS_MAX: usize = 2_000;
 
+/// A user, with the time of its last request.
+type RememberedUser = (Arc<HttpUser>, Instant);
+
 /// The users of a node's HTTP ports.
 pub(super) struct HttpLogins {
     /// The mechanisms with which a login is tried, in this order.
     mechanisms: Vec<SaslMechanism>,
-    /// By the SHA-256 of the credentials, with the time of the last request.
-    users: Mutex<BTreeMap<Vec<u8>, (Arc<HttpUser>, Instant)>>,
+    /// By the SHA-256 of the credentials.
+    users: Mutex<BTreeMap<Vec<u8>, RememberedUser>>,
     first_logins: Semaphore,
 }
 

@@ -175,6 +175,7 @@ fn reassign(shard: Arc<Shard>, call: Call<'_>, request: AlterPartitionReassignme
     pass(shard, call, request, Target::Controller, timeout_ms)
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
 fn list_configured_groups(shard: Arc<Shard>, call: Call<'_>, request: ListConfigResourcesRequest) -> Handled {
     if !shard.is_owner {
         return Err(Close::Standby);
