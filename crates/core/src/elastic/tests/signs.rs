@@ -70,11 +70,7 @@ fn a_subscription_to_a_compacted_or_changelog_topic_keeps_the_other_topics_whole
         );
         assert!(world.reason_against_t().unwrap().contains(topic));
         world.bench.topics.accepted.push(SignKind::Compacted);
-        for name in ["a", "b", "c"] {
-            world.position(name);
-        }
-        world.live(8);
-        assert!(!world.is_plain(), "{topic}");
+        assert_eq!(world.reason_against_t(), None, "{topic}");
     }
 }
 
