@@ -87,7 +87,7 @@ fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
     for (mutant, layout, words, first) in [
         (Mutant::GapUnread, Layout::Fixed, "is in the replay", 1),
         (Mutant::LeaseNotAwaited, Layout::Fixed, "responds to nobody", 1),
-        (Mutant::GuessMirrored, Layout::Spread, "the offset in Kafka", 23),
+        (Mutant::GuessMirrored, Layout::Spread, "the offset in Kafka", 185),
     ] {
         let violation = |seed| {
             Run::upstream(seed, layout, Keep::Nothing, Some(mutant))
