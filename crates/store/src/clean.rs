@@ -242,7 +242,8 @@ impl Shared {
         from: Offset,
         turn: Arc<()>,
     ) -> Result<CleanWriter, CleanError> {
-        let (disk, layout) = (&self.disk, &self.layout);
+        let disk = &self.disk;
+        let layout = &self.layout;
         self.check_clean_space(BLOCK_BYTES as u64)?;
         self.remove_stray_clean_files()?;
         let is_first = (self.read_state().index.logs.get(&log)).is_none_or(|log| log.clean.is_empty());

@@ -119,7 +119,8 @@ impl Shared {
         let erased = self.erase_once(survey);
         let packed = self.pack_once(survey, pressure);
         self.budget.refill();
-        let (erased, packed) = (erased?, packed?);
+        let erased = erased?;
+        let packed = packed?;
         Ok(Maintained {
             freed,
             packed,

@@ -107,7 +107,9 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 
 /// Goes through the parsed cells and their text side by side.
 fn row(record: &ByteRecord, text: &[u8], line: u64) -> Row {
-    let (mut cells, mut misquoting, mut rest) = (Vec::new(), None, text);
+    let mut cells = Vec::new();
+    let mut misquoting = None;
+    let mut rest = text;
     for cell in record {
         let length = if rest.starts_with(b"\"") {
             let inner = Vec::from_iter(cell.split(|byte| *byte == b'"')).join(&b"\"\""[..]);

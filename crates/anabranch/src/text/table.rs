@@ -228,7 +228,8 @@ impl<R: BufRead> Table<R> {
             0 => String::new(),
             rows => format!(", {} above it skipped", plural(rows as u64, "row")),
         };
-        let (name, delimiter) = (&self.name, char::from(self.delimiter));
+        let name = &self.name;
+        let delimiter = char::from(self.delimiter);
         format!("{name}: delimiter {delimiter:?}, {header}{skipped}")
     }
 

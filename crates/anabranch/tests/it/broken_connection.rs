@@ -35,7 +35,8 @@ fn relay(mut client: TcpStream, broker: &str, has_broken: &AtomicBool) -> io::Re
 
 #[test]
 fn a_lost_acknowledgement_repeats_no_record() {
-    let (data, listener) = (TempDir::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let data = TempDir::new().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (_broker, started) = serve(data.path(), &["--advertise", &address]);
     let direct = started["kafka"][0]["address"].as_str().unwrap().to_owned();
@@ -43,7 +44,8 @@ fn a_lost_acknowledgement_repeats_no_record() {
     let flag = Arc::clone(&has_broken);
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            let (direct, flag) = (direct.clone(), Arc::clone(&flag));
+            let direct = direct.clone();
+            let flag = Arc::clone(&flag);
             std::thread::spawn(move || relay(client, &direct, &flag));
         }
     });

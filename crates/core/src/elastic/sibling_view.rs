@@ -70,7 +70,8 @@ fn without_offset(
     {
         return None;
     }
-    let (topics, positions) = (group.topics(), ownership.positions(group.view()));
+    let topics = group.topics();
+    let positions = ownership.positions(group.view());
     let (topic, partition) = siblings.iter().find(|tp| {
         positions.committed(**tp).is_none() && topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)
     })?;

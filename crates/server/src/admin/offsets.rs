@@ -116,7 +116,9 @@ pub(super) async fn reset(
         identity.require(&broker, (Operation::Read, ResourceType::Topic, &order.topic))?;
     }
     let targets = broker.with(|core| targets(core, &group, &order))?;
-    let (reader, to, executed) = (Arc::clone(&broker), order.to.clone(), order.execute);
+    let reader = Arc::clone(&broker);
+    let to = order.to.clone();
+    let executed = order.execute;
     // Lookups by time may have to read.
     let offsets = tokio::task::spawn_blocking(move || wanted_offsets(&reader, targets, &to)).await;
     let offsets = offsets.map_err(|_| unavailable("unavailable", "the broker is shutting down"))??;

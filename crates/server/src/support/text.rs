@@ -92,7 +92,8 @@ pub fn read_properties(text: &str, literal: &[&str]) -> Vec<Result<PropertyLine,
         let LineContent::KVPair(name, value) = parsed.consume_content() else {
             return None;
         };
-        let (name, value) = (name.trim_matches(is_blank), value.trim_matches(is_blank));
+        let name = name.trim_matches(is_blank);
+        let value = value.trim_matches(is_blank);
         let has_value = !value.is_empty() || line(number).contains(['=', ':']);
         let found = PropertyLine {
             number,

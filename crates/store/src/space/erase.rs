@@ -45,7 +45,8 @@ impl State {
         let at = old
             .iter()
             .position(|segment| is_due(segment) && has_room(survey.live_bytes(segment)))?;
-        let (mut range, mut live) = (at..at + 1, survey.live_bytes(&old[at]));
+        let mut range = at..at + 1;
+        let mut live = survey.live_bytes(&old[at]);
         let fits = |live: u64, count: usize| live <= job_bytes && has_room(live) && count < SEGMENTS_MAX;
         while let Some(next) = old.get(range.end)
             && is_due(next)
@@ -132,7 +133,8 @@ impl Shared {
         let Some(room_bytes) = self.room_to_erase(survey) else {
             return Ok(0);
         };
-        let (horizon, job_bytes) = (self.horizon(), self.options.segment_bytes / 2);
+        let horizon = self.horizon();
+        let job_bytes = self.options.segment_bytes / 2;
         let job = self.read_state().erasable(horizon, survey, job_bytes, room_bytes);
         let (written, replaced) = match job {
             Some(job) => {
@@ -161,7 +163,8 @@ impl Shared {
         };
         let copy = || {
             let mut writer = self.begin_clean_file(job.name.log, job.name.from, Arc::clone(&writers))?;
-            let (epoch, directory) = (writer.epoch(), &self.layout.clean);
+            let epoch = writer.epoch();
+            let directory = &self.layout.clean;
             writer.packer.pace = self.preparer.pace(0);
             if let Err(stop) = self.copy_span(&job.span, job.start, &mut writer.packer, directory) {
                 self.report(stop)?;

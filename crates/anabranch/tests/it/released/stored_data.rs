@@ -146,7 +146,8 @@ pub(super) fn assert_delivered(expected: &Value, group: &str, topic: &str, deliv
             )
         })
         .collect();
-    let (delivered, uncommitted) = (by_key(delivered), by_key(uncommitted));
+    let delivered = by_key(delivered);
+    let uncommitted = by_key(uncommitted);
     assert!(
         delivered.keys().eq(uncommitted.keys()),
         "{group} got the keys {:?}",

@@ -179,7 +179,8 @@ fn an_operator_may_accept_every_client_that_is_not_known_to_break() {
         ("platformatic-kafka 2.12.1", "c", false),
         ("apache-kafka-java 4.3.1", "connector-consumer-sink-0", false),
     ] {
-        let (mut room, caller) = (Room::new(), Client::new(software, client_id, 10).on(0));
+        let mut room = Room::new();
+        let caller = Client::new(software, client_id, 10).on(0);
         room.enter(&caller, range());
         room.fetch(&caller, None, &[0, 1]);
         let text = room.verdict().unwrap_err().text;
@@ -201,7 +202,8 @@ fn a_client_without_a_name_is_served_so_that_aiokafka_and_kafka_go_cope() {
         ("", 9, ErrorCode::UnstableOffsetCommit, false),
         ("my-client 1.0", 5, ErrorCode::UnstableOffsetCommit, false),
     ] {
-        let (mut room, caller) = (Room::new(), Client::new(software, "orders", 10).on(0));
+        let mut room = Room::new();
+        let caller = Client::new(software, "orders", 10).on(0);
         let id = room.enter(&caller, JoinGroup { version, ..range() });
         let habits = room.member(&id).habits();
         assert_eq!((habits.not_yet, habits.checks_start), (error, may_be_kafka_go));

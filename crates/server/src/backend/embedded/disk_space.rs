@@ -65,7 +65,8 @@ pub(crate) async fn keep_up(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
     loop {
         // At times without an occasion too: what came too early for a snapshot is to be covered by one in the end.
         let _ = tokio::time::timeout(UPKEEP_INTERVAL, upkeep.notified()).await;
-        let (broker, upkeep) = (Arc::clone(&broker), Arc::clone(&upkeep));
+        let broker = Arc::clone(&broker);
+        let upkeep = Arc::clone(&upkeep);
         let round = move || {
             // First what needs no space. It also tells the store what a snapshot could free.
             if broker.store.space().low {

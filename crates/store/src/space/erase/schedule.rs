@@ -95,7 +95,8 @@ impl Schedule {
     pub(in crate::space) fn update(&mut self, shared: &Shared) {
         let now = shared.preparer.sizing().ticks();
         let prepared = shared.preparer.ready();
-        let (mut epochs, mut fronts) = (Vec::new(), Vec::new());
+        let mut epochs = Vec::new();
+        let mut fronts = Vec::new();
         {
             let state = shared.read_state();
             let all = state.sealed.values().chain([&state.active]).chain(&prepared);
@@ -119,7 +120,8 @@ impl Schedule {
         fronts.sort_unstable_by_key(|front| (front.log, front.segment.epoch));
         let checked = std::mem::take(&mut self.within_batch);
         for front in fronts {
-            let (epoch, key) = (front.segment.epoch, (front.log, front.segment.epoch));
+            let epoch = front.segment.epoch;
+            let key = (front.log, front.segment.epoch);
             // What cannot be read counts as dead. Packing reports it.
             let is_dead = before.contains_key(&epoch)
                 || self.due_at.contains_key(&epoch)
