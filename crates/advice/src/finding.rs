@@ -50,7 +50,6 @@ impl Estimate {
 
 /// The seconds until the records that wait behind a hot key are processed.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Relief {
     /// The partition of the hot key.
     pub at: Partition,
@@ -128,7 +127,6 @@ impl Assessment {
     }
 
     /// Returns how many members the estimates leave to the quiet partitions, because the group commits rarely.
-    #[doc(hidden)]
     pub fn keepers(load: &GroupLoad) -> u64 {
         Forecast::new(load, ElasticSettings::default().slices_max).keepers()
     }

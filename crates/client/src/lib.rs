@@ -39,7 +39,6 @@ pub use offsets::Partition;
 pub use scram::Scram;
 pub use service_login::ServiceLogin;
 pub use settings::{Effect, Settings};
-#[doc(hidden)]
 pub use tls::TlsSettings;
 pub use tls::{Tls, explain_tls_error};
 pub use tokens::TokenEndpoint;

@@ -33,7 +33,6 @@ impl ServiceLogin {
     }
 
     /// Creates a login as [`Self::new`] does, whose `reload` gets the reason of the failure.
-    #[doc(hidden)]
     pub fn with_reasons(
         credentials: Credentials,
         reload: impl Fn(&str) -> Option<Credentials> + Send + Sync + 'static,

@@ -45,7 +45,6 @@ impl Tls {
     }
 
     /// Returns the settings that are in use.
-    #[doc(hidden)]
     pub fn settings(&self) -> TlsSettings {
         self.current().files.settings.clone()
     }
@@ -54,7 +53,6 @@ impl Tls {
     ///
     /// # Errors
     /// A file cannot be used. The old ones then stay in use.
-    #[doc(hidden)]
     pub fn reload(&self, settings: &TlsSettings) -> Result<bool, String> {
         let files = Files::read(settings)?;
         if files == self.current().files {
@@ -67,20 +65,17 @@ impl Tls {
     }
 
     /// Returns when the client's certificate expires, in seconds since 1970; `None` if there is none.
-    #[doc(hidden)]
     pub fn expires_s(&self) -> Option<u64> {
         self.current().expires_s
     }
 
     /// Returns when the last of the trusted certificates expires, in seconds since 1970; `None` for the system's.
-    #[doc(hidden)]
     pub fn ca_expires_s(&self) -> Option<u64> {
         self.current().ca_expires_s
     }
 
     /// Returns these certificates for a program that must outlast failed handshakes. After the first success,
     /// each failure counts as an interrupted login, and calls `on_failure`, which may block.
-    #[doc(hidden)]
     pub fn for_service(&self, on_failure: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         Self {
             current: Arc::clone(&self.current),
@@ -89,7 +84,6 @@ impl Tls {
     }
 
     /// Returns whether all handshakes of a [service](Self::for_service) have failed for 30 s up to `now`.
-    #[doc(hidden)]
     pub fn is_locked_out(&self, now: Instant) -> bool {
         let handshakes = self.handshakes.as_ref();
         handshakes.is_some_and(|handshakes| handshakes.is_locked_out(now))
@@ -194,7 +188,6 @@ impl Content {
 }
 
 /// TLS settings whose files are not read yet.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TlsSettings {
     /// `None` trusts the system's CAs.

@@ -85,14 +85,6 @@ impl Coordinator {
         self.inner.parts_mut().1.ownership.plant(planted);
     }
 
-    /// Breaks a guarantee on purpose, for simulators.
-    #[cfg(any(test, feature = "planted-faults"))]
-    #[doc(hidden)]
-    pub fn plant_against(&mut self, guarantee: crate::cursor::GuaranteeFault) {
-        let planted = crate::cursor::Planted::against(guarantee);
-        self.inner.parts_mut().1.ownership.plant(planted);
-    }
-
     /// Returns the settings in force.
     pub fn settings(&self) -> &GroupSettings {
         self.inner.settings()

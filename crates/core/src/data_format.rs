@@ -11,7 +11,6 @@ pub const NEWEST: u32 = 9;
 pub const AUTOMATIC: u32 = 7;
 
 /// The format that a cursor with a boundary needs, and so `anabranch group defer`.
-#[doc(hidden)]
 pub const DEFERRAL: u32 = 9;
 
 /// The settings that an older release would ignore to a group's harm, with the format that each needs.

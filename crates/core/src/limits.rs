@@ -266,7 +266,6 @@ limits! {
             "Decisions and refusals that are kept of each group, the newest of them.";
         DECISIONS_PER_GROUP_BYTES_MAX: usize = MIB, "decisions.per.group.bytes.max", "bytes",
             "Size of the decisions and refusals that are kept of each group, with the inputs they were made from.";
-        #[doc(hidden)]
         DECISIONS_BYTES_MAX: usize = 16 * MIB, "decisions.bytes.max", "bytes",
             "Size of the decisions and refusals of all groups of a broker or node. Beyond it the longest logs are shortened, each to one entry at least.";
         QUEUE_DECISIONS_PER_TOPIC_MAX: usize = 128, "queue.decisions.per.topic.max", "entries",
@@ -332,7 +331,6 @@ limits! {
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
         HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
             "What a response has, in a group that may be split. Also what a window has beyond what its member processes until the next commit.";
-        #[doc(hidden)]
         QUEUED_AHEAD_MS: u64 = 1_500, "queued.ahead.ms", "milliseconds of work",
             "What waits of its slices in the client of a member that also holds a partition without a backlog. It grows to a batch for an application that needs more records at once.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",

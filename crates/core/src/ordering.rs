@@ -7,13 +7,11 @@ use std::sync::Arc;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
 pub use anabranch_ordering::{OrderBy, OrderingKey, PackedKey, SETTING, slot_of};
-#[doc(hidden)]
 pub use anabranch_ordering::{Part, Source};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 
 pub(crate) use deferral::even_of;
-#[doc(hidden)]
 pub use deferral::{Deferral, FREED_SLOTS, RecordsLeft};
 
 use crate::codec::{CodecError, Decoder, Encoder};
@@ -21,14 +19,12 @@ use crate::ids::Offset;
 
 /// All that decides the slot of a record. A split cursor changes its scheme only to begin or end a deferral.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum SlotScheme {
     /// By the record's key or offset.
     Rule(SlotRule),
     /// By the value of an ordering key.
     Ordered(OrderingKey),
     /// By one of the others, and by the side of a boundary that the record is on.
-    #[doc(hidden)]
     Deferred(Arc<Deferral>),
 }
 
@@ -39,7 +35,6 @@ impl SlotScheme {
     pub const UNORDERED: Self = Self::Rule(SlotRule::IgnoringKeys);
 
     /// Returns the boundary and the slots of new records, if the scheme has them.
-    #[doc(hidden)]
     pub fn deferral(&self) -> Option<&Deferral> {
         match self {
             Self::Deferred(deferral) => Some(deferral),
@@ -48,13 +43,11 @@ impl SlotScheme {
     }
 
     /// Returns the scheme without its boundary.
-    #[doc(hidden)]
     pub fn ordinary(&self) -> &Self {
         self.deferral().map_or(self, Deferral::ordinary)
     }
 
     /// Returns the slot of the record at `offset` that has this slot under [`Self::ordinary`].
-    #[doc(hidden)]
     #[inline]
     pub fn place(&self, ordinary: Slot, offset: Offset) -> Slot {
         match self {

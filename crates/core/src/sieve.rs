@@ -98,7 +98,6 @@ impl Sieve {
 
     /// Returns the offset from which the slice has no record: its end, or the boundary if it has only slots of a
     /// backlog. Such a slice stays open-ended, and a search of it passes all later offsets without reading them.
-    #[doc(hidden)]
     pub fn records_end(&self) -> Offset {
         match self.scheme.deferral() {
             Some(deferral) if deferral.freed().iter().all(|slot| self.from_of(slot) == NEVER) => {

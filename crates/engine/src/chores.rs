@@ -69,7 +69,6 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Does [`Self::retain_logs`], and keeps no more expired records for slices than `budget` allows.
-    #[doc(hidden)]
     pub fn retain_logs_within(&mut self, now: Now, stats: &[LogStats], budget: &mut HoldBudget) -> Outcome {
         let work = |update: &mut Update<'_, J>| {
             let commands = update.node_mut().retention_of_logs_within(now, stats, budget);
@@ -93,7 +92,6 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
-    #[doc(hidden)]
     pub fn trim_histories_keeping(&mut self, now: Now, kept: &BTreeSet<String>) -> Outcome {
         let now = self.node.by_retention_clock(now);
         self.group(now, |coordinator, topics, now| {

@@ -110,19 +110,16 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Returns the topics that were delivered in slices since the start.
-    #[doc(hidden)]
     pub fn split_topics(&self) -> &SplitTopics {
         &self.split_topics
     }
 
     /// Takes the offsets that slices have delivered under a Protobuf ordering key since the last call, by group and partition.
-    #[doc(hidden)]
     pub fn take_protobuf_deliveries(&mut self) -> Vec<(String, (TopicId, i32), ProtobufDelivery)> {
         self.split_topics.take_protobuf()
     }
 
     /// Counts records of such a delivery as lacking their ordering key. The offsets ascend.
-    #[doc(hidden)]
     pub fn add_missing_keys(
         &mut self,
         group: &str,
@@ -134,7 +131,6 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Drops from [`Self::split_topics`] the deleted topics, and the groups of which not even a history is left.
-    #[doc(hidden)]
     pub fn prune_split_topics(&mut self) {
         let groups = self.node.groups();
         self.split_topics.retain(|group, topic| {
@@ -256,13 +252,6 @@ impl<J: Appender> Engine<J> {
     #[cfg(feature = "planted-faults")]
     pub fn plant(&mut self, fault: anabranch_core::cursor::Fault) {
         self.node.groups_mut().0.plant(Some(fault));
-    }
-
-    /// Breaks a guarantee on purpose, for simulators.
-    #[cfg(feature = "planted-faults")]
-    #[doc(hidden)]
-    pub fn plant_against(&mut self, guarantee: anabranch_core::cursor::GuaranteeFault) {
-        self.node.groups_mut().0.plant_against(guarantee);
     }
 
     /// A client has said on its connection what it is; see [`Coordinator::introduced`].

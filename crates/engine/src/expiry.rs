@@ -128,7 +128,6 @@ impl RunSplitter {
 ///
 /// # Errors
 /// If the store cannot read that batch. `stats` is then unchanged.
-#[doc(hidden)]
 pub fn split_first_batch(store: &Store, expiry: Expiry, stats: &mut LogStats) -> Result<(), ReadError> {
     let index = stats.runs.partition_point(|run| run.last_offset < expiry.start);
     let expired = stats.runs.get_mut(index);

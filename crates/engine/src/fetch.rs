@@ -35,7 +35,6 @@ const SHORT_SCAN_OFFSETS: Offset = 256;
 
 /// How much a read has to decompress, filter and compress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Scan {
     /// Nothing: batches leave as they are stored.
     None,

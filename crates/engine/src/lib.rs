@@ -63,7 +63,6 @@ pub mod rights;
 pub mod share;
 pub mod slice_fetch;
 pub mod slices;
-#[doc(hidden)]
 pub mod split_topics;
 mod transactions;
 pub mod undated;

@@ -10,7 +10,6 @@ use crate::fetch::{Fetch, Look, Place};
 
 /// What a request does with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GroupUse {
     /// JoinGroup, SyncGroup, Heartbeat, LeaveGroup and ConsumerGroupHeartbeat.
     Membership,

@@ -29,7 +29,6 @@ pub struct MissingKeys {
 }
 
 /// The offsets between which slices of a partition have been delivered, under an ordering key with a Protobuf field.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ProtobufDelivery {
     /// The ordering key.
@@ -115,7 +114,6 @@ impl SplitTopics {
     }
 
     /// Returns whether a group has been delivered slices of a topic.
-    #[doc(hidden)]
     pub fn contains(&self, group: &str, topic: TopicId) -> bool {
         self.0
             .get(group)

@@ -16,10 +16,8 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use json::{JsonField, visit_json_fields};
 pub use key::{OrderingKey, PackedKey, slot_of};
-#[doc(hidden)]
 pub use protobuf::has_several_protobuf_values;
 pub use setting::OrderBy;
 pub use source::{Missing, Part, Source, without_prefix};

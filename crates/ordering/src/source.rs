@@ -23,7 +23,6 @@ pub enum Part {
 
 /// One alternative of an ordering key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Source {
     /// `key`: the record's key.
     Key,
@@ -39,7 +38,6 @@ pub enum Source {
 
 /// Why a record has no value for a [`Source`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-#[non_exhaustive]
 pub enum Missing {
     /// The key, value or header is absent or null.
     #[error("the key, value or header is absent")]

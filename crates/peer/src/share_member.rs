@@ -30,7 +30,6 @@ const JOIN_ATTEMPTS: usize = 600;
 
 /// A record that a member holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Acquired {
     /// Its partition.
     pub partition: i32,
@@ -42,7 +41,6 @@ pub struct Acquired {
 
 /// What a member says of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Acknowledgement {
     /// It is finished.
     Accept = 1,

@@ -8,7 +8,6 @@ use crate::{Part, Registry, Schema, shortened};
 
 /// What a path of field names means in the schema of one record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum FieldPath {
     /// The record is Avro.
     Avro,

@@ -27,7 +27,6 @@ use cache::Cache;
 pub use field_path::FieldPath;
 use framing::Frame;
 use http::{Api, Failure, Sources};
-#[doc(hidden)]
 pub use message_type::{MessageType, NamedField};
 pub use settings::{Settings, URL_PROPERTY};
 use subject::Lookup;
@@ -77,7 +76,6 @@ impl Part {
 
 /// A decoded key or value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Decoded {
     /// `Avro`, `Protobuf` or `JSON`.
     pub format: &'static str,

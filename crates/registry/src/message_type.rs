@@ -59,7 +59,6 @@ impl Registry {
     ///
     /// # Errors
     /// The reason why the record's message is not known.
-    #[doc(hidden)]
     pub fn named_field(
         &self,
         topic: &str,

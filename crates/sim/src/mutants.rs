@@ -5,9 +5,9 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-use anabranch_core::cursor::{Fault, GuaranteeFault};
+use anabranch_core::cursor::Fault;
 
-use crate::broker::{Mutant, Settings};
+use crate::broker::Mutant;
 use crate::focus::Focus;
 use crate::plan::{Backend, Layout, Plan};
 use crate::world::{Keep, World};
@@ -37,8 +37,6 @@ const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurabl
 enum Rule {
     /// It is tried on the embedded log.
     Split(Fault),
-    /// So is this one.
-    Guarantee(GuaranteeFault),
     Upstream(Mutant, Layout),
 }
 
@@ -46,7 +44,6 @@ impl std::fmt::Debug for Rule {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Split(fault) => fault.fmt(f),
-            Self::Guarantee(fault) => fault.fmt(f),
             Self::Upstream(mutant, _) => mutant.fmt(f),
         }
     }
@@ -93,10 +90,7 @@ impl Trial<'_> {
     fn chosen(&self) -> std::io::Result<Vec<Rule>> {
         let split = || {
             let faults = Fault::ALL.iter().chain(Fault::AROUND).copied().map(Rule::Split);
-            let guarantees = GuaranteeFault::ALL.iter().copied().map(Rule::Guarantee);
-            faults
-                .chain(guarantees)
-                .filter(|_| self.backend == Backend::Embedded)
+            faults.filter(|_| self.backend == Backend::Embedded)
         };
         let layout = match self.backend {
             Backend::Embedded => Layout::Spread,
@@ -206,7 +200,6 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
     let fault = match rule {
         Rule::Split(fault) => fault,
-        Rule::Guarantee(fault) => return can_break(fault, &draw(Backend::Embedded)),
         Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_declared(),
     };
     let plan = draw(Backend::Embedded);
@@ -222,7 +215,15 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         Fault::IdleMembersIgnored | Fault::DrainedMembersIgnored => {
             plan.groups.iter().any(|group| group.backlog_until_ms.is_some())
         }
-        Fault::SiblingsIgnored => plan.groups.iter().any(|group| group.joins),
+        Fault::SiblingsIgnored | Fault::UncommittedSiblingIgnored | Fault::SiblingModeIgnored => {
+            plan.groups.iter().any(|group| group.joins)
+        }
+        Fault::SplitsWithoutEnabling => return plan.broker.is_elastic() && !plan.broker.is_declared(),
+        Fault::UnequalPairsFreed
+        | Fault::DeferralEndsAtBoundary
+        | Fault::SidesMixed
+        | Fault::BoundaryStays
+        | Fault::KeeperNotAwaited => return plan.broker.deferring.is_some(),
         // Only `seamless` has releases, fences and transits.
         _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),
         _ => true,
@@ -230,32 +231,9 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     is_of_kind && plan.broker.is_declared()
 }
 
-/// Returns whether a run is of the kind in which a guarantee can be broken so.
-fn can_break(fault: GuaranteeFault, plan: &Plan) -> bool {
-    let joins = plan.groups.iter().any(|group| group.joins);
-    match fault {
-        GuaranteeFault::SliceCommitDropped
-        | GuaranteeFault::EndShownEarly
-        | GuaranteeFault::MetadataDropped => plan.broker.is_declared(),
-        GuaranteeFault::SplitsWithoutEnabling => plan.broker.is_elastic() && !plan.broker.is_declared(),
-        GuaranteeFault::UncommittedSiblingIgnored | GuaranteeFault::SiblingModeIgnored => {
-            joins && plan.broker.is_declared()
-        }
-        GuaranteeFault::UnequalPairsFreed
-        | GuaranteeFault::DeferralEndsAtBoundary
-        | GuaranteeFault::SidesMixed
-        | GuaranteeFault::BoundaryStays
-        | GuaranteeFault::KeeperNotAwaited => plan.broker.deferring.is_some(),
-    }
-}
-
 fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
     match rule {
         Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault)).finish(),
-        Rule::Guarantee(fault) => {
-            let arrange = |broker: &mut Settings| broker.broken_guarantee = is_broken.then_some(fault);
-            Run::arranged(seed, Keep::Nothing, arrange).finish()
-        }
         Rule::Upstream(mutant, layout) => {
             Run::upstream(seed, layout, Keep::Nothing, is_broken.then_some(mutant)).finish()
         }

@@ -338,7 +338,6 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         intrusion: None,
         focus: None,
         fault: None,
-        broken_guarantee: None,
         upstream: None,
     }
 }

@@ -52,7 +52,6 @@ pub struct CleanUsage {
 
 /// Why a clean file was not written. The log is as it was, and the owner may try again.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CleanError {
     /// The file does not fit into the free space.
     #[error("the disk has no room for the records that survive")]

@@ -19,7 +19,6 @@ pub struct Damage {
 
 /// Why a data folder could not be opened. Nothing was deleted in any of these cases.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OpenError {
     /// Another process holds the folder's lock.
     #[error(
@@ -200,7 +199,6 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 
 /// Why a read of a log failed. Other ranges and other logs stay readable.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReadError {
     /// What is stored there is not what was written.
     #[error(transparent)]
@@ -229,7 +227,6 @@ pub enum ReadError {
 
 /// Why a snapshot was not written. The previous one stays in force.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// The entries it stands for are not all committed, and nobody is there to commit them.
     #[error("snapshot at entry {at} refused: only entries up to {committed} are committed")]

@@ -34,7 +34,6 @@ pub struct Commit<'a> {
 
 /// Something that the owner of the store should know.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Event {
     /// A segment is full and its index is on disk: a good time for a snapshot, which lets older segments go.
     SegmentSealed {

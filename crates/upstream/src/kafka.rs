@@ -35,7 +35,6 @@ pub trait Kafka: Send + Sync {
 
 /// A rule that is broken on purpose, to test the simulator's oracles. Only a model [`Kafka`] can ask for one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mutant {
     /// The writer does not see what lies between two of its records.
     GapUnread,

@@ -15,7 +15,6 @@
 //! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
 pub mod apis;
-#[doc(hidden)]
 pub mod clock;
 pub mod cluster;
 mod description;

@@ -234,7 +234,6 @@ impl Membership {
     }
 
     /// Returns why this node stays away from the group; `None` while it does not.
-    #[doc(hidden)]
     pub fn absence(&self) -> watch::Receiver<Option<String>> {
         self.absence.subscribe()
     }

@@ -15,7 +15,6 @@ use crate::{Failure, placeholder};
 
 /// A slice offset that Kafka has as a group's committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[non_exhaustive]
 pub struct SliceCommit {
     /// The group's id.
     pub group: String,

@@ -337,14 +337,12 @@ impl Settings {
     ///
     /// # Errors
     /// A property cannot be honoured. The text names it.
-    #[doc(hidden)]
     pub fn tls_settings(&self) -> Result<TlsSettings, String> {
         self.check_supported(Effect::Tls)?;
         Ok(self.tls.clone())
     }
 
     /// Returns the TLS settings of the OAuth token endpoint without reading their files.
-    #[doc(hidden)]
     pub fn token_endpoint_tls_settings(&self) -> TlsSettings {
         self.oauth.tls.clone()
     }

@@ -100,7 +100,6 @@ impl TokenEndpoint {
     }
 
     /// Returns the certificates of an HTTPS endpoint, for reloading them. Waits for a request that is under way.
-    #[doc(hidden)]
     pub fn tls(&self) -> Option<Tls> {
         lock(&self.0.requester).issuer.tls()
     }

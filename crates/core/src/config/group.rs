@@ -6,7 +6,6 @@ use crate::elastic::SignKind;
 use crate::group::Brakes;
 
 /// The setting by which `group release` marks a group.
-#[doc(hidden)]
 pub const RELEASED: &str = "elastic.released";
 
 /// Returns whether a group's own settings are those that `group release` leaves.

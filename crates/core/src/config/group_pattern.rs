@@ -19,7 +19,6 @@ const UNLIKE_IDS: [&str; 5] = [
 
 /// A regular expression that may match anywhere in a group id, as `--group.exclude` of `kafka_exporter` does. The
 /// default matches no group.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct GroupPattern(Option<Regex>);
 

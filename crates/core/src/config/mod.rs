@@ -27,7 +27,6 @@ mod suggest;
 pub mod topic;
 mod value;
 
-#[doc(hidden)]
 pub use group_pattern::GroupPattern;
 pub use resolve::{Candidate, Layers, Source, Values, candidates, effective, shown_value, stored_value};
 pub(crate) use settings::Reader;

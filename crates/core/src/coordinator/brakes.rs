@@ -81,20 +81,17 @@ impl Coordinator {
     }
 
     /// Returns whether a group that is passed through is to be taken, so that its members drop what they have prefetched.
-    #[doc(hidden)]
     pub fn must_drop_prefetched(&self, group: &str) -> bool {
         self.keeps_prefetched(group) && self.assignment_obstacle(group).is_none()
     }
 
     /// Returns whether the members of a group that is passed through have prefetched too much for its rate limit.
-    #[doc(hidden)]
     pub fn keeps_prefetched(&self, group: &str) -> bool {
         let view = self.model().view(group);
         view.brakes().rate.is_some() && view.passed().is_some_and(|passed| passed.must_drop_prefetched)
     }
 
     /// Iterates over the ids of the suspended groups, which need not exist.
-    #[doc(hidden)]
     pub fn suspended_groups(&self) -> impl Iterator<Item = &str> {
         self.model().suspended().map(|group| group.id)
     }
@@ -152,7 +149,6 @@ impl Coordinator {
     }
 
     /// Returns a clause on the members that keep a suspended group from stopping; `None` if none does.
-    #[doc(hidden)]
     pub fn awaited_by_suspension(&self, group: &str) -> Option<String> {
         self.awaited_members(group, self.stopping_members(group))
             .or_else(|| {
@@ -168,7 +164,6 @@ impl Coordinator {
     }
 
     /// Returns a clause that names members for which a command waits, and what ends each wait; `None` without any.
-    #[doc(hidden)]
     pub fn awaited_members<'a>(&self, group: &str, ids: impl Iterator<Item = &'a str>) -> Option<String> {
         let view = self.model().view(group);
         let mut clauses = ids.filter_map(|id| {
@@ -197,14 +192,12 @@ impl Coordinator {
     }
 
     /// Returns whether the members of a group may have offsets from before a reset.
-    #[doc(hidden)]
     pub fn has_kept_offsets(&self, group: &str) -> bool {
         self.inner.kept_offsets.has_group(group)
     }
 
     /// Notes a member's commit, and returns the offsets in it that only repeat one from before a reset. They must not
     /// reach Kafka.
-    #[doc(hidden)]
     pub fn note_repeats(
         &mut self,
         now: Now,
@@ -216,7 +209,6 @@ impl Coordinator {
     }
 
     /// Returns the topics that a group has yet to replay after a reset. Its node must serve their fetches.
-    #[doc(hidden)]
     pub fn replayed_topics(&self, group: &str) -> BTreeSet<TopicId> {
         let view = self.model().view(group);
         self.inner.kept_offsets.replayed_topics(view).collect()

@@ -83,7 +83,6 @@ impl Coordinator {
     }
 
     /// Sets whether a group that is passed through has members directly on Kafka.
-    #[doc(hidden)]
     pub fn set_has_direct_members(&mut self, group: &str, has_direct_members: bool) {
         if let Some(passed) = self.model_mut().passed_mut(group) {
             passed.has_direct_members = has_direct_members;

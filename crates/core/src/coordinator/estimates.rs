@@ -22,7 +22,6 @@ impl Coordinator {
 
     /// Returns after how many milliseconds without a commit a member is stalled if its calls are as long as the longest
     /// recent one in its group; `None` without recent commits.
-    #[doc(hidden)]
     pub fn stall_after_ms(&self, now: Now, group: &str) -> Option<u64> {
         self.elastic().delivery.stall_after_ms(now.mono_ms, group)
     }

@@ -72,7 +72,6 @@ impl Coordinator {
     }
 
     /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
-    #[doc(hidden)]
     pub fn trim_histories_keeping(
         &mut self,
         now: Now,

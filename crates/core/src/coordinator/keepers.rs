@@ -10,7 +10,6 @@ use crate::group::step::Step;
 
 impl Coordinator {
     /// Returns the members that read only quiet partitions while the group has a backlog, and why.
-    #[doc(hidden)]
     pub fn separation(&self, group: &str) -> Option<&Separation> {
         let elastic = self.elastic();
         let separation = elastic.control.separation(group)?;
@@ -18,7 +17,6 @@ impl Coordinator {
     }
 
     /// Returns whether the latest planning round found a backlog in a partition, or in one that is co-partitioned with it.
-    #[doc(hidden)]
     pub fn has_backlog(&self, group: &str, tp: TopicPartition) -> bool {
         let elastic = self.elastic();
         elastic

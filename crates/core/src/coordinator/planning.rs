@@ -266,7 +266,6 @@ impl Coordinator {
     }
 
     /// Iterates over a group's decision log without decoding it: each entry, and how often a refusal was repeated.
-    #[doc(hidden)]
     pub fn stored_decisions(&self, group: &str) -> impl DoubleEndedIterator<Item = (&StoredEntry, u64)> {
         self.elastic().control.decisions(self.model(), group)
     }

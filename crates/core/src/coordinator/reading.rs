@@ -10,7 +10,6 @@ const SILENCE_MS_MIN: u64 = 30_000;
 
 impl Coordinator {
     /// Returns the topics that a group's members subscribe to. A group without members keeps those of its last ones.
-    #[doc(hidden)]
     pub fn topics_read(&self, group: &str) -> TopicsRead {
         self.inner.topics_read(group)
     }
@@ -19,7 +18,6 @@ impl Coordinator {
     ///
     /// Some applications store their offsets elsewhere. So this is `None` unless the group has committed in another
     /// partition of the topic, or the owner has stopped fetching this one.
-    #[doc(hidden)]
     pub fn start_without_commit(&self, now: Now, group: &str, key: TopicPartition) -> Option<Offset> {
         let view = self.model().view(group);
         let state = view.state.filter(|_| view.cursor(key).is_none())?;

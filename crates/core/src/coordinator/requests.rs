@@ -60,7 +60,6 @@ impl Coordinator {
 
     /// Handles LeaveGroup with its connection and its reason. Unlike with [`Coordinator::leave`], a member that may have left
     /// in the middle of a batch can keep its assignment for a while.
-    #[doc(hidden)]
     pub fn leave_from(
         &mut self,
         now: Now,
@@ -73,13 +72,11 @@ impl Coordinator {
     }
 
     /// Returns the members that keep their assignment after a timeout, each with the end of that in monotonic milliseconds.
-    #[doc(hidden)]
     pub fn overdue_members(&self, group: &str) -> Vec<(String, u64)> {
         self.inner.overdue_members(group)
     }
 
     /// Returns whether such a member uses a connection. Closing that as idle would give its keys to others.
-    #[doc(hidden)]
     pub fn is_connection_awaited(&self, connection: Connection) -> bool {
         self.inner.is_connection_awaited(connection)
     }

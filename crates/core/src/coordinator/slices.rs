@@ -83,7 +83,6 @@ impl Coordinator {
 
     /// Iterates over the topics in which a group can use fewer than half of the small slice ids, each with its worst
     /// partition.
-    #[doc(hidden)]
     pub fn slice_id_shortages(
         &self,
         group: &str,
@@ -92,7 +91,6 @@ impl Coordinator {
     }
 
     /// Iterates over the groups that may have [`Self::slice_id_shortages`].
-    #[doc(hidden)]
     pub fn groups_short_of_slice_ids(&self) -> impl Iterator<Item = &str> {
         self.elastic().ownership.groups_short_of_ids()
     }

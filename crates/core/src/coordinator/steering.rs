@@ -145,7 +145,6 @@ impl Coordinator {
 
     /// Returns a sentence without a full stop if a split could make the members of a group skip records: one has sought on
     /// assignment, and the broker cannot tell its fetches from those of another.
-    #[doc(hidden)]
     pub fn seek_objection(&self, group: &str) -> Option<String> {
         let seekers = self
             .elastic()

@@ -74,7 +74,6 @@ impl Coordinator {
     }
 
     /// Returns whether [`Self::remove_members`] has just emptied a group, and none of them has joined again.
-    #[doc(hidden)]
     pub fn awaits_removed_members(&self, now: Now, group: &str) -> bool {
         self.inner.evictions.awaits_members(group, now.mono_ms)
     }

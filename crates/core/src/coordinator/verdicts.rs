@@ -84,7 +84,6 @@ impl Coordinator {
     }
 
     /// Returns why the members of a group got no more records at their latest fetches, as far as the broker is the cause.
-    #[doc(hidden)]
     pub fn fetch_limits(&self, now: Now, group: &str) -> Vec<FetchLimit> {
         self.elastic().fetch_limits(self.model().view(group), now.mono_ms)
     }

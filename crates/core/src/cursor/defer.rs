@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use super::divided::{Chain, ChainState, Divided};
-use super::fault::GuaranteeFault;
+use super::fault::Fault;
 use super::live::Live;
 use super::offset::SliceOffset;
 use super::pieces::Pieces;
@@ -61,7 +61,7 @@ impl Cursor {
                 Ok(odd_of_pairs(&SlotSet::all()))
             }
             Self::Divided(divided) if divided.deferral().is_some() => Err(DeferRefusal::Deferred),
-            Self::Divided(_) if live.planted.breaks(GuaranteeFault::UnequalPairsFreed) => {
+            Self::Divided(_) if live.planted.is(Fault::UnequalPairsFreed) => {
                 Ok(odd_of_pairs(&SlotSet::all()))
             }
             Self::Divided(divided) => {
@@ -99,7 +99,6 @@ pub(crate) fn choose_freed(freeable: &SlotSet) -> Result<SlotSet, DeferRefusal> 
 
 impl Divided {
     /// Returns the boundary and the slots of new records, if the group defers the backlog of this partition.
-    #[doc(hidden)]
     pub fn deferral(&self) -> Option<&Deferral> {
         self.scheme.deferral()
     }
@@ -110,7 +109,6 @@ impl Divided {
     }
 
     /// Returns whether the cursor has a boundary, and every record before it is committed or deleted.
-    #[doc(hidden)]
     pub fn has_reached_boundary(&self, live: &Live, log_start: Offset) -> bool {
         self.deferral().is_some_and(|deferral| {
             // No freed slot resumes before the boundary, so the lowest of all is that of the backlog.
@@ -132,7 +130,6 @@ impl Divided {
 
     /// Returns whether only such records are left before the boundary as count as [processed](Step::note_processed)
     /// without a commit. Their members never reach the boundary unless they get a later record in the same slice.
-    #[doc(hidden)]
     pub fn is_held_at_last_record(&self, live: &Live) -> bool {
         let Some(boundary) = self.deferral().map(Deferral::boundary) else {
             return false;
@@ -182,7 +179,7 @@ impl Step<'_> {
     pub(crate) fn end_deferral(&mut self, log_start: Offset) -> Result<(), DeferRefusal> {
         let divided = self.divided().map_err(|_| DeferRefusal::NotDeferred)?;
         let deferral = divided.check_end(self.live, log_start)?;
-        let forgets_keepers = self.live.planted.breaks(GuaranteeFault::DeferralEndsAtBoundary);
+        let forgets_keepers = self.live.planted.is(Fault::DeferralEndsAtBoundary);
         let mut resume = Pieces::new();
         for (from, slots) in divided.resume(self.live).iter() {
             let from = if forgets_keepers {

@@ -10,37 +10,13 @@
 pub(crate) struct Planted {
     #[cfg(any(test, feature = "planted-faults"))]
     fault: Option<Fault>,
-    #[cfg(any(test, feature = "planted-faults"))]
-    guarantee: Option<GuaranteeFault>,
 }
 
 impl Planted {
     /// This one, or none.
     #[cfg(any(test, feature = "planted-faults"))]
     pub(crate) const fn new(fault: Option<Fault>) -> Self {
-        Self {
-            fault,
-            guarantee: None,
-        }
-    }
-
-    /// Plants a fault against a guarantee.
-    #[cfg(any(test, feature = "planted-faults"))]
-    pub(crate) const fn against(guarantee: GuaranteeFault) -> Self {
-        Self {
-            fault: None,
-            guarantee: Some(guarantee),
-        }
-    }
-
-    /// Returns whether this fault is planted. Always false in the shipped program.
-    #[inline]
-    pub(crate) fn breaks(self, guarantee: GuaranteeFault) -> bool {
-        #[cfg(any(test, feature = "planted-faults"))]
-        let planted = self.guarantee;
-        #[cfg(not(any(test, feature = "planted-faults")))]
-        let planted = None;
-        planted == Some(guarantee)
+        Self { fault }
     }
 
     /// Whether it is this one. Always false in the shipped program.
@@ -181,50 +157,27 @@ faults! {
         AbortUnlisted,
         /// OffsetFetch ignores `require_stable`.
         PendingOffsetIgnored,
+        /// A commit in a slice is answered with success, and not stored.
+        SliceCommitDropped,
+        /// A member at the end of its slice is shown the end of the partition, whatever the other slices have left.
+        EndShownEarly,
+        /// A commit in a slice is stored without its metadata.
+        MetadataDropped,
+        /// A group that is not enabled is split.
+        SplitsWithoutEnabling,
+        /// Co-partitioned topics are split although one has records and no committed offset.
+        UncommittedSiblingIgnored,
+        /// They are split although one has `elastic.mode=off`.
+        SiblingModeIgnored,
+        /// A deferral frees slots that resume elsewhere than the slots that take over their backlog.
+        UnequalPairsFreed,
+        /// At the end of a deferral all slots resume at the boundary.
+        DeferralEndsAtBoundary,
+        /// The members of a group that defers read both sides of a boundary.
+        SidesMixed,
+        /// A deferral never ends.
+        BoundaryStays,
+        /// A change of its layout frees slots before their member has revoked them.
+        KeeperNotAwaited,
     }
-}
-
-/// A guarantee of the reference, broken. [`Fault`] is released and exhaustive, so further faults go here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum GuaranteeFault {
-    /// A commit in a slice is answered with success, and not stored.
-    SliceCommitDropped,
-    /// A member at the end of its slice is shown the end of the partition, whatever the other slices have left.
-    EndShownEarly,
-    /// A commit in a slice is stored without its metadata.
-    MetadataDropped,
-    /// A group that is not enabled is split.
-    SplitsWithoutEnabling,
-    /// Co-partitioned topics are split although one has records and no committed offset.
-    UncommittedSiblingIgnored,
-    /// They are split although one has `elastic.mode=off`.
-    SiblingModeIgnored,
-    /// A deferral frees slots that resume elsewhere than the slots that take over their backlog.
-    UnequalPairsFreed,
-    /// At the end of a deferral all slots resume at the boundary.
-    DeferralEndsAtBoundary,
-    /// The members of a group that defers read both sides of a boundary.
-    SidesMixed,
-    /// A deferral never ends.
-    BoundaryStays,
-    /// A change of its layout frees slots before their member has revoked them.
-    KeeperNotAwaited,
-}
-
-impl GuaranteeFault {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::SliceCommitDropped,
-        Self::EndShownEarly,
-        Self::MetadataDropped,
-        Self::SplitsWithoutEnabling,
-        Self::UncommittedSiblingIgnored,
-        Self::SiblingModeIgnored,
-        Self::UnequalPairsFreed,
-        Self::DeferralEndsAtBoundary,
-        Self::SidesMixed,
-        Self::BoundaryStays,
-        Self::KeeperNotAwaited,
-    ];
 }

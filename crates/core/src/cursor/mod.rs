@@ -100,14 +100,11 @@ pub use crate::sieve::Sieve;
 pub use change::{CursorChange, Edit, Note};
 pub(crate) use codec::{get_pieces, get_plain, get_slots, put_pieces, put_plain, put_slots};
 pub use commit::{Committed, Why};
-#[doc(hidden)]
 pub use defer::DeferRefusal;
 pub(crate) use defer::choose_freed;
 pub use divided::{Chain, ChainState, Divided, Slice, Transit};
 pub(crate) use early_ids::EarlyIds;
 pub use fault::Fault;
-#[doc(hidden)]
-pub use fault::GuaranteeFault;
 pub(crate) use fault::Planted;
 pub use ids::{IdUse, SliceIds, SliceIdsChange};
 pub use last_offset::CommitTarget;

@@ -20,7 +20,6 @@ use crate::group::{CommitAnswer, Topics};
 
 /// A request within a drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DrillAction<'a> {
     /// Treats the group as enabled, and stops the planner's own splits and merges.
     Begin {
@@ -51,7 +50,6 @@ pub enum DrillAction<'a> {
 
 /// What the broker has seen since a drill began.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DrillReport {
     /// The present members, by id.
     pub members: BTreeMap<String, DrilledMember>,
@@ -65,7 +63,6 @@ pub struct DrillReport {
 
 /// One member of a drilled group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DrilledMember {
     /// Records of slices that it was sent.
     pub delivered: u64,

@@ -11,7 +11,6 @@ use crate::group::state::{Member, MemberState};
 
 /// Why a member got no more records of a partition at its latest Fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct FetchLimit {
     /// The member.
     pub member_id: String,

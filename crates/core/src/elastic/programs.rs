@@ -12,7 +12,6 @@ pub const LIBRDKAFKA_CLIENT_ID: &str = "rdkafka";
 
 /// Whether a program may be split. All assume that its configuration stores no offset as an id or a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Safety {
     /// With its default settings, if its records and what it writes to pass items 1 and 12 of the checklist.
     Safe,
@@ -38,7 +37,6 @@ impl Safety {
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Program {
     /// Its name.
     pub name: &'static str,

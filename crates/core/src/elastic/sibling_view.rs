@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cursor::GuaranteeFault;
+use crate::cursor::Fault;
 use crate::elastic::enabled::is_elsewhere;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{
@@ -32,7 +32,7 @@ pub(crate) fn combine_siblings(group: &GroupEdit<'_, '_>, ownership: &Ownership,
         let is_apart = set
             .iter()
             .any(|id| is_elsewhere(group.view(), group.topics(), *id));
-        if ownership.planted().breaks(GuaranteeFault::SiblingModeIgnored) {
+        if ownership.planted().is(Fault::SiblingModeIgnored) {
             let of_set = snapshot.topics.iter_mut().filter(|(id, _)| set.contains(id));
             of_set.for_each(|(_, view)| view.settings.mode = Mode::Slices);
         }
@@ -64,10 +64,7 @@ fn without_offset(
     ownership: &Ownership,
     siblings: &[TopicPartition],
 ) -> Option<String> {
-    if ownership
-        .planted()
-        .breaks(GuaranteeFault::UncommittedSiblingIgnored)
-    {
+    if ownership.planted().is(Fault::UncommittedSiblingIgnored) {
         return None;
     }
     let topics = group.topics();

@@ -81,13 +81,11 @@ pub use settings::GroupSettings;
 pub use state::Kind;
 pub use step::{Effects, Notice};
 pub use topics::{TopicView, Topics};
-#[doc(hidden)]
 pub use topics_read::TopicsRead;
 
 pub use crate::coordinator::{Coordinator, PlanningPass};
 
 /// The types of `group defer` that the methods of [`Coordinator`] take and return.
-#[doc(hidden)]
 pub mod deferral {
     pub use crate::elastic::deferral::report::{
         DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRequest, DeferralRole,
@@ -102,7 +100,6 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
-    #[doc(hidden)]
     pub use crate::elastic::control::{Separation, SeparationCause};
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{
@@ -110,9 +107,7 @@ pub mod elastic {
         SliceRead, SliceRecall,
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
-    #[doc(hidden)]
     pub use crate::elastic::held_back::FetchLimit;
-    #[doc(hidden)]
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;

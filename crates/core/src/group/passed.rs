@@ -28,7 +28,6 @@ use crate::ids::TopicId;
 
 /// What Kafka's coordinator has accepted or reported.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Observed<'a> {
     /// A JoinGroup, with the member id of its response.
     Join(&'a Caller, &'a JoinGroup),

@@ -115,12 +115,10 @@ pub trait Topics {
         RecordOrder::Partition
     }
     /// Returns `elastic.quiet.wait.ms` of a topic in a group. By default any wait is accepted.
-    #[doc(hidden)]
     fn quiet_wait_ms(&self, _group: &str, _topic: TopicId) -> u64 {
         u64::MAX
     }
     /// Returns `elastic.removed.wait.ms` of a topic in a group. `None` stands for a multiple of the member's poll interval.
-    #[doc(hidden)]
     fn removed_wait_ms(&self, _group: &str, _topic: TopicId) -> Option<u64> {
         None
     }

@@ -38,7 +38,6 @@ pub use facts::BatchFacts;
 pub use observed::ObservedBounds;
 pub use producers::{ProducerView, SequenceError};
 pub use retention::{LogStats, Run};
-#[doc(hidden)]
 pub use slice_hold::HoldBudget;
 pub(crate) use slice_hold::HoldRequest;
 pub(crate) use transactions::TransactionsImage;

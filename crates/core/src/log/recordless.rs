@@ -32,7 +32,6 @@ impl RecordlessRanges {
 
 impl Log {
     /// Returns the first offset from `from` on that may have a record.
-    #[doc(hidden)]
     pub fn skip_recordless(&self, from: Offset) -> Offset {
         let from = from.max(self.start);
         let found = self.recordless.0.iter().find(|range| range.contains(&from));
@@ -41,7 +40,6 @@ impl Log {
 
     /// Counts the records from an offset to the high watermark, as [`Self::records_between`] does. Returns 0 if a reader
     /// has found none there.
-    #[doc(hidden)]
     pub fn lag_from(&self, from: Offset) -> u64 {
         if self.skip_recordless(from) >= self.high_watermark {
             return 0;

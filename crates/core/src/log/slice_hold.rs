@@ -10,7 +10,6 @@ use crate::config::TopicSettings;
 use crate::ids::Offset;
 
 /// The disk space that a retention check may leave to expired records, over all logs.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HoldBudget {
     bytes_max: u64,

@@ -36,7 +36,6 @@ impl Node {
     ///
     /// # Errors
     /// INVALID_CONFIG before the data format that boundaries need, and INVALID_REQUEST for 0 keepers.
-    #[doc(hidden)]
     pub fn deferral_request(
         &self,
         keepers: Option<u16>,

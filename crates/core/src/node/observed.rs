@@ -9,7 +9,6 @@ use crate::meta::Command;
 
 impl Node {
     /// Returns whether `group release` has given a group back to the other cluster, and its mode has been `off` since.
-    #[doc(hidden)]
     pub fn is_group_released(&self, group: &str) -> bool {
         self.state
             .group_configs(group)

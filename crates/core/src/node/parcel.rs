@@ -11,7 +11,6 @@ use crate::share::ShareGroups;
 
 /// A topic that the state in a [`Parcel`] refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ParcelTopic {
     /// Its name.
     pub name: String,

@@ -77,7 +77,6 @@ impl Node {
     }
 
     /// Does [`Self::retention_of_logs`], and keeps no more expired records for slices than `budget` allows.
-    #[doc(hidden)]
     pub fn retention_of_logs_within(
         &mut self,
         now: Now,
@@ -122,7 +121,6 @@ impl Node {
     }
 
     /// Returns the logs that are split. Retention needs their first batch as a run of its own, to know their oldest timestamp.
-    #[doc(hidden)]
     pub fn split_logs(&self) -> Vec<LogId> {
         let groups = self.groups.model().views();
         let keys = groups.flat_map(|group| group.split_cursors().map(|(key, _)| key));

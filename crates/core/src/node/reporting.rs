@@ -28,7 +28,6 @@ impl Node {
     }
 
     /// Returns whether a group's own settings declare its order, as those of `group enable` do.
-    #[doc(hidden)]
     pub fn is_group_enabled(&self, group: &str) -> bool {
         self.state.group_configs(group).is_some_and(|own| {
             let value = |name: &str| own.get(name).map_or("", |value| value.trim());
@@ -37,7 +36,6 @@ impl Node {
     }
 
     /// Compiles the pattern of the groups that are left out of the metrics.
-    #[doc(hidden)]
     pub fn excluded_groups(&self) -> GroupPattern {
         let text = lookup(Scope::Broker, EXCLUDE).map(|key| effective(key, None, self.layers()));
         // The value was checked when it was set.
@@ -45,7 +43,6 @@ impl Node {
     }
 
     /// Returns the command that removes the mark of `group release`, and leaves the mode `off`; `None` without the mark.
-    #[doc(hidden)]
     pub fn unmark_released(&self, group: &str) -> Option<Command> {
         let mut configs = self.state.group_configs(group)?.clone();
         configs.remove(RELEASED)?;
@@ -56,7 +53,6 @@ impl Node {
     }
 
     /// Notes offsets of a log that have no record, for [`Log::lag_from`](crate::log::Log::lag_from).
-    #[doc(hidden)]
     pub fn note_recordless(&mut self, log: LogId, offsets: Range<Offset>) {
         if let Some(log) = self.logs.get_mut(&log) {
             log.note_recordless(offsets);
@@ -64,7 +60,6 @@ impl Node {
     }
 
     /// Forgets the offsets without a record, after Kafka has lost the end of a log.
-    #[doc(hidden)]
     pub fn forget_recordless(&mut self, log: LogId) {
         if let Some(log) = self.logs.get_mut(&log) {
             log.forget_recordless();

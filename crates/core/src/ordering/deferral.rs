@@ -157,7 +157,6 @@ impl Deferral {
 impl SlotScheme {
     /// Estimates the records below `end` that slots have left, if they resume where `resume` says. `between` counts all
     /// records of the log in a range that is not empty. Each ordinary slot is taken to have equally many.
-    #[doc(hidden)]
     pub fn records_left(
         &self,
         resume: &Pieces,
@@ -177,7 +176,6 @@ impl SlotScheme {
     }
 
     /// Returns how many of the 4,096 ordinary slots have their records around `offset` in `slots`.
-    #[doc(hidden)]
     pub fn width_at(&self, slots: &SlotSet, offset: Offset) -> usize {
         if self
             .deferral()
@@ -190,7 +188,6 @@ impl SlotScheme {
     }
 
     /// Estimates the records that `slots` have in a range, as [`Self::records_left`] does, in 4,096ths of a record.
-    #[doc(hidden)]
     pub fn weigh(
         &self,
         slots: &SlotSet,

@@ -36,7 +36,6 @@ const TASKS_MAX: usize = 8;
 
 /// The part of a log that a group may read.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct LogView {
     /// The partition.
     pub key: PartitionKey,
@@ -84,7 +83,6 @@ pub struct Delivery {
 
 /// Locked records to read. [`Shares::confirm`] takes the result.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ReadTask {
     /// Their log.
     pub view: LogView,
@@ -124,7 +122,6 @@ pub struct Scanned {
 
 /// A partition that starts at a time. [`Shares::start_at`] takes the offset.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TimeTask {
     /// The log.
     pub view: LogView,
@@ -134,7 +131,6 @@ pub struct TimeTask {
 
 /// The next work of a fetch, to be done outside the broker's lock.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Plan {
     /// The records of the response.
     pub reads: Vec<ReadTask>,

@@ -15,7 +15,6 @@ use crate::log::Log;
 
 /// The state of one partition in one group.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PartitionView {
     /// Its log.
     pub view: LogView,
@@ -46,7 +45,6 @@ pub struct PartitionView {
 
 /// The record for which most others wait.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Blocker {
     /// Its offset.
     pub offset: Offset,

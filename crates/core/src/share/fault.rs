@@ -2,7 +2,6 @@
 
 /// One broken rule of share groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ShareFault {
     /// In key order, a lost connection frees its member's records.
     DisconnectUnlocks,

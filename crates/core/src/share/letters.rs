@@ -17,7 +17,6 @@ const RETRY_MS: u64 = 1_000;
 
 /// One record that was given up.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Letter {
     /// Its offset.
     pub offset: Offset,
@@ -29,7 +28,6 @@ pub struct Letter {
 
 /// The letters that are due for one partition.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Letters {
     /// The group id.
     pub group: String,

@@ -51,7 +51,6 @@ pub struct Heartbeat {
 
 /// The response to a [`Heartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HeartbeatResponse {
     /// The member's epoch.
     pub epoch: i32,

@@ -136,7 +136,6 @@ impl<'a> Context<'a> {
 
 /// The results of the calls of one [`Shares`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ShareEffects {
     /// Changes that are applied and must be journaled, in this order.
     pub changes: Vec<ShareChange>,

@@ -6,7 +6,6 @@ use crate::ids::Offset;
 
 /// The leader epoch of the log in which a group has reached its position.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct LeaderEpoch {
     /// -1 if it is unknown.
     pub epoch: i32,

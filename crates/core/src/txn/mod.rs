@@ -84,7 +84,6 @@ impl TxnState {
 
 /// A transactional id with its latest transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Transaction {
     /// The producer id and epoch that may act for it.
     pub producer: ProducerId,

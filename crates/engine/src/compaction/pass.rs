@@ -27,7 +27,6 @@ const TURN_BYTES: usize = 64 << 10;
 
 /// Why a pass ended early. The log is valid, and a later pass goes on from there.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PassError {
     /// Records that the pass was reading have been deleted.
     #[error("records were deleted during the pass")]

@@ -137,7 +137,6 @@ impl Progress {
     }
 
     /// Moves the deadline of a parked Fetch to now. It still waits for batches that a cache lacks, as at any deadline.
-    #[doc(hidden)]
     pub fn end_wait(&mut self, now_ms: u64) {
         self.deadline_ms = self.deadline_ms.min(now_ms);
     }

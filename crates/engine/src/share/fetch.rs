@@ -47,7 +47,6 @@ pub struct Limits {
 
 /// One partition of a response.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct PartitionResult {
     /// Why it cannot be read.
     pub error: ErrorCode,
@@ -61,7 +60,6 @@ pub struct PartitionResult {
 
 /// The result of a request.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Response {
     /// The duration of a lock.
     pub lock_ms: u64,
@@ -114,7 +112,6 @@ impl ShareFetch {
     }
 
     /// Moves the deadline to now.
-    #[doc(hidden)]
     pub fn end_wait(&mut self, now_ms: u64) {
         self.limits.deadline_ms = self.limits.deadline_ms.min(now_ms);
     }

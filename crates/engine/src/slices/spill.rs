@@ -31,7 +31,6 @@ const REST_TICKS: u32 = 60;
 
 /// What the spill holds and has done since the start, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SpillUsage {
     /// On the disk now.
     pub held: u64,

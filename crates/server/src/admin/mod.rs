@@ -72,7 +72,6 @@ mod offsets;
 mod openapi;
 pub(crate) mod order_watch;
 mod ordering;
-#[doc(hidden)]
 pub mod outlook;
 mod overview;
 mod queues;

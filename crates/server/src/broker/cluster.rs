@@ -30,7 +30,6 @@ pub struct Cluster {
 /// The data format of a broker, or of a deployment in upstream mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DataFormat {
     /// The format in use. Every release that supports it can run.
     pub current: u32,
@@ -41,7 +40,6 @@ pub struct DataFormat {
 /// Topics that groups tie to one node, which then has over one and a half times its part of the traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ClusterKnot {
     /// The id of that node.
     pub node: i32,
@@ -131,7 +129,6 @@ pub(crate) struct Addressed {
 /// Whether Kafka or the node coordinates a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Custody {
     /// Kafka: `free` without members at the node, `passed` with some, `taking` while the node takes them over. The node:
     /// `held`, and during a release `merging` and then `returning`.

@@ -40,7 +40,6 @@ pub struct UpstreamConfig {
 
 /// Further settings of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeOptions {
     /// Whether the service account writes for relayed SCRAM clients, within their permissions in Kafka.
     pub writes_for_scram: bool,

@@ -207,10 +207,6 @@ impl Broker {
         if let Some(fault) = self.settings.fault {
             process.engine.plant(fault);
         }
-        #[cfg(feature = "planted-faults")]
-        if let Some(guarantee) = self.settings.broken_guarantee {
-            process.engine.plant_against(guarantee);
-        }
         let chores = [
             (Chore::Maintain, 100),
             (Chore::Retention, super::chores::RETENTION_MS),

@@ -42,7 +42,7 @@ use journal::Watched;
 use planning::Planning;
 use queueing::Queueing;
 
-use anabranch_core::cursor::{Fault, GuaranteeFault};
+use anabranch_core::cursor::Fault;
 use anabranch_core::group::{Caller, Notice, Reply, Token};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
@@ -95,8 +95,6 @@ pub struct Settings {
     pub focus: Option<Focus>,
     /// A rule that is broken on purpose.
     pub fault: Option<Fault>,
-    /// A guarantee that is broken on purpose.
-    pub broken_guarantee: Option<GuaranteeFault>,
     /// `None` on the embedded log.
     pub upstream: Option<Upstream>,
 }

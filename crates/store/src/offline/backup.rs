@@ -33,7 +33,6 @@ const ROUNDS_MAX: usize = 50;
 
 /// Why no backup was made.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// The target has content.
     #[error("{} is not empty: choose a new or an empty directory for the backup", .0.display())]

@@ -238,7 +238,6 @@ pub(crate) fn evacuate(table: &Table, receivers: &Live, from: u16) -> Vec<Move> 
 
 /// Topics that groups tie to one node, which then has over one and a half times its part of the traffic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Knot {
     /// The node that has most of the topics.
     pub node: i32,

@@ -18,7 +18,6 @@ pub struct Routes {
 
 /// One shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ShardSummary {
     /// Its number.
     pub shard: u16,

@@ -18,7 +18,6 @@ pub const AGREED_SETTINGS: [(&str, &[&str]); 4] = [
 /// What clients need to know of a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Listener {
     /// A client is sent to the listeners of this name at the other nodes.
     pub name: String,
@@ -35,7 +34,6 @@ pub struct Listener {
 /// What a node was started with, as far as it concerns the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Profile {
     /// In the order of [`crate::nodes::Node::listeners`].
     pub listeners: Vec<Listener>,
@@ -46,7 +44,6 @@ pub struct Profile {
 /// The kinds of [`Hindrance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Cause {
     /// The node is shutting down.
     Stopping,
@@ -79,7 +76,6 @@ impl Cause {
 
 /// Why a node gets no work, and gives away what it has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Hindrance {
     /// Its kind.
     pub cause: Cause,

@@ -73,7 +73,6 @@ pub fn offsets(shard: &Shard<impl Host>) -> Vec<(String, Arc<Offsets>)> {
 }
 
 /// Returns the groups whose histories must not expire. The caller has the engine's lock until it has deleted the others.
-#[doc(hidden)]
 pub fn kept_histories(shard: &Shard<impl Host>, node: &Node) -> BTreeSet<String> {
     review(shard, node);
     lock(&shard.empty_groups.0).ids()

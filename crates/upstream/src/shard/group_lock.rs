@@ -147,7 +147,6 @@ impl Entered {
     }
 
     /// Waits for the next round of a held group's mirror, after which the placeholder subscribes to what the members do.
-    #[doc(hidden)]
     pub async fn await_mirror(&self, shard: &Shard<impl Host>) {
         if self.is_held() {
             let (flushing, mut flushed) = mpsc::channel(1);
@@ -182,7 +181,6 @@ impl Locks {
     }
 
     /// Notes the JoinGroup of a static member. Call it when the request arrives.
-    #[doc(hidden)]
     pub fn note_static_join(&self, group: &str, instance: &str) -> StaticJoin {
         self.static_joins.arrive(group, instance)
     }

@@ -40,7 +40,6 @@ pub mod shares;
 mod split_bounds;
 mod split_mark;
 pub mod spread;
-#[doc(hidden)]
 pub mod static_joins;
 mod suspension;
 mod topic_settings;

@@ -96,7 +96,6 @@ async fn check_held_nowhere(shard: &Shard<impl Host>, group: &str) -> Result<(),
 
 /// Checks that a tool may change the offsets of a group that looks empty in Kafka. While the members that the node has
 /// removed are about to join again, the tool is told to retry, and then gets Kafka's own response.
-#[doc(hidden)]
 pub fn check_not_rejoining(shard: &Shard<impl Host>, group: &str) -> Result<(), Failure> {
     let mut is_rejoining = false;
     shard.host.with(|core| {

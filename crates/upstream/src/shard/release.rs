@@ -190,7 +190,6 @@ impl<H: Host> Mirror<H> {
 
 /// Who coordinates a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Status {
     /// `free`, `passed`, `taking`, `held`, `merging` or `returning`.
     pub state: &'static str,
@@ -260,7 +259,6 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
 
 /// Committed records of one partition that a group gets again in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Repeat {
     /// The topic's name.
     pub topic: String,
@@ -276,7 +274,6 @@ pub struct Repeat {
 
 /// The result of [`unlock_group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Unlocked {
     /// The name of the placeholder that was removed; `None` if the group had none.
     pub placeholder: Option<String>,

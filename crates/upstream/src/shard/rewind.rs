@@ -27,7 +27,6 @@ use crate::topics::{self, Partition};
 
 /// What a rewind does to one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct RewindStep {
     /// The topic's name.
     pub topic: String,

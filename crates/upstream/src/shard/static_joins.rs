@@ -14,7 +14,6 @@ use crate::lock;
 pub(super) struct StaticJoins(Mutex<BTreeMap<(String, String), Weak<AtomicBool>>>);
 
 /// A join that has arrived, and has not taken effect yet.
-#[doc(hidden)]
 pub struct StaticJoin(Arc<AtomicBool>);
 
 impl StaticJoins {

@@ -16,7 +16,6 @@ pub struct DecodeError {
 
 /// The ways in which bytes can be wrong.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DecodeErrorKind {
     /// The frame, or the tagged field, ends inside the value.
     #[error("needs {needed} bytes, {left} are left")]
@@ -100,7 +99,6 @@ pub struct EncodeError {
 
 /// The ways in which a value can be unfit for a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum EncodeErrorKind {
     /// The version lacks the field, the value is not the default, and the schema does not let it be dropped.
     #[error("the version lacks this field, and its value is not the default")]

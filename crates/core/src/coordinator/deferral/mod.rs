@@ -35,7 +35,6 @@ fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-#[doc(hidden)]
 impl Coordinator {
     /// Returns what [`Self::defer`] would do, and changes nothing.
     pub fn plan_deferral(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Coordinator, Initiator, Uncounted, count, note};
-use crate::cursor::GuaranteeFault;
+use crate::cursor::Fault;
 use crate::elastic::control::Control;
 use crate::elastic::deferral::{Authority, Goal, Start, boundaries, stored_keepers};
 use crate::elastic::gate::Permitted;
@@ -138,9 +138,7 @@ impl Coordinator {
                 .iter()
                 .all(|tp| sources.has_reached(*tp) && !sources.is_unsplitting(*tp))
             && self.elastic().deferrals.may_try_end(group, step.now.mono_ms)
-            && !sources
-                .ownership
-                .is_planted_against(GuaranteeFault::BoundaryStays);
+            && !sources.ownership.is_planted(Fault::BoundaryStays);
         if !is_due {
             return false;
         }

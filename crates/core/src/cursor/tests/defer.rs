@@ -91,7 +91,7 @@ fn freeing_unequal_pairs_changes_the_undone_records() {
     let mut bench = loose_at(in_runs(&[0, 4_000], 1));
     assert_eq!(defer(&mut bench, 4_096), Err(DeferRefusal::TooFewPairs));
     let expected = undone(&bench, &log);
-    bench.live.planted = Planted::against(GuaranteeFault::UnequalPairsFreed);
+    bench.live.planted = Planted::new(Some(Fault::UnequalPairsFreed));
     defer(&mut bench, 4_096).unwrap();
     assert_ne!(undone(&bench, &log), expected);
 }

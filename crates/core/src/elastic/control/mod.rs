@@ -51,7 +51,7 @@ use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::slot_schemes::slot_scheme;
 use super::{Change, Decision, DecisionLog, How, Kind, Mode, Reading, Refusal, Snapshot, StoredEntry};
-use crate::cursor::{Cursor, GuaranteeFault, Pieces};
+use crate::cursor::{Cursor, Fault, Pieces};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::{GroupChange, Topics};
@@ -400,7 +400,7 @@ pub(crate) fn concerns_planner(group: GroupView<'_>, ownership: &Ownership, topi
 /// Returns the modes that the planner goes by.
 fn split_modes<'a>(group: GroupView<'a>, ownership: &Ownership, topics: &'a dyn Topics) -> SplitModes<'a> {
     let mut modes = SplitModes::new(group, topics);
-    modes.is_enabled |= ownership.planted().breaks(GuaranteeFault::SplitsWithoutEnabling);
+    modes.is_enabled |= ownership.planted().is(Fault::SplitsWithoutEnabling);
     modes
 }
 

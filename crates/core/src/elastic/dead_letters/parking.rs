@@ -12,7 +12,6 @@ use crate::limits::{LOOKALIKE_WAIT_MS_MAX, SKIPPED_RECORDS_MAX};
 
 /// A record at which the members of a consumer group fail, or the first that may be one.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FailingRecord {
     /// The group id.
     pub group: String,

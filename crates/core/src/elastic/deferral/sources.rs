@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::conditions::{deferral_of, partitions_of};
 use super::layout::{Holders, Movable, Partition, Problem, Reader, Readiness};
 use super::report::{MIN_LAG_DEFAULT, NotDeferred};
-use crate::cursor::{ChainState, Divided, GuaranteeFault};
+use crate::cursor::{ChainState, Divided, Fault};
 use crate::elastic::clients::Clients;
 use crate::elastic::gate::Revocation;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
@@ -274,7 +274,7 @@ impl<'a> Sources<'a> {
         } else {
             Movable::All
         };
-        let is_mixed = self.ownership.planted().breaks(GuaranteeFault::SidesMixed);
+        let is_mixed = self.ownership.planted().is(Fault::SidesMixed);
         Partition {
             deferral,
             holders,

@@ -64,7 +64,7 @@ use super::estimator::{Estimator, Estimators, Speed, Work, stall_after_ms};
 use super::offset_maps::portable_metadata;
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
-use crate::cursor::{Committed, Cursor, GuaranteeFault, Note, Plain, Position, SliceId, Why};
+use crate::cursor::{Committed, Cursor, Fault, Note, Plain, Position, SliceId, Why};
 use crate::group::assign::Plan;
 use crate::group::hooks::Committer;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -106,7 +106,7 @@ impl Delivery {
         (slice, offset): (SliceId, Offset),
         commit: &Plain,
     ) {
-        if ownership.planted().breaks(GuaranteeFault::SliceCommitDropped) {
+        if ownership.planted().is(Fault::SliceCommitDropped) {
             return;
         }
         let mut note = Note {
@@ -114,7 +114,7 @@ impl Delivery {
             commit_ms: commit.commit_ms,
             expires_ms: commit.expires_ms,
         };
-        if ownership.planted().breaks(GuaranteeFault::MetadataDropped) {
+        if ownership.planted().is(Fault::MetadataDropped) {
             note.metadata.clear();
         }
         let uncommitted = |group: GroupView<'_>, ownership: &Ownership| {

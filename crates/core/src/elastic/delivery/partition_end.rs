@@ -5,7 +5,7 @@
 //! the group. Commits do not count: a job may commit only at EOF.
 
 use super::SliceFetch;
-use crate::cursor::{GuaranteeFault, SliceId, SliceIds};
+use crate::cursor::{Fault, SliceId, SliceIds};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{Model, TopicPartition};
 use crate::group::state::MemberState;
@@ -35,7 +35,7 @@ pub(crate) fn shows_end(
             read.plan.next.is_none()
                 && read.plan.scan_from >= log_end
                 && (split.is_some_and(|(split, live)| split.is_delivered(live, log_end))
-                    || ownership.planted().breaks(GuaranteeFault::EndShownEarly))
+                    || ownership.planted().is(Fault::EndShownEarly))
         }
         (Some(_), SliceFetch::Unknown | SliceFetch::Silent) => false,
     }

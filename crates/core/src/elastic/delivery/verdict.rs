@@ -42,7 +42,6 @@ pub enum Screening {
 
 /// Why a reader gets no more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Limiter {
     /// The position is not the reader's, or it is not known yet which member reads.
     Position,
@@ -65,19 +64,15 @@ pub enum Limiter {
     /// A quota delays the client's next request, or the reads of a node.
     Quota,
     /// The group is suspended, and a node has yet to take it from Kafka.
-    #[doc(hidden)]
     Suspension,
     /// The member reads no slice of a backlog until its quiet partitions, or the slice, have moved.
-    #[doc(hidden)]
     Separation,
     /// The member begins a replay, and is to commit its first record.
-    #[doc(hidden)]
     Replay,
 }
 
 impl Limiter {
     /// Returns its name in JSON.
-    #[doc(hidden)]
     pub fn name(self) -> &'static str {
         match self {
             Self::Position => "position",
@@ -97,7 +92,6 @@ impl Limiter {
     }
 
     /// Returns the reason for an operator, as a clause that follows "because".
-    #[doc(hidden)]
     pub fn reason(self) -> &'static str {
         match self {
             Self::Position => {
@@ -146,7 +140,6 @@ pub struct FetchAttempt<'a> {
 
 /// What one partition of a Fetch gets.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FetchVerdict {
     /// Its index in the request.
     pub index: usize,

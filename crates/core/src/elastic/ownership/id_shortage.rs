@@ -14,7 +14,6 @@ use crate::limits::SMALL_SLICE_IDS_RESERVED;
 const WARNED_BELOW: u32 = 32;
 
 /// The small slice ids of one partition, for a group that can use fewer than half of them.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct SliceIdShortage {
     partition: i32,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::sibling_moves::start_if_empty;
 use super::{Ownership, places_by_load};
-use crate::cursor::GuaranteeFault;
+use crate::cursor::Fault;
 use crate::elastic::gate::{Permitted, Revocation};
 use crate::elastic::{How, Move};
 use crate::group::hooks::Rebalance;
@@ -190,14 +190,9 @@ impl Ownership {
         }
     }
 
-    /// Returns whether a simulator has planted this fault.
-    pub(crate) fn is_planted_against(&self, guarantee: GuaranteeFault) -> bool {
-        self.planted.breaks(guarantee)
-    }
-
     /// Frees the slots of a layout's sources before they have revoked, if a simulator has planted that fault.
     pub(crate) fn plant_early_release(&mut self, group: &mut GroupEdit<'_, '_>, moves: &[Move]) {
-        if !self.planted.breaks(GuaranteeFault::KeeperNotAwaited) {
+        if !self.planted.is(Fault::KeeperNotAwaited) {
             return;
         }
         for one in moves.iter().filter(|one| one.how == How::Regrant) {

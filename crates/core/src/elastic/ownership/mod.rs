@@ -121,7 +121,7 @@ impl Ownership {
 
     /// Returns whether a fault is injected. Always false in the shipped broker.
     #[inline]
-    pub(super) fn is_planted(&self, fault: Fault) -> bool {
+    pub(crate) fn is_planted(&self, fault: Fault) -> bool {
         self.planted.is(fault)
     }
 

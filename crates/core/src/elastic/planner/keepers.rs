@@ -15,7 +15,6 @@ use super::snapshot::MemberId;
 use crate::group::model::TopicPartition;
 
 /// A keeper gets quiet partitions for at most this part of its time.
-#[doc(hidden)]
 pub const KEEPER_BUSY_MAX: f64 = 0.6;
 
 /// Which partitions have a backlog, and which members are kept for the others.
@@ -77,7 +76,6 @@ impl FoldInputs {
 
 impl Decision {
     /// Returns whether it separates quiet partitions from a backlog, or undoes that.
-    #[doc(hidden)]
     pub fn is_for_keepers(&self) -> bool {
         match &self.inputs {
             Inputs::Balance(inputs) => inputs.is_for_keepers(),

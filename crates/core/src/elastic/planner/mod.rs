@@ -88,7 +88,6 @@ pub use inputs::{
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
 pub(super) use interruptions::{Interruption, Purpose};
-#[doc(hidden)]
 pub use keepers::KEEPER_BUSY_MAX;
 pub(super) use keepers::{Roles, Transfer};
 pub(super) use load::ROUGH_RECORDS_MAX;
@@ -106,7 +105,6 @@ pub use snapshot::{
     PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView,
     Transit,
 };
-#[doc(hidden)]
 pub use stored::StoredEntry;
 pub(super) use text::number;
 pub(super) use thresholds::{goes_by_number, is_worth_splitting};

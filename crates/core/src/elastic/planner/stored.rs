@@ -13,7 +13,6 @@ use super::log::{Ended, Entry, Settled};
 use crate::codec::{CodecError, Decoder, Encoder};
 
 /// An encoded entry with its number.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct StoredEntry {
     number: u64,

@@ -15,7 +15,6 @@ const SET_BY_TOOL: &str = "a client that is no member set";
 
 /// Something that has happened to a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Event {
     /// Milliseconds since 1970. The history sets it, and it never decreases there.
     pub at_ms: i64,
@@ -35,7 +34,6 @@ pub struct Event {
 
 /// The kinds of events. Their discriminants are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EventKind {
     /// A member has joined.
     Join = 0,

@@ -14,7 +14,6 @@ use crate::ordering::SlotScheme;
 
 /// A time in which one member has owned the slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Term {
     /// The member's id.
     pub member: String,
@@ -77,14 +76,12 @@ impl Term {
 
 /// What a history has about one slot.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct OwnerTrace {
     /// The owners, oldest first.
     pub terms: Vec<Term>,
     /// Whether terms are missing, because the slot was not known under the rule of a split.
     pub lacks_slot: bool,
     /// Whether terms are missing, because the group has deferred its backlog: such events name no slots.
-    #[doc(hidden)]
     pub has_deferral: bool,
     /// The records of the partition that were kept from the group.
     pub skipped: BTreeSet<Offset>,

@@ -10,7 +10,6 @@ const GAP_MS_MAX: u64 = 600_000;
 impl History {
     /// Returns the longest time for which members have stayed, in milliseconds. Returns `None` if members are still
     /// there, none has ever been, or the history lacks the beginning of a stay.
-    #[doc(hidden)]
     pub fn longest_stay_ms(&self) -> Option<u64> {
         if self.is_truncated() {
             return None;
@@ -42,13 +41,11 @@ impl History {
     }
 
     /// Returns whether a member has ever left, as far as the history goes back.
-    #[doc(hidden)]
     pub fn has_leave(&self) -> bool {
         self.contains(EventKind::Leave)
     }
 
     /// Returns whether an event of this kind and text has followed the last leave.
-    #[doc(hidden)]
     pub fn has_after_last_leave(&self, kind: EventKind, text: &str) -> bool {
         let newest_first = self.events.iter().rev();
         newest_first

@@ -7,7 +7,6 @@ use crate::group::TopicView;
 
 /// The brakes that are set on one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Brakes {
     /// Whether its members are assigned nothing.
     pub is_suspended: bool,
@@ -19,7 +18,6 @@ pub struct Brakes {
 
 /// How fast a group gets records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RateLimit {
     /// For all members together; at least 1.
     pub records_per_second: u64,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// The brakes that are set on a group, and how far they have taken effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct GroupBrakes {
     /// Id of the group.
     pub group: String,
@@ -24,17 +23,14 @@ pub struct GroupBrakes {
     pub obstacle: Option<String>,
     /// Whether the obstacle is one of the rate limit's that a node is removing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub limit_pending: bool,
     /// The members that keep a suspended group from stopping, in words; absent if none does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub waits_for: Option<String>,
 }
 
 impl GroupBrakes {
     /// Returns why a suspended group has not stopped, as a clause.
-    #[doc(hidden)]
     pub fn why_not_stopped(&self) -> String {
         match self.obstacle.as_ref().or(self.waits_for.as_ref()) {
             Some(why) => why.clone(),
@@ -50,8 +46,6 @@ impl GroupBrakes {
 
 /// The response to a pause of the planner, or to its end. It can be read as [`super::Decisions`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct PlannerSwitch {
     /// Empty: the planner decides in its next round.
     pub decisions: Vec<super::Decision>,
@@ -64,7 +58,6 @@ pub struct PlannerSwitch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct GroupLimits {
     /// The most records that its members get in a second together: at least 1.
     #[serde(

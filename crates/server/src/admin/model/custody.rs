@@ -6,18 +6,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Enable {
     /// What the application needs of a partition: `key` for the order of each key, or `none`. If absent, a group with `none`
     /// keeps that unless it gets an ordering key, and any other gets `key`.
     #[serde(default)]
     pub order: String,
     /// The ordering keys, as in `elastic.order.by`; empty to remove them. If absent, they stay under `key`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order_by: Option<String>,
     /// The most members that share a partition: 1 to 4,096. If absent, that limit stays.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slices_max: Option<u64>,
     /// The kinds of signs in spite of which the group is enabled, beside those in its `elastic.accept`. Any other sign
@@ -33,7 +30,6 @@ pub struct Enable {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Release {
     /// Do not wait for slices to merge or for members to revoke. The members are removed, and resume in Kafka at the
     /// slowest slice.

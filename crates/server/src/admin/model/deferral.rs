@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct DeferRequest {
     /// The members that read new records: at least 1, and at most all but one. If absent, half of them, or as many as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -26,8 +24,6 @@ pub struct DeferRequest {
 /// A group's deferral, or the plan of one, in the topics that the user may describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Deferral {
     /// Id of the group.
     pub group: String,
@@ -65,8 +61,6 @@ pub struct Deferral {
 /// A member of a group that defers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct DeferralMember {
     /// Id of the member.
     pub member: String,
@@ -77,8 +71,6 @@ pub struct DeferralMember {
 /// A partition of a group that defers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct DeferralPartition {
     /// Name of the topic.
     pub topic: String,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DrillRequest {
     /// Any number, the same in all requests of one drill. A group has one drill at a time.
     pub id: u64,
@@ -26,7 +25,6 @@ pub struct DrillRequest {
 /// What the broker has seen since a drill began.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DrillStatus {
     /// The present members.
     pub members: Vec<DrillMember>,
@@ -41,7 +39,6 @@ pub struct DrillStatus {
 /// One member of a drilled group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DrillMember {
     /// Id of the member.
     pub member: String,

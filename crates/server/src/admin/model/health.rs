@@ -10,7 +10,6 @@ use super::{Custody, ShareGroup, Text};
 /// The state of a group in the topics that the user may describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Health {
     /// Id of the group.
     pub group: String,
@@ -25,11 +24,9 @@ pub struct Health {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bottleneck: Option<String>,
     /// Why members of a consumer group got no records, or fewer, at their latest fetches; absent if the broker is not the cause.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_back: Vec<crate::admin::outlook::HeldBack>,
     /// The items of the safety checklist that the broker has checked itself; absent if there is none.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_items: Vec<crate::admin::outlook::CheckedItem>,
     /// Whether a consumer group is enabled; absent for a share group.
@@ -42,17 +39,14 @@ pub struct Health {
     #[serde(default)]
     pub signs: Vec<GroupSign>,
     /// The text of the sign `seeks`; absent without that sign.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<String>,
     /// The members that read only partitions without a backlog, and get no slice of one; absent if there are none.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<crate::admin::outlook::Keepers>,
     /// Records that are not yet processed.
     pub unread: u64,
     /// When the lag will be gone; absent without a backlog, and until that is measured.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<crate::admin::outlook::Drain>,
     /// An estimate of the records of split partitions that deletions have cost the group since this process began to serve it.
@@ -86,7 +80,6 @@ pub struct Health {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub brakes: Option<super::GroupBrakes>,
     /// The two lags and the keepers of a group that defers its backlog; else absent.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferral: Option<super::Deferral>,
 }
@@ -127,7 +120,6 @@ impl GroupSign {
 /// The first uncommitted record of a partition or slice that does not advance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Stall {
     /// Name of the topic.
     pub topic: String,
@@ -154,7 +146,6 @@ pub struct Stall {
 /// A key with many of a partition's unread records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct HotKey {
     /// Name of the topic.
     pub topic: String,
@@ -183,7 +174,6 @@ pub struct HotKey {
 /// The lag of a group in the last hour, as far as this process has served it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct LagHistory {
     /// Id of the group.
     pub group: String,
@@ -194,7 +184,6 @@ pub struct LagHistory {
 /// The lag of a group at one time, and what has changed since the sample before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct LagSample {
     /// When, milliseconds since 1970.
     pub time_ms: i64,

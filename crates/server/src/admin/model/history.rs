@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// A part of a group's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct GroupHistory {
     /// Id of the group.
     pub group: String,
@@ -20,7 +19,6 @@ pub struct GroupHistory {
 /// Something that has happened to a group, or that the planner has decided or refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct HistoryEntry {
     /// When, in milliseconds since 1970.
     pub time_ms: i64,
@@ -38,7 +36,6 @@ pub struct HistoryEntry {
 /// The members that have owned a record or a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Owners {
     /// Id of the group.
     pub group: String,
@@ -53,7 +50,6 @@ pub struct Owners {
 /// The owners of a record or a key in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct PartitionOwners {
     /// Number of the partition.
     pub partition: i32,
@@ -69,7 +65,6 @@ pub struct PartitionOwners {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum OwnerResult {
     /// A term matches.
     Found,
@@ -84,7 +79,6 @@ pub enum OwnerResult {
 /// A time in which one member has owned a slot, or a whole partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct OwnerTerm {
     /// Id of the member.
     pub member: String,

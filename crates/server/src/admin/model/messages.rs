@@ -78,7 +78,6 @@ pub struct Text {
 /// A key or value that was decoded with a schema of the registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DecodedText {
     /// `Avro`, `Protobuf` or `JSON`.
     pub format: String,

@@ -7,7 +7,6 @@ use super::Text;
 /// The ordering keys of a group, and whether its splits keep the order that its settings ask for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Ordering {
     /// False while a split from before a change of `elastic.order` or `elastic.order.by` breaks the new order.
     pub holds: bool,
@@ -15,7 +14,6 @@ pub struct Ordering {
     pub pending: Vec<FormerSplit>,
     /// Whether they cannot end now, because the group is suspended or has no members.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub needs_operator: bool,
     /// The topics that the group reads with an ordering key, by name.
     pub topics: Vec<TopicOrdering>,
@@ -30,7 +28,6 @@ pub struct Ordering {
 /// A partition that is still split under former settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FormerSplit {
     /// Name of the topic.
     pub topic: String,
@@ -43,7 +40,6 @@ pub struct FormerSplit {
 /// The ordering key of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct TopicOrdering {
     /// Name of the topic.
     pub topic: String,
@@ -54,7 +50,6 @@ pub struct TopicOrdering {
 /// The ordering key of one record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RecordOrdering {
     /// Its value; `None` if the record lacks it.
     pub value: Option<Text>,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// A share group, in the topics that the user may describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ShareGroup {
     /// Whether `elastic.share.order` is `key`.
     pub keeps_key_order: bool,
@@ -20,7 +19,6 @@ pub struct ShareGroup {
 /// A member of a share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ShareGroupMember {
     /// Its id.
     pub member: String,
@@ -35,7 +33,6 @@ pub struct ShareGroupMember {
 /// The records of a partition in a share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ShareGroupPartition {
     /// Name of the topic.
     pub topic: String,

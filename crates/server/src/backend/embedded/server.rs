@@ -254,7 +254,6 @@ fn listen_to_store(broker: &Embedded, upkeep: &Arc<Notify>) -> LogEffects {
         Event::Damaged(damage) => {
             tracing::error!(%damage, "stored data is damaged; everything else can be read");
         }
-        _ => {}
     }));
     receiver
 }
@@ -293,7 +292,6 @@ impl Running {
     }
 
     /// Advances the clock of sessions, the planner and the search for stalls, so that a test need not wait for them.
-    #[doc(hidden)]
     pub fn advance_clock(&self, time: Duration) {
         self.broker.clock.skipped.add(time);
     }
@@ -310,7 +308,6 @@ impl Running {
     }
 
     /// Returns whether it has any files that [`Self::reload_certificates`] reads.
-    #[doc(hidden)]
     pub fn has_tls_files(&self) -> bool {
         self.broker.certificates.iter().next().is_some()
     }

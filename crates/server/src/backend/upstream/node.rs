@@ -260,7 +260,6 @@ impl Node {
     }
 
     /// Advances the clock of sessions, the planner and the search for stalls, so that a test need not wait for them.
-    #[doc(hidden)]
     pub fn advance_clock(&self, time: Duration) {
         self.context.skipped_time.add(time);
     }
@@ -273,7 +272,6 @@ impl Node {
     }
 
     /// Returns whether it has any files that [`Self::reload_certificates`] reads.
-    #[doc(hidden)]
     pub fn has_tls_files(&self) -> bool {
         self.certificates.iter().any(|all| all.iter().next().is_some())
     }

@@ -43,7 +43,6 @@ pub use commit_queue::await_commits;
 pub(super) use commits::copy_offsets;
 pub use commits::{commit_in_transaction, note_offset_fetch};
 pub use taking::take_before_join;
-#[doc(hidden)]
 pub use urgent::{awaited_by_takeover, take_urgently};
 
 use super::group_lock::{Entered, Lock, retriable};

@@ -68,7 +68,6 @@ const CREATE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How a deployment divides its work.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub enum Layout {
     /// The node does not know yet, or the layout is changing.
     #[default]

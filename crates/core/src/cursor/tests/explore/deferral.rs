@@ -44,7 +44,9 @@ impl Scene {
             self.pass_empty_slots(setting);
         }
         let planted = self.live.planted;
-        self.live.planted = setting.deferral_fault.map_or(planted, Planted::against);
+        self.live.planted = setting
+            .deferral_fault
+            .map_or(planted, |fault| Planted::new(Some(fault)));
         let freed: SlotSet = (0..FREED_SLOTS as u16).map(|pair| slot(2 * pair + 1)).collect();
         let end = self.end;
         let result = self.step(setting, |step| match act {
@@ -111,9 +113,9 @@ fn planted_faults_of_a_deferral_change_the_undone_records_in_depth() {
         s.log = &[1, 0];
         s.later = 0;
         s.budget.give_ups = 2;
-        s.deferral_fault = Some(GuaranteeFault::UnequalPairsFreed);
+        s.deferral_fault = Some(Fault::UnequalPairsFreed);
     });
-    let forgetful = deferring(|s| s.deferral_fault = Some(GuaranteeFault::DeferralEndsAtBoundary));
+    let forgetful = deferring(|s| s.deferral_fault = Some(Fault::DeferralEndsAtBoundary));
     for (setting, act) in [(unequal, "after Defer"), (forgetful, "after EndDeferral")] {
         let (by, text) = found(&setting);
         assert_eq!(by, Some(Check::Named("I2")), "{text}");

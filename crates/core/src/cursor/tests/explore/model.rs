@@ -74,7 +74,7 @@ pub(super) struct Setting {
     /// Whether a commit that arrives after its member has left moves the dead chain.
     pub(super) leavers_commit: bool,
     /// The rule of a deferral that is broken.
-    pub(super) deferral_fault: Option<GuaranteeFault>,
+    pub(super) deferral_fault: Option<Fault>,
 }
 
 /// How often what may go wrong does.

@@ -2,7 +2,6 @@
 
 /// Why a group keeps its quiet partitions away from its backlogs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum SeparationCause {
     /// `elastic.quiet.wait.ms` is 0.
     Setting,
@@ -42,7 +41,6 @@ impl SeparationCause {
 
 /// The keepers of a group, as of its latest planning round.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Separation {
     /// Why it has them.
     pub cause: SeparationCause,
