@@ -189,7 +189,7 @@ impl History {
         partitions.filter_map(|(at, holders)| at.filter(|_| *holders <= 1))
     }
 
-    /// Returns when the first `count` records were all done.
+    /// Returns when none of the first `count` records was left to process.
     pub(super) fn drained(&self, count: usize) -> Micros {
         (0..count)
             .map(|id| self.processing(id).ended)
@@ -206,19 +206,23 @@ impl History {
         waits
     }
 
-    /// Returns each record's wait in seconds, in ascending order. A record that is lost to retention waits for ever,
-    /// or a twin would look faster for losing it.
-    pub(super) fn final_waits_s(&self, records: &[Record]) -> Vec<f64> {
-        let wait_s = |(id, record): (usize, &Record)| {
-            if self.is_lost_to_retention(id) {
-                f64::INFINITY
-            } else {
-                seconds(self.processing(id).began - record.arrival)
-            }
-        };
-        let mut waits_s = Vec::from_iter(records.iter().enumerate().map(wait_s));
-        waits_s.sort_unstable_by(f64::total_cmp);
-        waits_s
+    /// Returns a record's wait in seconds. A record that is lost to retention waits for ever, or a twin would look
+    /// faster for losing it.
+    pub(super) fn wait_s(&self, id: usize, record: &Record) -> f64 {
+        if self.is_lost_to_retention(id) {
+            f64::INFINITY
+        } else {
+            seconds(self.processing(id).began - record.arrival)
+        }
+    }
+
+    /// Returns the second at which the first `count` records were all processed: infinity if one is lost to retention.
+    pub(super) fn completed_s(&self, count: usize) -> f64 {
+        if (0..count).any(|id| self.is_lost_to_retention(id)) {
+            f64::INFINITY
+        } else {
+            seconds(self.drained(count))
+        }
     }
 }
 

@@ -102,8 +102,8 @@ impl Summary {
         if let Some(wait) = comparison.most_delayed {
             insert_sorted(&mut self.delays_s, wait.elastic_s - wait.off_s);
         }
-        let off_s = comparison.off.p99_with_losses_s;
-        let elastic_s = comparison.elastic.p99_with_losses_s;
+        let off_s = comparison.off.p99_wait_s;
+        let elastic_s = comparison.elastic.p99_wait_s;
         self.shorter_waits += usize::from(off_s - elastic_s > WAIT_CHANGE_S);
         if elastic_s - off_s > WAIT_CHANGE_S {
             self.longer_waits

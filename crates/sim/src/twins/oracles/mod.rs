@@ -87,14 +87,12 @@ pub(super) struct Verdict {
     pub(super) violation: Option<String>,
 }
 
-/// What the oracles need of one twin.
+/// What the oracles need of one twin. A record that is lost to retention waits for ever, and its incident never drains.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Figures {
     /// For each incident, the time from its end until it has drained.
     pub(super) drains_s: Vec<f64>,
     pub(super) p99_wait_s: f64,
-    /// The p99 wait if a record that is lost to retention waits for ever, and not only until its deletion.
-    pub(super) p99_with_losses_s: f64,
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
     /// `None` without an outage.
@@ -233,17 +231,18 @@ impl Oracle {
 
 impl Figures {
     pub(super) fn of(application: &Application, records: &[Record], history: &History) -> Self {
-        let waits = history.waits(records, history.ended);
-        let drain_s = |to_s: f64| (seconds(history.drained(arrived_by(records, to_s))) - to_s).max(0.0);
+        let wait_s = |(id, record)| history.wait_s(id, record);
+        let mut waits_s = Vec::from_iter(records.iter().enumerate().map(wait_s));
+        waits_s.sort_unstable_by(f64::total_cmp);
+        let drain_s = |to_s: f64| (history.completed_s(arrived_by(records, to_s)) - to_s).max(0.0);
         let incidents = application.incidents.iter();
         let expired = (0..records.len())
             .filter(|id| history.is_lost_to_retention(*id))
             .count();
         Self {
             drains_s: incidents.map(|incident| drain_s(incident.to_s)).collect(),
-            p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
-            p99_with_losses_s: percentile(&history.final_waits_s(records), 99).unwrap_or(0.0),
-            longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
+            p99_wait_s: percentile(&waits_s, 99).unwrap_or(0.0),
+            longest_wait_s: percentile(&waits_s, 100).unwrap_or(0.0),
             revocations: history.revocations.len(),
             revocations_in_outage: application
                 .outage
@@ -344,7 +343,7 @@ impl Comparison {
     }
 
     /// Returns whether the elastic twin loses nothing to retention where the off twin loses nothing, if only because
-    /// its clients had fetched the deleted records. No oracle requires that: on Kafka any rebalance loses those too.
+    /// its clients had fetched the deleted records. *Retention* does not require that: on Kafka any rebalance loses those too.
     pub(super) fn keeps_buffered_records(&self) -> Option<bool> {
         (self.races_retention && self.off.expired == 0).then_some(self.elastic.expired == 0)
     }
@@ -459,9 +458,9 @@ impl Comparison {
     }
 
     /// Returns the elastic twin's ideal time, plus an allowance, over its actual time in its worst incident. Returns
-    /// `None` unless an incident is long enough and leaves capacity unused with the mode off, and no record expires.
+    /// `None` unless an incident is long enough and leaves capacity unused with the mode off, where no record expires.
     pub(super) fn efficiency_with(&self, allowance_s: f64) -> Option<f64> {
-        if self.off.expired + self.elastic.expired > 0 {
+        if self.off.expired > 0 {
             return None;
         }
         let incidents = self

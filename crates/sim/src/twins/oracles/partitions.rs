@@ -22,14 +22,15 @@ pub(in crate::twins) struct PartitionWait {
 
 /// Returns the longest wait of each partition, and when its record arrived; `None` for one without records.
 fn longest_waits_s(partitions: i32, records: &[Record], history: &History) -> Vec<Option<(f64, f64)>> {
-    let mut longest = vec![None; partitions as usize];
+    let mut longest: Vec<Option<(f64, f64)>> = vec![None; partitions as usize];
     for (id, record) in records.iter().enumerate() {
         let of_partition = &mut longest[record.partition as usize];
-        let wait = history.processing(id).began - record.arrival;
-        *of_partition = (*of_partition).max(Some((wait, record.arrival)));
+        let wait_s = history.wait_s(id, record);
+        if of_partition.is_none_or(|(longest_s, _)| wait_s >= longest_s) {
+            *of_partition = Some((wait_s, seconds(record.arrival)));
+        }
     }
-    let in_seconds = |(wait, arrival)| (seconds(wait), seconds(arrival));
-    longest.into_iter().map(|wait| wait.map(in_seconds)).collect()
+    longest
 }
 
 impl PartitionWait {

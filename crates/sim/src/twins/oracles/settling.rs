@@ -62,13 +62,13 @@ impl Settling {
             } else {
                 healthy
             };
-            let wait = began - record.arrival;
-            (began >= from && wait > allowed).then_some(wait)
+            let wait_s = elastic.wait_s(id, record);
+            (began >= from && wait_s > seconds(allowed)).then_some(wait_s)
         });
         Some(Self {
             from_s: seconds(from),
             revocations: late.len() - exempt,
-            long_wait_s: long_waits.max().map(seconds),
+            long_wait_s: long_waits.reduce(f64::max),
             exempt,
         })
     }

@@ -135,6 +135,29 @@ fn slices_may_be_a_minute_of_work_apart_in_a_tenth_of_a_long_backlog() {
 }
 
 #[test]
+fn losing_a_record_at_once_is_worse_than_any_wait() {
+    let records = &records(0.0);
+    let losing = |begins: fn(u32) -> u32| {
+        let mut history = History::new(records.len(), 1);
+        history.note_expired(&[0], 0);
+        for id in 1..records.len() as u32 {
+            process(&mut history, records, id, begins(id));
+        }
+        history
+    };
+    let prompt = history(records, |_| 1);
+    let late = history(records, |id| id);
+    for oracle in [Oracle::NeverSlower, Oracle::OthersFlow, Oracle::NoLongWait] {
+        assert_eq!(meets(oracle, records, &prompt, &prompt), Some(true));
+        assert_eq!(meets(oracle, records, &prompt, &losing(|_| 1)), Some(false));
+        assert_eq!(meets(oracle, records, &losing(|_| 1), &late), None);
+    }
+    assert_eq!(meets(Oracle::Untouched, records, &losing(|_| 1), &late), None);
+    assert_eq!(meets(Oracle::Help, records, &late, &prompt), Some(true));
+    assert_eq!(meets(Oracle::Help, records, &late, &losing(|_| 1)), Some(false));
+}
+
+#[test]
 fn retention_may_take_a_record_only_if_it_takes_one_from_the_off_twin() {
     let mut records = records(0.0)[..3].to_vec();
     records[1].previous = Some(0);

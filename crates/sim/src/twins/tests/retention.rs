@@ -70,6 +70,6 @@ fn a_twin_that_loses_records_has_no_shorter_wait_than_one_that_processes_them_la
     let mut losing = late.clone();
     late.note_processing(1, &records, at_s(500.0));
     losing.note_expired(&[1], micros(2.0));
-    let p99_wait_s = |history| Figures::of(&race(), &records, history).p99_with_losses_s;
+    let p99_wait_s = |history| Figures::of(&race(), &records, history).p99_wait_s;
     assert_eq!([p99_wait_s(&late), p99_wait_s(&losing)], [500.0, f64::INFINITY]);
 }
