@@ -20,6 +20,12 @@ impl Coordinator {
         Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
     }
 
+    /// Returns the uncommitted records of a group whose owners have committed twice since they arrived, and go on
+    /// committing; `None` if the planner does not watch the group.
+    pub fn confirmed_backlog(&self, now: Now, group: &str) -> Option<u64> {
+        self.elastic().delivery.confirmed_backlog(now.mono_ms, group)
+    }
+
     /// Returns after how many milliseconds without a commit a member is stalled if its calls are as long as the longest
     /// recent one in its group; `None` without recent commits.
     pub fn stall_after_ms(&self, now: Now, group: &str) -> Option<u64> {

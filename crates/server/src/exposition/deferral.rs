@@ -103,8 +103,14 @@ impl Group {
 
 /// Returns the keepers, and the members that would read the backlog within a minute, but at least one.
 ///
-/// New records ask for no more, since a member that joins reads the backlog. Nor do those of a stalled member.
-pub(super) fn desired_members(group: &Group, member_per_s: Option<f64>, room: u64) -> u64 {
+/// New records ask for no more, since a member that joins reads the backlog. Nor do those of a stalled member,
+/// and only the `confirmed_fraction` of the backlog that the members are known to work on.
+pub(super) fn desired_members(
+    group: &Group,
+    member_per_s: Option<f64>,
+    confirmed_fraction: f64,
+    room: u64,
+) -> u64 {
     let present = group.members as u64;
     let wanted = member_per_s.map_or(present, |member_per_s| {
         let lags = group.read_places().filter_map(|place| place.deferred);
@@ -113,8 +119,10 @@ pub(super) fn desired_members(group: &Group, member_per_s: Option<f64>, room: u6
             arrivals_per_s: 0.0,
             member_per_s,
         };
-        let for_backlog = backlog
-            .members_needed()
+        let needed = backlog.members_needed();
+        let useful = (needed as f64 * confirmed_fraction).ceil() as u64;
+        let for_backlog = needed
+            .min(useful.max(present.saturating_sub(group.keepers)))
             .min(group.members_for_limit(member_per_s));
         for_backlog.saturating_add(group.keepers)
     });
@@ -195,6 +203,7 @@ mod tests {
             members: 4,
             room: 64,
             member_per_s: Some(10.0),
+            confirmed_backlog: Some(u64::MAX),
             keepers: 1,
             deferral: Some(Box::new(deferral)),
             places: vec![place],
@@ -266,5 +275,8 @@ mod tests {
             "a member that joins does not read new records"
         );
         assert_eq!(desired(0, 0), 1 + 1);
+        let mut paused = scrape(100, lags(12_000, 0, 20_000));
+        paused.groups[0].confirmed_backlog = Some(0);
+        assert_eq!(outlook(&[paused]).desired["g"], 4);
     }
 }

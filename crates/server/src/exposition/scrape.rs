@@ -77,6 +77,8 @@ pub(super) struct Group {
     pub(super) room: u64,
     /// Records that a member processes in a second, as the planner has measured it.
     pub(super) member_per_s: Option<f64>,
+    /// The records that its members are known to work on, if the planner watches it.
+    pub(super) confirmed_backlog: Option<u64>,
     /// The members that read only quiet partitions or new records, and so do not help with a backlog.
     pub(super) keepers: u64,
     /// Its deferral, once the boundaries are stored.
@@ -241,6 +243,7 @@ impl Scrape {
                 empty_since_ms: state.empty_since_ms,
                 longest_stay_ms: longest_stay_ms(node, id),
                 member_per_s: node.groups().member_rate(id),
+                confirmed_backlog: node.groups().confirmed_backlog(now, id),
                 keepers,
                 deferral,
                 brakes: node.groups().brakes(id),

@@ -71,6 +71,8 @@ struct Speed {
     /// Records a second for each member, used only while the core's estimator has no speed: for a lone member or a
     /// group with an assignor of its own, which the planner does not watch. `None` until a backlog was seen.
     member_per_s: Option<f64>,
+    /// For such a group too: its lag before the latest sample, or 0 if it has committed nothing in that sample.
+    confirmed_backlog: u64,
 }
 
 /// How many members can have work. It falls only after [`WINDOW_MS`]: a group cannot be split while a newcomer has yet to
@@ -408,6 +410,7 @@ impl Speed {
             before: Some(now),
             arrivals_per_s: came as f64 / took_s,
             member_per_s,
+            confirmed_backlog: if worked > 0 { before.lag.unsigned_abs() } else { 0 },
         }
     }
 
@@ -415,6 +418,7 @@ impl Speed {
     /// measured speed as many as there are, and one if there is none.
     ///
     /// No new member could take the records of a stalled one, so those keep the present members and ask for no more.
+    /// A stall is recognised late, so the same holds for all records that their owners are not known to work on.
     /// While all members with work are stalled, neither the speed nor the room that was measured says anything.
     fn desired(&self, group: &Group, demand: &Demand, room: u64) -> Option<u64> {
         if group.places.is_empty() {
@@ -427,9 +431,17 @@ impl Speed {
             return Some(present);
         }
         let least = if is_stalled { present } else { 0 };
+        let confirmed = group.confirmed_backlog.unwrap_or(self.confirmed_backlog);
+        let confirmed_fraction = if present == 0 {
+            1.0
+        } else {
+            (confirmed as f64 / demand.unprocessed.max(1) as f64).min(1.0)
+        };
         if group.deferral.is_some() && group.keepers > 0 {
             let member_per_s = group.member_per_s.or(self.member_per_s);
-            return Some(super::deferral::desired_members(group, member_per_s, room).max(least));
+            return Some(
+                super::deferral::desired_members(group, member_per_s, confirmed_fraction, room).max(least),
+            );
         }
         let lag = group
             .read_places()
@@ -452,6 +464,7 @@ impl Speed {
                 };
                 let useful = movable
                     .members_needed()
+                    .min((all.members_needed() as f64 * confirmed_fraction).ceil() as u64)
                     .saturating_add(group.stalled_members as u64 + group.keepers);
                 all.members_needed()
                     .saturating_add(group.keepers)

@@ -33,6 +33,7 @@ impl World {
             idle: Some(0),
             room: 4,
             member_per_s: None,
+            confirmed_backlog: Some(u64::MAX),
             places: vec![place],
             ..Group::default()
         };
@@ -369,5 +370,33 @@ fn a_stall_keeps_the_present_members_whatever_the_backlog_and_the_room() {
         let slots = if is_all_stalled { SlotSet::all() } else { quarter };
         world.group.places[0].stalled = Some(Box::new(slots));
         assert_eq!(world.desired(), Some(4), "{row:?}");
+    }
+}
+
+#[test]
+fn records_ask_for_more_members_only_once_their_owners_work_on_them() {
+    let mut world = World::new(4);
+    world.group.room = 64;
+    world.group.member_per_s = Some(100.0);
+    world.look();
+    world.pass(20);
+    world.work(36_000, 0);
+    for (confirmed, desired) in [(0, 4), (9_000, 6), (36_000, 24)] {
+        world.group.confirmed_backlog = Some(confirmed);
+        assert_eq!(world.desired(), Some(desired), "{confirmed} records");
+    }
+}
+
+#[test]
+fn a_lone_member_gets_company_only_while_it_commits() {
+    let mut world = World::new(1);
+    world.group.room = 64;
+    world.group.member_per_s = Some(10.0);
+    world.group.confirmed_backlog = None;
+    world.look();
+    for (come, done, desired) in [(12_200, 200, 1), (0, 0, 1), (0, 200, 20), (0, 0, 1)] {
+        world.pass(20);
+        world.work(come, done);
+        assert_eq!(world.desired(), Some(desired), "{come} come, {done} are done");
     }
 }

@@ -325,6 +325,11 @@ impl Delivery {
         self.estimators.usual_speed(group).map(Speed::record_us)
     }
 
+    /// Returns the records that the members of a group are known to work on.
+    pub(crate) fn confirmed_backlog(&self, now_ms: u64, group: &str) -> Option<u64> {
+        self.estimators.confirmed_backlog(now_ms, group)
+    }
+
     /// Returns after how many milliseconds without a commit a member is stalled, by the longest recent call in its group.
     pub(crate) fn stall_after_ms(&self, now_ms: u64, group: &str) -> Option<u64> {
         let wait_ms = self.estimators.recent_wait_ms(now_ms, group)?;

@@ -193,6 +193,17 @@ impl Estimators {
             .max()
     }
 
+    /// Returns the records whose owners have committed twice since they arrived, and are not stalled. Returns `None`
+    /// without a recent planning round.
+    pub(in crate::elastic) fn confirmed_backlog(&self, now_ms: u64, group: &str) -> Option<u64> {
+        let each = self.of_group(group).filter_map(|member| {
+            let records = member.backlog.confirmed(now_ms)?;
+            let stalled_ms = member.commits.stalled_ms(now_ms, member.commits().interval_ms);
+            Some(if stalled_ms.is_some() { 0 } else { records })
+        });
+        each.reduce(u64::saturating_add)
+    }
+
     /// Returns the median speed of the measured members of a group.
     pub(in crate::elastic) fn usual_speed(&self, group: &str) -> Option<Speed> {
         let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());

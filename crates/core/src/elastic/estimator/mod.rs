@@ -15,6 +15,7 @@
 //! yet, and `polls` times the fetches of one connection. Nothing here is durable: after a restart of the
 //! broker every member is new. All moments are monotonic milliseconds.
 
+mod backlog;
 mod commits;
 mod group;
 mod lag;
@@ -34,6 +35,7 @@ use super::{Commits, MemberState, Progress};
 use crate::limits::{
     COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN,
 };
+use backlog::Backlog;
 use commits::CommitHistory;
 use lag::Lag;
 use speed::{Recovery, SpeedMeter};
@@ -69,6 +71,7 @@ pub(super) struct Estimator {
     state: MemberState,
     state_since_ms: u64,
     commits: CommitHistory,
+    backlog: Backlog,
     lag: Lag,
     speed: SpeedMeter,
     /// How long its latest response took it; 0 if it waited for records.
@@ -91,6 +94,7 @@ impl Estimator {
             state: MemberState::Idle,
             state_since_ms: now_ms,
             commits: CommitHistory::default(),
+            backlog: Backlog::default(),
             lag: Lag::default(),
             speed: SpeedMeter::default(),
             poll_ms: 0,
@@ -151,6 +155,7 @@ impl Estimator {
             self.speed.committed(Period { ms, records });
         }
         self.commits.committed(now_ms, records);
+        self.backlog.committed(now_ms);
         self.poll_gaps.committed(now_ms);
         self.lag.committed();
     }
@@ -195,6 +200,7 @@ impl Estimator {
             self.state_since_ms = now_ms;
         }
         self.commits.observe(now_ms, state, work);
+        self.backlog.observe(now_ms, work.remaining);
         let work = (state == MemberState::Busy).then_some(work);
         self.lag.observe(now_ms, work, &self.commits, &mut self.speed)
     }
