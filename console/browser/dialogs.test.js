@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { Broker, until } from "./broker.js";
+import { Broker, freePort, until } from "./broker.js";
 import { launch, open, openTab } from "./page.js";
 
 const TOKEN = "0123456789abcdef";
@@ -133,6 +134,32 @@ test("a Send whose response is lost may have been sent", OPTIONS, async (context
   assert.match(await dialog.getByRole("alert").textContent(), /It may have been sent/);
   assert.equal((await broker.api("topics/notes")).partitions[0].log_end, 1);
   assert.equal(await page.locator(":focus").textContent(), "Send");
+});
+
+test("a Send that the browser repeats by itself stores one record", OPTIONS, async (context) => {
+  await broker.run(["topic", "create", "once"]);
+  let sends = 0;
+  // This proxy closes the connection of the first Send in place of its response.
+  const proxy = createServer((client) => {
+    const server = connect(Number(new URL(broker.url).port), "127.0.0.1");
+    let dropsResponse = false;
+    client.on("data", (bytes) => {
+      if (bytes.includes("/once/produce ")) dropsResponse = ++sends === 1;
+      server.write(bytes);
+    });
+    server.on("data", (bytes) => (dropsResponse ? client.end() : client.write(bytes)));
+    for (const [one, other] of [[client, server], [server, client]]) one.on("error", () => {}).on("close", () => other.destroy());
+  });
+  const port = await freePort();
+  await new Promise((resolve) => proxy.listen(port, "127.0.0.1", resolve));
+  const { page, close } = await open(browser, `http://127.0.0.1:${port}/#/topics/once`);
+  context.after(() => close().then(() => proxy.close()));
+  await page.getByRole("button", { name: "Send a record…" }).click();
+  await page.getByRole("button", { name: "Send", exact: true }).click();
+  await page.getByText(/may have been sent|offset \d/).first().waitFor();
+  assert.equal(sends, 2, "the browser has repeated the request");
+  assert.equal((await broker.api("topics/once")).partitions[0].log_end, 1);
+  assert.match(await page.getByRole("dialog").getByRole("alert").textContent(), /It may have been sent/);
 });
 
 test("a dialog closes with its page, and does not open over the next one", OPTIONS, async (context) => {

@@ -75,16 +75,18 @@ function showLogin() {
  */
 export async function post(parts, body, askToken) {
   try {
-    return await ask(parts, body, askToken);
+    return await ask(parts, body, askToken, true);
   } catch (error) {
-    throw error.code === "unreachable" ? new Refused(0, "unconfirmed", UNCONFIRMED) : error;
+    throw ["unreachable", "repeated"].includes(error.code) ? new Refused(0, "unconfirmed", UNCONFIRMED) : error;
   }
 }
 
-/** Sends a POST that changes nothing, such as a search or a dry run. */
-export async function ask(parts, body, askToken) {
+/** Sends a POST. Without `isChange` it changes nothing, as a search or a dry run. */
+export async function ask(parts, body, askToken, isChange = false) {
   const send = () => {
     const headers = { "content-type": "application/json" };
+    // A browser may repeat a request by itself. The broker takes each id once.
+    if (isChange) headers["anabranch-request-id"] = crypto.getRandomValues(new Uint32Array(4)).join("-");
     const token = sessionStorage.getItem(TOKEN);
     if (isToken(token)) headers.authorization = `Bearer ${token}`;
     return reach(path(parts), { method: "POST", headers, body: JSON.stringify(body ?? {}) });

@@ -13,6 +13,7 @@
 //! | `guard` | who may ask and order |
 //! | `logins`, `sessions`, `identity` | checking credentials; the console's cookies; the sender of one request |
 //! | `access`, `visibility` | the permissions that a route needs; the resources that its response may show |
+//! | `repeats` | changes that a browser has sent twice |
 //! | `nodes` | requests that another node serves, and lists of all nodes |
 //! | `durably` | when an answer may leave |
 //! | `overview`, `rates`, `unread` | everything in a few numbers, and how fast they grow |
@@ -77,6 +78,7 @@ mod overview;
 mod queues;
 mod rates;
 mod records;
+mod repeats;
 mod reset_plan;
 pub(crate) mod routes;
 mod search;

@@ -29,6 +29,7 @@ use super::identity::Identity;
 use super::model::{Counters, Order as OrderBody, PlannerSwitch, Refusal, RefusalDetail};
 use super::nodes::Origin;
 use super::queues::{force_queues, queues, wish_queues};
+use super::repeats::{self, RequestIds};
 use super::state::Admin;
 use super::visibility::Visibility;
 use super::{
@@ -145,6 +146,10 @@ pub(crate) fn routes(admin: Admin) -> Router {
     };
     let changes = topic_orders().into_iter().fold(Router::new(), add);
     let orders = orders().into_iter().fold(changes, add);
+    let orders = orders.route_layer(middleware::from_fn_with_state(
+        RequestIds::default(),
+        repeats::reject,
+    ));
     let orders = orders.layer(middleware::from_fn_with_state(admin.guard(), guard::may_order));
     let reads = reads().into_iter().fold(Router::new(), add);
     let reads = reads.route_layer(middleware::map_response_with_state(admin.clone(), when_durable));
