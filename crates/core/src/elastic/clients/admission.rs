@@ -49,7 +49,7 @@ impl<'a> Admission<'a> {
 
 impl Member {
     /// Returns what speaks against a member's client, unless that is known to break on slices.
-    pub(super) fn doubt(&self) -> Option<Ineligible> {
+    pub(in crate::elastic) fn doubt(&self) -> Option<Ineligible> {
         match self.check_client() {
             Err(why) if !self.is_only_untested(why.reason) => None,
             checked => self.revocation_loss().or(checked.err()),

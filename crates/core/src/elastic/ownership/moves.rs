@@ -8,6 +8,7 @@ use super::Ownership;
 use super::layouts::is_separated;
 use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
+use crate::elastic::SignKind;
 use crate::elastic::clients::Admission;
 use crate::group::history::EventKind;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -298,7 +299,16 @@ impl Ownership {
         self.grants.cancel_partition(group.id, tp);
         let member = group.view().member(member_id);
         let admission = Admission::of(group.view(), group.topics());
-        let unfit = member.and_then(|state| Some(admission.check(&state.member).err()?.to_string()));
+        // A member that has read slices keeps their offsets. One that has not must not begin with an untested client.
+        let floor = self
+            .splits
+            .get(group.id, tp)
+            .and_then(|split| split.floors.of(member_id));
+        let needs_tested_client = floor.is_none() && !group.topics().accepts(group.id, SignKind::Client);
+        let unfit = member.and_then(|state| {
+            let doubt = || state.member.doubt().filter(|_| needs_tested_client);
+            Some(admission.check(&state.member).err().or_else(doubt)?.to_string())
+        });
         match unfit.or_else(|| group.view().must_end_splits().map(str::to_owned)) {
             Some(why) => self.end_split(group, tp, &why),
             None if self.may_unsplit(group.view(), group.topics(), tp) => {

@@ -385,7 +385,7 @@ fn the_last_member_reads_one_slice_when_plain_would_not_be_exact() {
 fn a_client_that_cannot_read_slices_gets_a_plain_offset() {
     let mut world = World::left_unevenly();
     let stranger = Caller {
-        software: ClientSoftware::new("librdkafka", "1.5.0"),
+        software: ClientSoftware::new("homemade", "1.0"),
         ..Bench::caller_of("c")
     };
     let bench = &mut world.bench;
