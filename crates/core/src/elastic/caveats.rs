@@ -1,6 +1,6 @@
 //! The commands that the reasons against a split propose to the operator.
 
-use super::SignKind;
+use super::{RecordOrder, SignKind};
 
 /// Returns the clause that ends each refusal which `elastic.order=key` lifts.
 pub(super) fn enable_hint(group: &str) -> String {
@@ -10,12 +10,17 @@ pub(super) fn enable_hint(group: &str) -> String {
     )
 }
 
-/// Returns the clause that ends a refusal for signs of these kinds.
-pub(super) fn accept_hint(group: &str, kinds: &[SignKind]) -> String {
+/// Returns the clause that ends a refusal for signs of these kinds. Its command keeps the order that the group has.
+pub(super) fn accept_hint(group: &str, order: RecordOrder, kinds: &[SignKind]) -> String {
     let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
     format!(
-        "if a split is safe all the same, run `anabranch group enable {} --accept {}`",
+        "if a split is safe all the same, run `anabranch group enable {}{} --accept {}`",
         argument(group),
+        if order == RecordOrder::None {
+            " --order none"
+        } else {
+            ""
+        },
         names.join(",")
     )
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::{Clients, Family};
 use crate::cursor::Cursor;
 use crate::elastic::caveats::accept_hint;
-use crate::elastic::enabled::topics_read;
+use crate::elastic::enabled::{order_of, topics_read};
 use crate::elastic::names::{CHANGELOG_SUFFIX, CONNECT_PREFIX, changelog_prefixes, is_changelog};
 use crate::elastic::offset_maps::is_offset_map;
 use crate::elastic::programs::is_connect_task;
@@ -57,7 +57,10 @@ impl Clients {
                 texts.push(text);
             }
         }
-        (!kinds.is_empty()).then(|| format!("{}; {}", texts.join("; and "), accept_hint(group.id, &kinds)))
+        (!kinds.is_empty()).then(|| {
+            let hint = accept_hint(group.id, order_of(group, topics), &kinds);
+            format!("{}; {hint}", texts.join("; and "))
+        })
     }
 
     fn signs_of_kind(&self, kind: SignKind, group: GroupView<'_>, topics: &dyn Topics) -> BTreeSet<String> {

@@ -165,8 +165,12 @@ fn the_split_of_an_untested_library_merges_when_that_is_not_accepted() {
 #[test]
 fn a_group_id_that_a_shell_would_interpret_stays_out_of_the_command() {
     for group in ["a b", "$(x)", "a\nb", "--help"] {
-        let hint = crate::elastic::caveats::accept_hint(group, &[SignKind::Client]);
-        assert!(hint.contains("enable GROUP --accept"), "{group}");
+        let hint = crate::elastic::caveats::accept_hint(
+            group,
+            crate::elastic::RecordOrder::None,
+            &[SignKind::Client],
+        );
+        assert!(hint.contains("enable GROUP --order none --accept"), "{group}");
     }
 }
 
