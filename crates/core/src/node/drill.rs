@@ -29,7 +29,7 @@ pub(super) struct DrillLease {
     /// In monotonic milliseconds.
     expires_ms: u64,
     /// The group's own settings at the start.
-    stored: Option<Values>,
+    pub(super) stored: Option<Values>,
     /// The settings that replace them.
     pub(super) configs: Values,
 }

@@ -103,6 +103,32 @@ fn deleted_topics_take_their_cursors_along() {
 }
 
 #[test]
+fn a_new_ordering_key_counts_at_once_during_a_drill() {
+    use crate::group::Topics;
+    use crate::group::elastic::DrillAction;
+    let mut node = node(&[]);
+    create(&mut node, "orders", 1, 1);
+    drop(join(&mut node));
+    let begin = DrillAction::Begin {
+        order: None,
+        connector: None,
+    };
+    drop(node.drill(at(0), "billing", 1, begin).unwrap());
+    let all = [
+        ("elastic.order", "key"),
+        (crate::ordering::SETTING, "header:tenant"),
+    ];
+    let all = all.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
+    let commands = node
+        .alter_configs(&Resource::Group("billing".to_owned()), &all)
+        .unwrap();
+    apply_all(&mut node, &commands);
+    let topic = node.topic_by_name("orders").unwrap().id;
+    let key = node.partitions().ordering_key("billing", topic);
+    assert_eq!(key.map(|key| key.to_string()).as_deref(), Some("header:tenant"));
+}
+
+#[test]
 fn a_group_can_have_timings_of_its_own() {
     let mut node = node(&[("group.consumer.heartbeat.interval.ms", "2000")]);
     create(&mut node, "orders", 1, 1);

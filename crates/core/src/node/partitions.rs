@@ -34,10 +34,13 @@ impl Partitions<'_> {
 
     /// Returns the settings of a group's drill, or else its own.
     fn elastic_configs(&self, group: &str) -> &Values {
-        let of_drill = self.drills.get(group).map(|lease| &lease.configs);
-        of_drill
-            .or_else(|| self.state.group_configs(group))
-            .unwrap_or(&NONE)
+        let own = self.state.group_configs(group);
+        // A change of the group's settings ends its drill.
+        let lease = self
+            .drills
+            .get(group)
+            .filter(|lease| lease.stored.as_ref() == own);
+        lease.map(|lease| &lease.configs).or(own).unwrap_or(&NONE)
     }
 
     /// The keys of a topic in a group, if either has one of its own. Most have none, and every commit asks.
