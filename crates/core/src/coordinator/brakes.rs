@@ -196,16 +196,10 @@ impl Coordinator {
         self.inner.kept_offsets.has_group(group)
     }
 
-    /// Notes a member's commit, and returns the offsets in it that only repeat one from before a reset. They must not
-    /// reach Kafka.
-    pub fn note_repeats(
-        &mut self,
-        now: Now,
-        group: &str,
-        member_id: &str,
-        offsets: &[(TopicPartition, Offset)],
-    ) -> BTreeSet<(TopicPartition, Offset)> {
-        self.inner.note_repeats(now.mono_ms, group, member_id, offsets)
+    /// Returns whether a member's offset may be one from before a reset. It must not reach Kafka then.
+    pub fn is_kept_offset(&self, group: &str, member_id: &str, key: TopicPartition, offset: Offset) -> bool {
+        let view = self.model().view(group);
+        self.inner.kept_offsets.is_kept(view, member_id, key, offset)
     }
 
     /// Returns the topics that a group has yet to replay after a reset. Its node must serve their fetches.

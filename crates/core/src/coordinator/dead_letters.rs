@@ -13,14 +13,14 @@ use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 impl Coordinator {
-    /// Returns whether a group needs [`Self::search_delivered`] for this topic: it has a dead-letter topic, or was reset.
+    /// Returns whether a group needs [`Self::search_delivered`] for this topic, because it has a dead-letter topic.
     pub fn watches_deliveries(&self, topic: TopicId) -> bool {
-        self.elastic().dead_letters.watches(topic) || self.inner.kept_offsets.watches(topic)
+        self.elastic().dead_letters.watches(topic)
     }
 
     /// Returns whether [`Self::watches_deliveries`] may hold for any topic.
     pub fn watches_any_deliveries(&self) -> bool {
-        self.elastic().letter_totals().next().is_some() || self.inner.kept_offsets.watches_any()
+        self.elastic().letter_totals().next().is_some()
     }
 
     /// Notes the records that were read at `at`, of an unsplit partition or under a counted verdict, before the response leaves.
@@ -32,14 +32,6 @@ impl Coordinator {
         at: SliceOffset,
         sent: &Sent<'_>,
     ) {
-        if at.slice().is_none() {
-            let end = match sent {
-                Sent::Records(records) => records.last().map_or(at.offset(), |last| last.offset + 1),
-                Sent::Offsets(offsets) => offsets.end,
-            };
-            self.inner
-                .replay_delivered(topics, caller, key, &(at.offset()..end));
-        }
         let (model, elastic) = self.inner.parts_mut();
         elastic.search_delivered((model, topics), caller, key, at, sent);
     }

@@ -158,23 +158,20 @@ impl Leftovers {
     ) -> Self {
         let mut kept = BTreeMap::<String, BTreeSet<_>>::new();
         for request in requests {
-            if !shard.read(|node| node.groups().has_kept_offsets(&request.group_id)) {
-                continue;
-            }
-            shard.host.with(|core| {
-                core.group(|groups, topics, now| {
-                    let offsets = offsets_in(request, topics);
-                    for (key, offset) in
-                        groups.note_repeats(now, &request.group_id, &request.member_id, &offsets)
+            shard.read(|node| {
+                let groups = node.groups();
+                if !groups.has_kept_offsets(&request.group_id) {
+                    return;
+                }
+                for (key, offset) in offsets_in(request, &node.partitions()) {
+                    if groups.is_kept_offset(&request.group_id, &request.member_id, key, offset)
+                        && let Some(topic) = node.topic_by_id(key.0)
                     {
-                        if let Some(topic) = topics.by_id(key.0) {
-                            kept.entry(topic.name.to_owned())
-                                .or_default()
-                                .insert((key.1, offset));
-                        }
+                        kept.entry(topic.name.clone())
+                            .or_default()
+                            .insert((key.1, offset));
                     }
-                    Effects::default()
-                })
+                }
             });
         }
         Self(kept)

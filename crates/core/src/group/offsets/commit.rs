@@ -79,7 +79,6 @@ impl<H: Hooks> GroupCoordinator<H> {
         let is_former_member = !committer.group_has_members
             && self.is_from_member(caller, &request.group_id, &request.member_id);
         let is_of_member = committer.group_has_members || is_former_member;
-        let repeats = self.repeats_in(&step, request);
         let mut blocked = None;
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
         let mut answer = Vec::with_capacity(request.topics.len().min(64));
@@ -95,8 +94,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
                     if is_of_member
-                        && let Some(stale) =
-                            self.screen_offset(&mut step, request, &repeats, key, partition.offset)
+                        && let Some(stale) = self.screen_offset(&mut step, request, key, partition.offset)
                     {
                         if stale == StaleOffset::Late {
                             let view = self.model.view(&request.group_id);

@@ -2,16 +2,15 @@
 //!
 //! Many applications keep a map of offsets, and commit all of it after each poll. On Kafka no such map outlives a reset.
 //! Here an offset from before the reset is *kept*: a member's commit of exactly that offset is ignored, until the member
-//! has committed another one, or its [replay](super::replay) has reached it.
+//! has committed another one. The beginning of its [replay](super::replay) gives it time for that.
 //!
 //! Kept offsets belong to the partition, because members get new ids when a node gives their group back to Kafka. They
 //! are volatile, and a recovery takes them from the group's history. Ignoring a commit wrongly only repeats records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use super::past_moves::PastMoves;
-use super::replay::{Replay, ReplayFetch, ReplayLimit};
+use super::replay::{Replay, ReplayLimit};
 use crate::cursor::{Cursor, SliceOffset};
 use crate::group::api::Caller;
 use crate::group::history::{EventKind, History};
@@ -34,8 +33,6 @@ pub(crate) struct KeptOffsets {
 #[derive(Debug, Default)]
 struct ResetGroup {
     partitions: BTreeMap<TopicPartition, ResetPartition>,
-    /// The partitions whose owner may still commit a kept offset.
-    watched: BTreeSet<TopicPartition>,
     /// Whether [`KeptOffsets::recall_latest`] has run.
     has_recalled: bool,
 }
@@ -47,10 +44,6 @@ struct ResetPartition {
     /// The offsets of batches that ended after the reset: at most as many as there were members.
     late: BTreeSet<Offset>,
     replay: Replay,
-    /// Whether the replay may have begun before a recovery. The first Fetch below the kept offsets ends that.
-    is_recovered: bool,
-    /// When each member has last repeated a kept offset, in monotonic milliseconds.
-    repeated_ms: BTreeMap<String, u64>,
     /// The members that have committed since the reset.
     moved_on: BTreeSet<String>,
 }
@@ -78,44 +71,6 @@ impl ResetPartition {
         let kept = self.committed.union(&self.late).copied();
         kept.filter(move |kept| *kept > offset)
     }
-
-    /// Lets a member that is found at a kept offset after a recovery commit it. It will not be sent its records again.
-    fn follow_recovered(&mut self, member_id: &str, position: Offset, fetched: Offset) {
-        let passed = Vec::from_iter(self.after(position).take_while(|kept| *kept <= fetched));
-        if passed.is_empty() {
-            // Any Fetch further on was that of another reader.
-            self.is_recovered = false;
-            self.replay.retract(member_id);
-        }
-        for kept in passed {
-            self.replay.of(member_id).sent_before_recovery(kept);
-        }
-    }
-}
-
-impl ResetGroup {
-    /// Returns whether a member's offset is from before the reset, or the end of its replay, and would move the partition.
-    fn is_kept(&self, group: GroupView<'_>, member_id: &str, tp: TopicPartition, offset: Offset) -> bool {
-        self.partitions.get(&tp).is_some_and(|partition| {
-            partition.has(offset)
-                && !partition.moved_on.contains(member_id)
-                && unsplit_offset(group, tp) != Some(offset)
-        })
-    }
-
-    fn review_watch(&mut self, group: GroupView<'_>, tp: TopicPartition) {
-        let Some(partition) = self.partitions.get(&tp) else {
-            return;
-        };
-        if group
-            .owners(tp)
-            .is_some_and(|owners| !owners.is_subset(&partition.moved_on))
-        {
-            self.watched.insert(tp);
-        } else {
-            self.watched.remove(&tp);
-        }
-    }
 }
 
 impl KeptOffsets {
@@ -128,23 +83,6 @@ impl KeptOffsets {
         self.groups.contains_key(group)
     }
 
-    /// Returns whether [`Self::delivered`] is needed for any topic.
-    pub(crate) fn watches_any(&self) -> bool {
-        self.groups.values().any(|reset| !reset.watched.is_empty())
-    }
-
-    /// Returns whether [`Self::delivered`] is needed for a topic.
-    pub(crate) fn watches(&self, topic: TopicId) -> bool {
-        let mut groups = self.groups.values();
-        groups.any(|reset| {
-            reset
-                .watched
-                .range((topic, 0)..=(topic, i32::MAX))
-                .next()
-                .is_some()
-        })
-    }
-
     /// Iterates over the topics in which a group with members has yet to reach a kept offset. A topic may come several times.
     pub(crate) fn replayed_topics(&self, group: GroupView<'_>) -> impl Iterator<Item = TopicId> {
         let has_members = group.members().next().is_some();
@@ -155,70 +93,19 @@ impl KeptOffsets {
         })
     }
 
-    /// Notes the offsets of a member's commit, and returns those that only repeat one from before a reset.
-    pub(crate) fn screen(
-        &mut self,
-        group: GroupView<'_>,
-        member_id: &str,
-        offsets: &[(TopicPartition, Offset)],
-        now_ms: u64,
-    ) -> BTreeSet<(TopicPartition, Offset)> {
-        let mut repeated = BTreeSet::new();
-        let Some(reset) = self.groups.get_mut(group.id) else {
-            return repeated;
-        };
-        let (kept, mut others): (Vec<_>, Vec<_>) = offsets
-            .iter()
-            .copied()
-            .partition(|(tp, offset)| reset.is_kept(group, member_id, *tp, *offset));
-        others.retain(|(tp, _)| group.is_owner(*tp, member_id));
-        // A member may have been silent because of a long batch of other partitions.
-        let replays_others = others.iter().any(|(tp, offset)| {
-            let partition = reset.partitions.get(tp);
-            partition.is_some_and(|partition| partition.after(*offset).next().is_some())
-        });
-        // The first records of all partitions come before the others, so a member that is beyond one has had them all.
-        let is_at_first_records = others.iter().any(|(tp, offset)| {
-            let partition = reset.partitions.get(tp);
-            partition.is_some_and(|partition| partition.replay.ends_at_first_record(*offset))
-        });
-        let moves_others = others
-            .iter()
-            .any(|(tp, offset)| unsplit_offset(group, *tp) != Some(*offset));
-        for (tp, offset) in kept {
-            let Some(partition) = reset.partitions.get_mut(&tp) else {
-                continue;
-            };
-            let is_reached = !group.is_split(tp) && partition.replay.has_reached(member_id, offset);
-            let has_repeated = partition.repeated_ms.contains_key(member_id);
-            let may_be_unprocessed = if partition.replay.has_first_record() {
-                is_at_first_records
-            } else {
-                replays_others
-            };
-            if !is_reached || (has_repeated && moves_others) {
-                partition.replay.retract(member_id);
-                if group.member(member_id).is_some() {
-                    partition.repeated_ms.insert(member_id.to_owned(), now_ms);
-                }
-            } else if !may_be_unprocessed {
-                continue;
-            }
-            repeated.insert((tp, offset));
-        }
-        repeated
-    }
-
-    /// Returns where a replay stands that a member's commit would end, if only its silence shows that it has done it.
-    pub(super) fn unproven_from(
+    /// Returns whether a member's offset may be one from before a reset, and would move the partition.
+    pub(crate) fn is_kept(
         &self,
         group: GroupView<'_>,
         member_id: &str,
         tp: TopicPartition,
         offset: Offset,
-    ) -> Option<Offset> {
-        let is_kept = self.groups.get(group.id)?.is_kept(group, member_id, tp, offset);
-        unsplit_offset(group, tp).filter(|from| is_kept && *from < offset)
+    ) -> bool {
+        self.partition(group.id, tp).is_some_and(|partition| {
+            partition.has(offset)
+                && !partition.moved_on.contains(member_id)
+                && unsplit_offset(group, tp) != Some(offset)
+        })
     }
 
     /// Returns whether a group had committed an offset before the partition's reset.
@@ -273,7 +160,6 @@ impl KeptOffsets {
             && !(partition.has(offset) && unsplit_offset(group, tp) == Some(offset))
         {
             partition.moved_on.insert(member_id.to_owned());
-            reset.review_watch(group, tp);
         }
     }
 
@@ -298,8 +184,6 @@ impl KeptOffsets {
             .committed
             .extend(latest.filter(|offset| !SliceOffset::has_slice(*offset)));
         partition.replay = Replay::default();
-        partition.is_recovered = false;
-        partition.repeated_ms.clear();
         partition.moved_on.clear();
     }
 
@@ -320,62 +204,23 @@ impl KeptOffsets {
             if partition.moved_on.contains(member_id) {
                 return None;
             }
-            if partition.is_recovered {
-                partition.follow_recovered(member_id, position, offset);
-            }
-            let kept = partition.after(position.max(offset)).next()?;
+            partition.after(position.max(offset)).next()?;
             // Such a Fetch gets an error, and its client begins again at the log start.
             if offset < step.topics.log_start(tp.0, tp.1) {
                 return None;
             }
-            let fetch = ReplayFetch {
-                connection: caller.connection,
-                offset,
-                is_at_last_record: step.topics.records_between(tp.0, tp.1, offset, kept) < 2,
-                now_ms: step.now.mono_ms,
-            };
-            let repeated_ms = partition.repeated_ms.get(member_id).copied();
-            partition.replay.of(member_id).limit(fetch, repeated_ms)
+            partition
+                .replay
+                .of(member_id)
+                .limit(caller.connection, offset, step.now.mono_ms)
         });
         limits.min()
     }
 
-    /// Notes the records of a response in an unsplit partition. They count for an owner that may have sent the Fetch.
-    pub(crate) fn delivered(
-        &mut self,
-        model: &Model,
-        topics: &dyn Topics,
-        caller: &Caller,
-        tp: TopicPartition,
-        sent: &Range<Offset>,
-    ) {
-        for (id, reset) in &mut self.groups {
-            let group = model.view(id);
-            if let Some(partition) = reset.partitions.get_mut(&tp)
-                && let Some(position) = unsplit_offset(group, tp)
-                && let Some(owner) = owner_like(group, caller, tp)
-            {
-                // A position can be after a transaction's marker, which a node counts as a record.
-                let is_reached = |kept: &Offset| {
-                    kept - 1 <= sent.end || topics.records_between(tp.0, tp.1, sent.end, *kept) == 0
-                };
-                let reached =
-                    Vec::from_iter(partition.after(sent.start.max(position)).take_while(is_reached));
-                for kept in reached {
-                    partition.replay.of(&owner.member_id).sent(kept);
-                }
-            }
-        }
-    }
-
-    /// Follows the members of a group and their assignments.
+    /// Follows the members of a group.
     pub(in crate::group) fn on_event(&mut self, group: GroupView<'_>, event: Event<'_>) {
         match event {
-            Event::AssignmentChanged { member_id, .. } => self.watch_member(group, member_id),
-            Event::MemberReplaced { old, new } if old != new => {
-                self.forget_member(group.id, old);
-                self.watch_member(group, new);
-            }
+            Event::MemberReplaced { old, new } if old != new => self.forget_member(group.id, old),
             Event::MemberRemoved { member_id, .. } => {
                 self.forget_member(group.id, member_id);
                 let is_last = group.members().all(|state| state.member.member_id == member_id);
@@ -388,14 +233,6 @@ impl KeptOffsets {
         }
     }
 
-    fn watch_member(&mut self, group: GroupView<'_>, member_id: &str) {
-        if let Some((reset, state)) = self.groups.get_mut(group.id).zip(group.member(member_id)) {
-            for tp in state.current.partitions() {
-                reset.review_watch(group, tp);
-            }
-        }
-    }
-
     fn forget_member(&mut self, group: &str, member_id: &str) {
         if let Some(members) = self.latest.get_mut(group) {
             members.remove(member_id);
@@ -403,7 +240,6 @@ impl KeptOffsets {
         if let Some(reset) = self.groups.get_mut(group) {
             for partition in reset.partitions.values_mut() {
                 partition.moved_on.remove(member_id);
-                partition.repeated_ms.remove(member_id);
             }
         }
     }
@@ -438,14 +274,11 @@ impl KeptOffsets {
             }
         }
         for (tp, partition) in &mut reset.partitions {
-            partition.is_recovered = !group.brakes().is_suspended;
             let offsets = moves.assigned_at.get(tp).copied().zip(unsplit_offset(group, *tp));
             if offsets.is_some_and(|(start, position)| start != position) {
                 partition
                     .moved_on
                     .extend(group.owners(*tp).into_iter().flatten().cloned());
-            } else if group.owners(*tp).is_some() {
-                reset.watched.insert(*tp);
             }
         }
         if !reset.partitions.is_empty() {

@@ -55,10 +55,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         // The output of a late batch must not be committed, however often the member tries.
         let mut has_late = false;
-        let repeats = self.repeats_in(&step, request);
         staged.retain(|tp, plain| {
             let is_stale = self
-                .screen_offset(&mut step, request, &repeats, *tp, plain.offset)
+                .screen_offset(&mut step, request, *tp, plain.offset)
                 .is_some();
             has_late |=
                 self.reset_fences

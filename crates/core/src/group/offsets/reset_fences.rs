@@ -7,7 +7,6 @@
 //! The fences are volatile. A recovery may set more than there were, which can only repeat records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use anabranch_wire::ErrorCode;
 
@@ -165,50 +164,11 @@ pub(super) enum StaleOffset {
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Notes a member's commit, and returns the offsets in it that only repeat one from before a reset.
-    pub(crate) fn note_repeats(
-        &mut self,
-        now_ms: u64,
-        group: &str,
-        member_id: &str,
-        offsets: &[(TopicPartition, Offset)],
-    ) -> BTreeSet<(TopicPartition, Offset)> {
-        self.kept_offsets
-            .screen(self.model.view(group), member_id, offsets, now_ms)
-    }
-
-    /// Calls [`Self::note_repeats`] for a request, unless Kafka has stored it: a node has then done so before.
-    pub(super) fn repeats_in(
-        &mut self,
-        step: &Step<'_>,
-        request: &OffsetCommit,
-    ) -> BTreeSet<(TopicPartition, Offset)> {
-        let group = request.group_id.as_str();
-        if !self.kept_offsets.has_group(group)
-            || request.member_id.is_empty()
-            || self.model.view(group).passed().is_some()
-        {
-            return BTreeSet::new();
-        }
-        let mut offsets = Vec::new();
-        for (topic, partitions) in &request.topics {
-            if let Some(topic) = find(step.topics, topic) {
-                offsets.extend(
-                    partitions
-                        .iter()
-                        .map(|named| ((topic.id, named.partition), named.offset)),
-                );
-            }
-        }
-        self.note_repeats(step.now.mono_ms, group, &request.member_id, &offsets)
-    }
-
-    /// Returns why a member's offset must not be stored, or `None` if it may be. `repeats` is from [`Self::repeats_in`].
+    /// Returns why a member's offset must not be stored, or `None` if it may be.
     pub(super) fn screen_offset(
         &mut self,
         step: &mut Step<'_>,
         request: &OffsetCommit,
-        repeats: &BTreeSet<(TopicPartition, Offset)>,
         tp: TopicPartition,
         offset: Offset,
     ) -> Option<StaleOffset> {
@@ -219,6 +179,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             let committed = group.cursor(tp).map(|cursor| cursor.outside_view(None).offset);
             committed < Some(offset) && offset <= step.topics.log_start(tp.0, tp.1)
         };
+        // A node has screened a commit that Kafka has stored.
+        let is_repeated = !member_id.is_empty()
+            && group.passed().is_none()
+            && self.kept_offsets.is_kept(group, member_id, tp, offset);
         let stale = if self.reset_fences.blocks(group, member_id, tp, offset) {
             let was_committed = self.kept_offsets.was_committed(group.id, tp, offset);
             let is_new = !was_committed && self.kept_offsets.note_late(group, tp, offset);
@@ -228,18 +192,9 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Some(state) if state.member.is_classic() && !is_new => StaleOffset::Repeated,
                 _ => StaleOffset::Late,
             }
-        } else if repeats.contains(&(tp, offset)) && !passes_only_deleted() {
+        } else if is_repeated && !passes_only_deleted() {
             StaleOffset::Repeated
         } else {
-            if let Some(from) = self.kept_offsets.unproven_from(group, member_id, tp, offset) {
-                let topic = step.topics.by_id(tp.0).map_or("", |topic| topic.name);
-                let text = format!(
-                    "offset {offset} of {topic}-{} is stored as the end of the replay, although it is the offset from before the reset and \
-                     member {member_id} has committed nothing in between; if the application has not processed those records again, rewind to offset {from}",
-                    tp.1
-                );
-                step.warn(group.id, text);
-            }
             self.kept_offsets.committed(group, member_id, tp, offset);
             return None;
         };
@@ -263,17 +218,6 @@ impl<H: Hooks> GroupCoordinator<H> {
         offset: Offset,
     ) -> Option<ReplayLimit> {
         self.kept_offsets.limit(&self.model, step, caller, tp, offset)
-    }
-
-    /// Notes the records of a response in an unsplit partition, which may be the replay after a reset.
-    pub(crate) fn replay_delivered(
-        &mut self,
-        topics: &dyn Topics,
-        caller: &Caller,
-        tp: TopicPartition,
-        sent: &Range<Offset>,
-    ) {
-        self.kept_offsets.delivered(&self.model, topics, caller, tp, sent);
     }
 }
 

@@ -1,10 +1,9 @@
 //! The replay after a rewind, with members that may still have their old offsets.
 
-use crate::cursor::SliceOffset;
 use crate::elastic::tests::moves::World;
 use crate::elastic::tests::steering::fetcher;
-use crate::group::elastic::{FetchAttempt, Screening, Sent};
-use crate::group::offsets::replay::{SILENCE_MS, WAIT_MS_MAX};
+use crate::group::elastic::{FetchAttempt, Screening};
+use crate::group::offsets::replay::WAIT_MS_MAX;
 use crate::group::tests::fixture::{Bench, at, t};
 use crate::group::{OffsetCommit, PartitionRequest};
 use crate::ids::Offset;
@@ -77,11 +76,6 @@ impl World {
             if end <= offset {
                 return offset;
             }
-            let from = SliceOffset::new(None, offset).unwrap();
-            let sent = Sent::Offsets(offset..end);
-            bench
-                .coordinator
-                .search_delivered(&bench.topics, &caller, key, from, &sent);
             offset = end;
         }
     }
@@ -112,20 +106,20 @@ fn a_prefetched_replay_does_not_let_an_old_offset_count() {
 }
 
 #[test]
-fn a_replay_without_a_commit_in_between_is_stored() {
-    let mut world = rewound_to([Some(0), Some(END - 1)]);
-    let fetched = world.prefetch_both([0, END - 1]);
-    assert_eq!(fetched, [1, END - 1], "a last record waits at once");
-    world.pass_ms(SILENCE_MS / 2);
-    assert_eq!(world.commit_map([END, END]), [0, END - 1]);
-    world.pass_ms(SILENCE_MS - 1);
-    assert_eq!(world.prefetch_both(fetched), fetched);
-    world.pass_ms(1);
-    assert_eq!(world.prefetch_both(fetched), [END, END]);
-    assert_eq!(world.commit_map([END, END]), [END, END]);
-    let notices = world.bench.notices.iter();
-    let rewinds = notices.filter_map(|notice| Some(notice.text.split_once("rewind to offset ")?.1));
-    assert_eq!(Vec::from_iter(rewinds), ["0", "299"]);
+fn an_old_offset_is_not_stored_however_long_its_member_was_silent() {
+    for (restarts, beside) in [(false, END), (false, END + 5), (true, END)] {
+        let mut world = rewound_to([None, Some(0)]);
+        assert_eq!(world.prefetch("a", 1, 0), 1);
+        world.pass_ms(WAIT_MS_MAX);
+        assert_eq!(world.prefetch("a", 1, 1), END);
+        if restarts {
+            world.restart();
+            world.prefetch("a", 1, END);
+        }
+        world.pass_ms(WAIT_MS_MAX);
+        assert_eq!(world.commit_map([beside, END]), [beside, 0]);
+        assert_eq!(world.commit_map([beside, END + 1]), [beside, END + 1]);
+    }
 }
 
 #[test]
@@ -134,7 +128,7 @@ fn a_member_that_goes_on_repeating_gets_its_records_and_skips_none() {
     let mut fetched = [0, END - 1];
     for _ in 0..WAIT_MS_MAX / 1_000 {
         fetched = world.prefetch_both(fetched);
-        assert_eq!(fetched, [1, END - 1]);
+        assert_eq!(fetched, [1, END]);
         world.pass_ms(1_000);
         world.commit_map([END, END]);
     }
@@ -143,64 +137,12 @@ fn a_member_that_goes_on_repeating_gets_its_records_and_skips_none() {
 }
 
 #[test]
-fn a_long_batch_of_one_partition_is_no_end_of_the_replay_of_another() {
-    let mut world = rewound_to([Some(0), Some(0)]);
-    let fetched = world.prefetch_both([0, 0]);
-    world.pass_ms(SILENCE_MS);
-    assert_eq!(world.prefetch_both(fetched), [END, END]);
-    // The second commit is that of a revocation.
-    for _ in 0..2 {
-        assert_eq!(world.commit_map([1, END]), [1, 0]);
-    }
-    assert_eq!(world.commit_map([END, END]), [END, END]);
-}
-
-#[test]
-fn a_finished_replay_is_stored_beside_one_that_is_beyond_its_first_record() {
-    for (from, stored) in [(0, END), (END - 1, END - 1)] {
-        let mut world = rewound_to([Some(0), Some(from)]);
-        let fetched = world.prefetch_both([0, from]);
-        world.pass_ms(SILENCE_MS);
-        assert_eq!(world.prefetch_both(fetched), [END, END]);
-        // A last record is sent with the others, so it may still wait behind them.
-        assert_eq!(world.commit_map([200, END]), [200, stored]);
-    }
-}
-
-#[test]
-fn a_member_that_has_repeated_an_old_offset_is_not_believed_beside_other_work() {
-    for (has_repeated, stored) in [(true, 0), (false, END)] {
-        let mut world = rewound_to([None, Some(0)]);
-        if has_repeated {
-            world.commit_map([END, END]);
-        }
-        let fetched = world.prefetch("a", 1, 0);
-        world.pass_ms(SILENCE_MS);
-        assert_eq!(world.prefetch("a", 1, fetched), END);
-        for _ in 0..2 {
-            assert_eq!(world.commit_map([END + 5, END]), [END + 5, stored]);
-        }
-    }
-}
-
-#[test]
 fn a_member_that_has_dropped_its_first_record_gets_it_alone_again() {
     let mut world = rewound_to([Some(0), None]);
     assert_eq!(world.prefetch("a", 0, 0), 1);
-    world.pass_ms(SILENCE_MS);
+    world.pass_ms(WAIT_MS_MAX);
     assert_eq!(world.prefetch("a", 0, 0), 1);
     assert_eq!(world.commit_map([END, END]), [0, END]);
-}
-
-#[test]
-fn a_replay_that_was_sent_before_a_restart_is_stored_after_it() {
-    let mut world = rewound_to([Some(0), Some(0)]);
-    let fetched = world.prefetch_both([0, 0]);
-    world.pass_ms(SILENCE_MS);
-    assert_eq!(world.prefetch_both(fetched), [END, END]);
-    world.restart();
-    world.prefetch_both([END, END]);
-    assert_eq!(world.commit_map([END, END]), [END, END]);
 }
 
 #[test]
