@@ -385,6 +385,7 @@ impl Coordinator {
     ) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
         let awaited = self.inner.overdue_members(group);
+        let seek_refusal = self.seek_refusal(step.topics, group);
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             // While a client leads, a topic that is created or grows does not raise the group epoch.
             if group
@@ -398,7 +399,8 @@ impl Coordinator {
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
             snapshot.paused |= elastic.drills.is_in_charge(group.id);
-            if let Some(obstacle) = group.view().passed().and_then(|passed| passed.obstacle.as_ref()) {
+            let obstacle = group.view().passed().and_then(|passed| passed.obstacle.as_ref());
+            if let Some(obstacle) = obstacle.or(seek_refusal.as_ref()) {
                 for topic in snapshot.topics.values_mut() {
                     topic.excluded.get_or_insert_with(|| obstacle.clone());
                 }

@@ -9,7 +9,7 @@ use super::Coordinator;
 use crate::cursor::{ChainView, Cursor, ReadPlan, Record, Refusal, Reserved, SliceId, SliceIds, SliceOffset};
 use crate::elastic::delivery;
 use crate::elastic::ownership::Positions;
-use crate::group::elastic::{Asker, Ineligible, Numbering, SliceFetch, SliceIdShortage, SliceRecall};
+use crate::group::elastic::{Asker, Ineligible, Numbering, Reason, SliceFetch, SliceIdShortage, SliceRecall};
 use crate::group::model::TopicPartition;
 use crate::group::{Caller, Connection, Effects, QueueReader, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -59,7 +59,14 @@ impl Coordinator {
     pub fn eligibility(&self, topics: &dyn Topics, group: &str, topic: TopicId) -> Result<(), Ineligible> {
         self.elastic()
             .clients
-            .eligibility(topics, self.model().view(group), topic)
+            .eligibility(topics, self.model().view(group), topic)?;
+        self.seek_refusal(topics, group).map_or(Ok(()), |text| {
+            Err(Ineligible {
+                reason: Reason::Sign,
+                member: None,
+                text,
+            })
+        })
     }
 
     /// Finds how to number the offsets of a partition in the response to a request that carries none.

@@ -2,6 +2,7 @@
 
 use super::Coordinator;
 use crate::cursor::SliceOffset;
+use crate::elastic::SignKind;
 use crate::elastic::steering::{FetchContext, OffsetLookup, Screened, Steering};
 use crate::group::elastic::{FetchVerdict, Limiter, PartitionRequest, Screening};
 use crate::group::model::TopicPartition;
@@ -143,19 +144,27 @@ impl Coordinator {
         numbering.last(end)
     }
 
-    /// Returns a sentence without a full stop if a split could make the members of a group skip records: one has sought on
+    /// Returns a sentence without a full stop if a split could make the members of a group skip records: one may seek on
     /// assignment, and the broker cannot tell its fetches from those of another.
     pub fn seek_objection(&self, group: &str) -> Option<String> {
-        let seekers = self
+        let member = self
             .elastic()
             .steering
-            .indistinct_seekers(self.model().view(group));
-        let member = seekers.first()?;
+            .indistinct_seeker(self.model().view(group))?;
         Some(format!(
-            "member {} did not start at the committed offset after an assignment, and shares its client id {:?} and its host \
-             with another member, so a split can make it skip records; give each member its own client id",
+            "member {} may seek at each assignment, and shares its client id {:?} and its host with another member, so a \
+             split can make it skip records; give each member its own client.id",
             member.member_id, member.client_id
         ))
+    }
+
+    /// Returns that objection if it keeps the group from being split. A split that has begun goes on.
+    pub(super) fn seek_refusal(&self, topics: &dyn Topics, group: &str) -> Option<String> {
+        let is_split = self.model().view(group).split_cursors().next().is_some();
+        if is_split || topics.accepts(group, SignKind::Seeks) {
+            return None;
+        }
+        self.seek_objection(group)
     }
 
     /// Notes what a ListOffsets has asked for.

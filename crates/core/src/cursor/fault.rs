@@ -149,6 +149,8 @@ faults! {
         SkipNotUndone,
         /// A Fetch of a log offset is served to the holder of a slice.
         StrayFetchServed,
+        /// A reader with a member's client id is served that member's slice, although the member has a connection of its own.
+        ReaderTakenForHolder,
         /// A seek goes back no further than to the group's lowest position.
         SeekCutShort,
         /// A `read_committed` Fetch goes beyond the last stable offset.

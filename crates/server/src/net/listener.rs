@@ -128,6 +128,19 @@ async fn accept_all<S: Service>(bound: &Bound, service: &Arc<S>, door: &Arc<Door
     }
 }
 
+/// Sends responses at once, and finds a connection that its client has given up: a slice waits for its holder's to close.
+fn set_options(stream: &TcpStream) -> std::io::Result<()> {
+    const PROBE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
+    // The most that Linux allows, so that a client which cannot be reached for a while keeps its connection.
+    const PROBES_MAX: u32 = 127;
+    let keepalive = socket2::TcpKeepalive::new()
+        .with_time(PROBE_INTERVAL)
+        .with_interval(PROBE_INTERVAL)
+        .with_retries(PROBES_MAX);
+    socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+    stream.set_nodelay(true)
+}
+
 fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service: &Arc<S>, door: &Arc<Door>) {
     let metrics = &door.shared.metrics;
     metrics.connections_accepted.inc();
@@ -140,8 +153,8 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
             return;
         }
     };
-    // Either call fails only if the client is gone already.
-    let (Ok(local), Ok(())) = (stream.local_addr(), stream.set_nodelay(true)) else {
+    // These calls fail only if the client is gone already.
+    let Ok(local) = set_options(&stream).and_then(|()| stream.local_addr()) else {
         return;
     };
     let mut peer = Peer {

@@ -283,7 +283,7 @@ impl Process {
     }
 
     /// Advances a fetch that looks next, and shows the oracles the request and the look.
-    fn watch_look(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching) -> Step {
+    pub(super) fn watch_look(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching) -> Step {
         let fetch = Arc::clone(&fetching.fetch);
         for topic in fetch.topics.iter().filter(|_| !fetching.is_script) {
             if let (Place::Id(id), [want]) = (&topic.place, topic.partitions.as_slice()) {
@@ -326,8 +326,7 @@ impl Process {
                 {
                     bounds.high_watermark = log.high_watermark();
                 }
-                ctx.oracle
-                    .bounds((*id, want.partition), bounds.start, bounds.high_watermark);
+                self.show_bounds(ctx, (*id, want.partition), bounds.start, bounds.high_watermark);
             }
         }
         if look.iter().flatten().any(|seen| seen.records_max.is_some()) {
@@ -339,6 +338,16 @@ impl Process {
                 ctx.oracle
                     .judge(ctx.oracle.enabling.check_response(*id, is_limited));
             }
+        }
+        let is_slice = |seen: &Result<Seen, _>| {
+            seen.as_ref()
+                .is_ok_and(|seen| matches!(seen.part, Part::Slice(_)))
+        };
+        if ctx.net.script.is_some()
+            && !fetching.is_script
+            && let Some(served) = look.iter().position(is_slice)
+        {
+            self.mimic(ctx, &fetch, &fetching.caller, served);
         }
         step
     }

@@ -84,6 +84,7 @@ impl Process {
             tokens: BTreeMap::new(),
             connections: BTreeMap::new(),
             last_connection: 0,
+            unplaced: Default::default(),
             intruder: super::intruder::Intruder::new(rng),
             time: Default::default(),
             planning: Planning::default(),

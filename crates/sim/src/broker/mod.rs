@@ -20,10 +20,12 @@ mod handle;
 mod intruder;
 mod journal;
 mod life;
+mod mimic;
 mod operating;
 mod planning;
 mod queueing;
 mod rounds;
+mod shown;
 mod stepped;
 mod transacting;
 mod upstream;
@@ -150,6 +152,8 @@ struct Process {
     /// The connections that clients have opened, each with who speaks on it, and the number of the newest.
     connections: BTreeMap<Lane, Arc<Caller>>,
     last_connection: u64,
+    /// The high watermarks that it has shown of topics which any node serves.
+    unplaced: crate::oracle::watermark::Watermark,
     intruder: intruder::Intruder,
     time: group_time::GroupTime,
     planning: Planning,

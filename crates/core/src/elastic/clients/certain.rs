@@ -20,7 +20,8 @@ use crate::limits::CONNECTION_MEMBERS_MAX;
 pub(crate) struct Certain {
     group: String,
     member_id: String,
-    is_commit: bool,
+    /// Whether the request is a commit, or a Fetch of the log start that was looked up.
+    is_deliberate: bool,
 }
 
 impl Certain {
@@ -41,11 +42,19 @@ impl Certain {
         Self::new("g", "", true)
     }
 
-    fn new(group: &str, member_id: &str, is_commit: bool) -> Self {
+    fn new(group: &str, member_id: &str, is_deliberate: bool) -> Self {
         Self {
             group: group.to_owned(),
             member_id: member_id.to_owned(),
-            is_commit,
+            is_deliberate,
+        }
+    }
+
+    /// Adds that the member has looked up the log start, and has gone there from its slice.
+    pub(in crate::elastic) fn seeking_start(self) -> Self {
+        Self {
+            is_deliberate: true,
+            ..self
         }
     }
 
@@ -58,9 +67,9 @@ impl Certain {
     }
 
     /// Returns whether the request may end a group's splits. That repeats the output of committed transactions, so
-    /// there a Fetch is not enough.
+    /// there a Fetch alone is not enough.
     pub(in crate::elastic) fn may_end_splits(&self, group: GroupView<'_>) -> bool {
-        self.group == group.id && (self.is_commit || !group.has_transactional_slices())
+        self.group == group.id && (self.is_deliberate || !group.has_transactional_slices())
     }
 }
 

@@ -124,6 +124,21 @@ impl<'a> Positions<'a> {
         })
     }
 
+    /// Returns whether a chain is known to have a delivered and uncommitted record at or after a position.
+    pub(in crate::elastic) fn has_delivered_from(
+        self,
+        tp: TopicPartition,
+        chain: SliceId,
+        at: Position,
+    ) -> bool {
+        let split = self.group.split_cursor(tp);
+        split.is_some_and(|split| {
+            self.with_live(tp, |live| {
+                split.positions_in_hand(live, chain).any(|one| one >= at)
+            })
+        })
+    }
+
     /// Returns whether a member that fetches at `at` has records to commit, or its chain has not been recalled since a
     /// restart. Those from `at` on do not count: the member has dropped them, and commits them only if it gets them again.
     pub(in crate::elastic) fn may_have_uncommitted(

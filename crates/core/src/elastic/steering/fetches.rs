@@ -101,7 +101,7 @@ impl Steering {
     /// Notes one partition of a Fetch, and decides whether it is served.
     pub(crate) fn screen(&mut self, clients: &mut Clients, fetch: &FetchContext<'_>) -> Screened {
         let (tp, connection) = (fetch.request.key, fetch.caller.connection);
-        self.progress.fetched_at(tp, fetch.request.offset);
+        self.note_start(fetch);
         let Some(history) = self.note_fetch(clients, fetch) else {
             return Screened::Serve;
         };
@@ -250,7 +250,9 @@ impl Steering {
             request: fetch.request,
             overtaken,
         });
+        let mut has_read_slice = false;
         if let Some(watched) = self.readers.get_mut(fetch.caller.connection, tp) {
+            has_read_slice = watched.chain == Some(name);
             (watched.chain, watched.wait, watched.reassigned) = (Some(name), None, None);
             watched.held_at = Some(at);
             watched.log_read_from.clear();
@@ -297,6 +299,10 @@ impl Steering {
                 SteerKind::Reset
             }
             (_, false) => return Screened::Serve,
+        };
+        let by = match kind {
+            SteerKind::Seek if history.went_to_start && has_read_slice => by.seeking_start(),
+            _ => by,
         };
         self.steer(by, fetch, kind).unwrap_or(Screened::Serve)
     }

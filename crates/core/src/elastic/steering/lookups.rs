@@ -64,8 +64,7 @@ impl Steering {
     /// Passes what a closing connection has looked up on to its members: a seek to a time goes on at the next
     /// connection.
     pub(super) fn keep_lookups(&mut self, model: &Model, connection: Connection) {
-        let mut notes: Vec<_> = self.readers.listed_by(connection).collect();
-        notes.retain(|(_, watched)| watched.has_listed_time);
+        let notes: Vec<_> = self.readers.listed_by(connection).collect();
         if notes.is_empty() {
             return;
         }
@@ -74,6 +73,7 @@ impl Steering {
             for member in members.filter(|member| self.readers.is_like(connection, member)) {
                 for &(tp, watched) in notes.iter().filter(|(tp, _)| reads(group, *tp)) {
                     let progress = self.progress.get_or_default(group.id, tp, &member.member_id);
+                    progress.has_listed_end |= watched.last_end.is_some();
                     for offset in watched.found_times.0.into_iter().flatten() {
                         progress.found_times.push(offset);
                     }

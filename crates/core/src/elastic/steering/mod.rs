@@ -11,7 +11,7 @@
 //! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
 //! - `overtaken`: the offset reset of a member whose position is deleted.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
-//! - `skips`: what seeks on assignment have skipped, and which members do that.
+//! - `skips`: what seeks on assignment have skipped. `seekers`: which members may do that.
 //!
 //! All state is volatile and bounded.
 
@@ -23,6 +23,7 @@ mod lookups;
 mod overtaken;
 mod progress;
 mod readers;
+mod seekers;
 mod seeks;
 mod signs;
 mod skips;

@@ -38,6 +38,10 @@ pub(super) struct Progress {
     pub(super) committed_in_split: bool,
     /// It has once committed beyond an `unused_start`.
     pub(super) has_sought_on_assignment: bool,
+    /// It has once fetched at an `unused_start` that nobody like it had looked up as the end.
+    pub(super) starts_as_told: bool,
+    /// Whether a client like it has looked up the end on a connection that is closed.
+    pub(super) has_listed_end: bool,
     pub(super) fetched: Option<SliceRequest>,
     /// Until when its latest Fetch of any slice waits or is throttled.
     pub(super) slice_fetched_ms: u64,
@@ -155,11 +159,13 @@ impl Progresses {
             .collect()
     }
 
-    /// Notes a Fetch of a log offset by any client.
-    pub(super) fn fetched_at(&mut self, tp: TopicPartition, offset: Offset) {
-        for (group, member_id) in self.expected.remove(&(tp, offset)).into_iter().flatten() {
-            self.get_or_default(&group, tp, &member_id).unused_start = None;
+    /// Notes a Fetch of a log offset by any client. Returns the members that were to start there, each after its group.
+    pub(super) fn fetched_at(&mut self, tp: TopicPartition, offset: Offset) -> Vec<(String, String)> {
+        let expected = self.expected.remove(&(tp, offset)).unwrap_or_default();
+        for (group, member_id) in &expected {
+            self.get_or_default(group, tp, member_id).unused_start = None;
         }
+        expected
     }
 
     /// Forgets the entries of a group for whose partition and member id `is_gone` returns true.

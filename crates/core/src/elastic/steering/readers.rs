@@ -222,7 +222,7 @@ impl Readers {
             .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
     }
 
-    /// Iterates over the partitions in which a connection has looked up a time.
+    /// Iterates over the partitions in which a connection has looked up a time or the end.
     pub(super) fn listed_by(
         &self,
         connection: Connection,
@@ -230,7 +230,7 @@ impl Readers {
         let reader = self.connections.get(&connection);
         let partitions = reader.into_iter().flat_map(|reader| &reader.partitions);
         partitions
-            .filter(|(_, watched)| watched.has_listed_time)
+            .filter(|(_, watched)| watched.has_listed_time || watched.last_end.is_some())
             .map(|(tp, watched)| (*tp, watched))
     }
 

@@ -1,6 +1,7 @@
 //! Carries out a member's seek for its whole group.
 //!
 //! In a group that commits in transactions, a seek that ends the split waits until the member sends offsets from there.
+//! Only a seek to the beginning is certain at once.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Reports what the seeks of members have cost a group that the broker has split, and finds such members beforehand.
+//! Reports what the seeks of members have cost a group that the broker has split.
 //!
 //! A member that seeks on assignment cannot always be told from a reader outside the group. Its commit, or its Fetch on
 //! a connection that has read a slice, shows afterwards what it has skipped.
@@ -9,7 +9,6 @@ use super::{Steering, name_of};
 use crate::elastic::clients::{Certain, Clients};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
-use crate::group::state::Member;
 use crate::ids::Offset;
 
 impl Steering {
@@ -87,22 +86,6 @@ impl Steering {
     ) -> Option<Offset> {
         let start = self.progress.get(group.id, tp, member_id)?.unused_start?;
         (start < offset && ownership.positions(group).lowest(tp) == Some(start)).then_some(start)
-    }
-
-    /// Returns the members that have sought on assignment, and whose fetches look like those of another member.
-    pub(crate) fn indistinct_seekers<'a>(&self, group: GroupView<'a>) -> Vec<&'a Member> {
-        let members = || group.members().map(|state| &state.member);
-        let has_lookalike = |member: &Member| {
-            members().any(|other| {
-                other.member_id != member.member_id
-                    && other.client_id == member.client_id
-                    && other.client_host == member.client_host
-            })
-        };
-        let seekers = self.progress.seekers(group.id);
-        members()
-            .filter(|member| seekers.contains(member.member_id.as_str()) && has_lookalike(member))
-            .collect()
     }
 }
 

@@ -1,16 +1,16 @@
 //! Tells the holder of a slice from a reader that has found one of its offsets in a log line or a dead letter.
 //!
-//! A slice id proves its holder, unless the request contradicts that: it has another client id, or asks for a record
-//! that the holder has passed on a connection that is still open. In doubt it is the holder's, because a member that
-//! is taken for another reader would get the keys of all members.
+//! A slice id proves its holder, unless the request contradicts that: it has another client id, or comes while the
+//! connection on which the holder fetches is still open. A reader that is taken for the holder would get only some keys,
+//! and a holder that is taken for a reader would get those of all members. So such a request waits until the holder
+//! fetches on its own connection. If it does not, and the request may be its own, it gets another id.
 //!
-//! The exception is an offset that a former holder of the id may have: taken for the holder's, it would move the group
-//! back. That request waits until the holder fetches elsewhere. If the holder does not, it gets another id.
+//! So does an offset that a former holder of the id may have: taken for the holder's, it would move the group back.
 
 use super::Steering;
 use super::fetches::FetchContext;
 use super::lookalikes::Reassignment;
-use crate::cursor::{Chain, Position, SliceId};
+use crate::cursor::{Chain, Fault, Position, SliceId};
 use crate::elastic::clients::{Certain, Clients};
 use crate::group::model::GroupView;
 use crate::limits::{CONSUMING_SIGN_MS, LOOKALIKE_WAIT_MS_MAX, STRAY_FETCH_MS};
@@ -21,7 +21,7 @@ pub(super) enum SliceReader {
     Holder(Certain),
     /// Perhaps the holder, on a new connection.
     NotKnownYet,
-    /// The holder that seeks back on a new connection, or a former holder of the id. A rebalance is right for both.
+    /// The holder on a new connection, a former holder of the id, or a reader like the holder. A rebalance is right for all.
     Undecidable(Reassignment),
     /// Another client, or the request names no slice that is held.
     Other,
@@ -33,6 +33,19 @@ pub(super) struct Visit {
     slice: SliceId,
     since_ms: u64,
     is_outside: bool,
+    /// Whether the holder's connection has stayed open beside it for longer than a reconnect takes.
+    is_beside_holder: bool,
+}
+
+/// What a visit has shown so far.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Finding {
+    Holder,
+    Outside,
+    /// The holder has yet to show which it is.
+    Open,
+    /// Only another slice id can show it.
+    Undecidable,
 }
 
 impl Steering {
@@ -81,37 +94,37 @@ impl Steering {
             slice,
             since_ms: fetch.now_ms,
             is_outside: false,
+            is_beside_holder: false,
         });
-        let is_outside = self.is_outside(fetch, visit, group, name, chain);
-        visit.is_outside = is_outside == Some(true);
+        let mut finding = self.judge_visit(fetch, &mut visit, group, name, chain);
+        visit.is_outside = finding == Finding::Outside;
         if let Some(watched) = self.readers.get_mut(connection, tp) {
             watched.visit = Some(visit);
         }
-        match is_outside {
-            Some(true) => SliceReader::Other,
-            Some(false) if may_be_former => {
-                let has_waited =
-                    fetch.request.arrived_ms >= visit.since_ms.saturating_add(LOOKALIKE_WAIT_MS_MAX);
-                let reassignment = Reassignment::of_holder(group, tp, by.member_id()).filter(|_| has_waited);
-                reassignment.map_or(SliceReader::NotKnownYet, SliceReader::Undecidable)
-            }
-            Some(false) => SliceReader::Holder(by),
-            None => SliceReader::NotKnownYet,
+        if finding == Finding::Holder && may_be_former {
+            finding = visit.undecidable_after(fetch, LOOKALIKE_WAIT_MS_MAX);
+        }
+        match finding {
+            Finding::Outside => SliceReader::Other,
+            Finding::Holder => SliceReader::Holder(by),
+            Finding::Open => SliceReader::NotKnownYet,
+            Finding::Undecidable => Reassignment::of_holder(group, tp, by.member_id())
+                .map_or(SliceReader::NotKnownYet, SliceReader::Undecidable),
         }
     }
 
-    /// Returns whether a Fetch in a chain is not its holder's, or `None` until the holder has had time to show that.
-    fn is_outside(
+    /// Finds whether a Fetch in a chain is its holder's.
+    fn judge_visit(
         &self,
         fetch: &FetchContext<'_>,
-        visit: Visit,
+        visit: &mut Visit,
         group: GroupView<'_>,
         name: SliceId,
         chain: &Chain,
-    ) -> Option<bool> {
+    ) -> Finding {
         let (tp, caller) = (fetch.request.key, fetch.caller);
         let Some(state) = group.member(chain.member()).filter(|_| !visit.is_outside) else {
-            return Some(true);
+            return Finding::Outside;
         };
         let last = self.progress.fetched(group.id, tp, chain.member(), name);
         let waited_ms = fetch.now_ms.saturating_sub(visit.since_ms);
@@ -122,21 +135,49 @@ impl Steering {
         let is_committed = at < chain.position();
         if caller.client_id != state.member.client_id {
             // An application may fetch with a second client. After a restart the broker does not know which.
-            return match last {
-                Some(last) => Some(last.client_id != caller.client_id),
-                None if is_committed => Some(true),
-                None => (waited_ms >= LOOKALIKE_WAIT_MS_MAX).then_some(false),
-            };
+            match last {
+                Some(last) if last.client_id != caller.client_id => return Finding::Outside,
+                Some(_) => {}
+                None if is_committed => return Finding::Outside,
+                None if waited_ms < LOOKALIKE_WAIT_MS_MAX => return Finding::Open,
+                None => return Finding::Holder,
+            }
         }
-        let ahead = last.filter(|last| {
-            fetch.request.offset < last.request.offset && self.readers.get(last.connection, tp).is_some()
+        let own = last.filter(|last| {
+            last.connection != caller.connection && self.readers.get(last.connection, tp).is_some()
         });
-        let Some(ahead) = ahead else {
-            return Some(false);
+        let Some(own) = own.filter(|_| !fetch.ownership.is_planted(Fault::ReaderTakenForHolder)) else {
+            // A member that has paused closes its idle connection too.
+            return match visit.is_beside_holder {
+                true => Finding::Undecidable,
+                false => Finding::Holder,
+            };
         };
-        if ahead.request.arrived_ms >= visit.since_ms.saturating_add(CONSUMING_SIGN_MS) {
-            return Some(true);
+        visit.is_beside_holder |= waited_ms >= STRAY_FETCH_MS;
+        if own.request.arrived_ms >= visit.since_ms.saturating_add(CONSUMING_SIGN_MS) {
+            return Finding::Outside;
         }
-        (waited_ms >= STRAY_FETCH_MS).then_some(is_committed)
+        // A holder whose connection has broken unnoticed repeats its request, or goes on after the response.
+        let positions = fetch.ownership.positions(group);
+        let may_continue = fetch.request.offset == own.request.offset
+            || (fetch.request.offset > own.request.offset && !positions.has_delivered_from(tp, name, at));
+        if may_continue {
+            let parked_ms = own.request.until_ms.saturating_sub(visit.since_ms);
+            return visit.undecidable_after(fetch, STRAY_FETCH_MS + parked_ms.min(LOOKALIKE_WAIT_MS_MAX));
+        }
+        // Otherwise the holder has paused, and a new slice id would cancel that. Keepalive finds a broken connection.
+        match is_committed && visit.is_beside_holder {
+            true => Finding::Outside,
+            false => Finding::Open,
+        }
+    }
+}
+
+impl Visit {
+    fn undecidable_after(self, fetch: &FetchContext<'_>, wait_ms: u64) -> Finding {
+        match fetch.request.arrived_ms >= self.since_ms.saturating_add(wait_ms) {
+            true => Finding::Undecidable,
+            false => Finding::Open,
+        }
     }
 }

@@ -52,12 +52,12 @@ fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() 
         // Only members that look alike are reported.
         room.enter(&Client::new(software, client_id, 20).on(0), range());
         let coordinator = &room.bench.coordinator;
-        let seekers = coordinator
+        let seeker = coordinator
             .elastic()
             .steering
-            .indistinct_seekers(coordinator.model().view("g"));
+            .indistinct_seeker(coordinator.model().view("g"));
         assert_eq!(
-            !seekers.is_empty(),
+            seeker.is_some(),
             is_elsewhere,
             "{client_id}, fetches at {fetches:?}"
         );

@@ -168,6 +168,42 @@ fn a_seek_on_an_assignment_that_kafka_makes_too_is_no_loss_but_speaks_against_a_
 }
 
 #[test]
+fn members_that_look_alike_are_not_split_while_one_may_seek_to_the_end() {
+    for (has_started, reconnects) in [(false, false), (false, true), (true, false)] {
+        let mut world = World::revoking(&["a", "b"], 20_000);
+        for name in ["a", "b"] {
+            world.leave(name);
+        }
+        for name in ["a", "b"] {
+            world.join(name);
+        }
+        world.calm();
+        assert_eq!(world.position("a"), log_offset(100));
+        if has_started {
+            world.fetch_at("a", 100);
+        }
+        world.look_up("a", OffsetLookup::End(if has_started { END } else { 100 }));
+        world.fetch_at("a", 100);
+        if reconnects {
+            world
+                .bench
+                .coordinator
+                .connection_closed(super::steering::fetcher("a").connection);
+        }
+        world.live(30);
+        assert_eq!(world.is_plain(), !has_started);
+        let verdict = world
+            .bench
+            .coordinator
+            .eligibility(&world.bench.topics, "g", world.key().0);
+        assert_eq!(
+            verdict.is_err_and(|why| why.text.contains("client.id")),
+            !has_started
+        );
+    }
+}
+
+#[test]
 fn the_same_offset_on_two_assignments_is_a_stored_one_unless_the_end_was_looked_up_again() {
     for looks_up in [false, true] {
         let mut world = read_by("a");

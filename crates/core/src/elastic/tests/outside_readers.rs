@@ -353,23 +353,58 @@ fn a_reader_at_a_logged_offset_gets_the_log_from_there_while_the_slice_lives_and
 }
 
 #[test]
-fn a_script_like_a_member_gets_the_log_from_an_uncommitted_offset_unless_that_member_is_silent() {
-    for member_fetches in [true, false] {
+fn a_script_like_a_member_waits_at_an_uncommitted_offset_while_that_member_has_paused() {
+    for has_prefetched in [true, false] {
         let mut world = at_work();
-        let logged = world.position("a");
-        let ahead = moved(logged, world.hold("a", 100)[99] + 1).to_wire();
-        world.fetch_at("a", ahead);
-        assert_eq!(world.screened("script", logged.to_wire()), WITHHELD);
-        world.bench.pass(1_000);
-        let expected = if member_fetches {
+        let position = world.position("a");
+        let held = world.hold("a", 100);
+        let logged = moved(position, held[50]);
+        let ahead = moved(position, held[99] + 1).to_wire();
+        if has_prefetched {
             world.fetch_at("a", ahead);
+        }
+        for _ in 0..40 {
+            assert_eq!(world.screened("script", logged.to_wire()), WITHHELD);
+            world.bench.pass(1_000);
+            world.calm();
+        }
+        assert_eq!(world.position("a"), position, "its pause is not cancelled");
+        world.fetch_at("a", ahead);
+        assert_eq!(
+            world.screened("script", logged.to_wire()),
             Screening::WholeLog(logged)
-        } else {
-            // The member has gone back for a retry, and the broker has not seen its old connection break.
-            Screening::Serve
-        };
-        assert_eq!(world.screened_at_last("script", logged.to_wire()), expected);
+        );
     }
+}
+
+#[test]
+fn a_member_whose_connection_has_broken_unnoticed_gets_a_new_slice_id() {
+    for goes_back in [false, true] {
+        let mut world = at_work();
+        let position = world.position("a");
+        let ahead = moved(position, world.hold("a", 100)[99] + 1);
+        world.fetch_at("a", ahead.to_wire());
+        let at = if goes_back { position } else { ahead };
+        for second in 0..6 {
+            if goes_back && second == 5 {
+                world.bench.coordinator.connection_closed(fetcher("a").connection);
+            }
+            assert_eq!(world.screened("new", at.to_wire()), WITHHELD);
+            world.bench.pass(1_000);
+        }
+        world.calm();
+        let next = world.position("a");
+        assert!(next.slice() > position.slice() && next.offset() == position.offset());
+    }
+}
+
+#[test]
+fn a_member_that_reconnects_goes_on_in_its_slice() {
+    let mut world = at_work();
+    let at = world.position("a").to_wire();
+    assert_eq!(world.screened("new", at), WITHHELD);
+    world.bench.coordinator.connection_closed(fetcher("a").connection);
+    assert_eq!(world.screened("new", at), Screening::Serve);
 }
 
 #[test]

@@ -325,6 +325,17 @@ fn going_back_after_an_abort_is_no_seek_to_the_beginning() {
 }
 
 #[test]
+fn a_seek_to_the_beginning_ends_the_split_at_once() {
+    let (mut world, a) = split(Handover::Revoke);
+    world.fetch_at("a", moved(a, 161).to_wire());
+    world.look_up("a", OffsetLookup::Start(moved(a, 0).to_wire()));
+    assert!(!world.fetch_at("a", moved(a, 0).to_wire()));
+    world.calm();
+    assert_eq!(world.bench.committed("t", 0), 0);
+    assert_eq!(world.position(&world.sole_owner()).offset(), 0);
+}
+
+#[test]
 fn a_seek_back_moves_the_group_only_when_a_transaction_has_offsets_from_there() {
     for (in_slice, is_confirmed) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut world, a) = split(Handover::Revoke);
