@@ -2,7 +2,8 @@
 //!
 //! Code uses the constant; `docs/reference/limits.md` is made from the same rows, in [`ALL`]. A bound that an operator can change
 //! is named by the configuration key in `key`, and the constant is then its default (a test of the server holds the keys
-//! against the constants). Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
+//! against the constants). A row marked `internal` is a timer or a step size that no user can set or reach, and is left
+//! out of that page. Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
 mod former;
 #[macro_use]
@@ -26,6 +27,8 @@ pub struct Limit {
     pub unit: &'static str,
     /// The configuration key that changes it; `None` if it is fixed.
     pub key: Option<&'static str>,
+    /// Whether it matters only to those who change the code.
+    pub is_internal: bool,
     /// Why there is such a bound, and why of this size.
     pub reason: &'static str,
 }
@@ -63,9 +66,9 @@ limits! {
             "The same in bytes; one request is always admitted, whatever its size.";
         FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX: usize = 1_024, "upstream.requests.in.flight.per.connection.max", "requests",
             "Requests of one connection that wait for their responses in upstream mode, where each write takes a round trip to Kafka and librdkafka sends one per partition.";
-        RECEIVE_BUFFER_BYTES_MAX: usize = 256 * KIB, "receive.buffer.bytes.max", "bytes",
+        RECEIVE_BUFFER_BYTES_MAX: usize = 256 * KIB, "receive.buffer.bytes.max", "bytes" internal,
             "Receive buffer of a connection whose small requests come one close behind the other; it begins with a few kilobytes.";
-        RECEIVE_BUFFERS_LARGE_MAX: usize = 256, "receive.buffers.large.max", "buffers",
+        RECEIVE_BUFFERS_LARGE_MAX: usize = 256, "receive.buffers.large.max", "buffers" internal,
             "How many connections may have so large a buffer at one time; the others stay small and are served as well.";
     }
 
@@ -107,7 +110,7 @@ limits! {
             "Batches per producer and partition that are recognised when they come again: as many as a client may have in flight.";
         PRODUCER_EXPIRATION_MS: u64 = 86_400_000, "producer.expiration.ms", "milliseconds", key "producer.id.expiration.ms",
             "An idle producer is forgotten after so long, as in Kafka.";
-        PRODUCER_ID_BLOCK: i64 = 1_000, "producer.id.block", "ids",
+        PRODUCER_ID_BLOCK: i64 = 1_000, "producer.id.block", "ids" internal,
             "Producer ids that one journal entry reserves. The rest of a block is skipped at a restart.";
         REFUSED_PRODUCERS_PER_LOG_MAX: usize = 64, "refused.producers.per.log.max", "producers",
             "Producers still unknown to a partition whose first batch was rejected, remembered so that the batch after it is rejected as well.";
@@ -118,11 +121,11 @@ limits! {
     "Decompression" {
         DECOMPRESSED_BATCH_BYTES_MAX: usize = 128 * MIB, "decompressed.batch.bytes.max", "bytes",
             "Largest batch after decompression, whatever the ratio. A larger one is rejected with INVALID_RECORD.";
-        VALIDATION_INLINE_BYTES_MAX: usize = 256 * KIB, "validation.inline.bytes.max", "bytes",
+        VALIDATION_INLINE_BYTES_MAX: usize = 256 * KIB, "validation.inline.bytes.max", "bytes" internal,
             "Decompressed records of a Produce request that are validated on the thread that serves its connection, or eight times as many uncompressed ones. The rest goes to other threads.";
-        VALIDATION_STEP_BYTES_MAX: usize = 8 * MIB, "validation.step.bytes.max", "bytes",
+        VALIDATION_STEP_BYTES_MAX: usize = 8 * MIB, "validation.step.bytes.max", "bytes" internal,
             "Decompressed records that such a thread holds. Larger batches are validated one at a time in the whole broker.";
-        VALIDATION_THREADS_MAX: usize = 8, "validation.threads.max", "threads",
+        VALIDATION_THREADS_MAX: usize = 8, "validation.threads.max", "threads" internal,
             "Such threads at a time. Further requests wait for their turn.";
         RECOMPRESSION_GROWTH_BYTES_MAX: usize = 64 * MIB, "recompression.growth.bytes.max", "bytes",
             "How much the batches of one Produce request may grow when they are converted to their topics' `compression.type`; further ones get MESSAGE_TOO_LARGE. All requests in flight may grow by twice that, and others wait.";
@@ -152,13 +155,13 @@ limits! {
             "Batches that are kept with their records found, for all members that read slices of the same log: what they read is near together while a backlog is new, and drifts apart with their speed.";
         SLICE_SPILL_BYTES_MAX: u64 = 8 << 30, "slice.spill.bytes.max", "bytes", key "slice.spill.bytes",
             "Disk space for records that have left that cache while slower members still need them. At most a quarter of the free space is taken.";
-        SLICE_SCAN_BYTES_MAX: usize = 8 * MIB, "slice.scan.bytes.max", "bytes",
+        SLICE_SCAN_BYTES_MAX: usize = 8 * MIB, "slice.scan.bytes.max", "bytes" internal,
             "Records, decompressed, that one read of a slice looks at. A slice whose records are rare is searched in several turns, so that no other request waits for it.";
         SLICE_ANSWER_BYTES_MAX: usize = 256 * KIB, "slice.answer.bytes.max", "bytes",
             "Most records of a slice in one response: what is delivered to one member cannot move to another.";
-        SURVEY_BYTES_MAX: usize = 2 * MIB, "survey.bytes.max", "bytes",
+        SURVEY_BYTES_MAX: usize = 2 * MIB, "survey.bytes.max", "bytes" internal,
             "Records that are read to learn how a backlog is spread over the slots at the time of a decision: counted if it has no more, sampled if it has. A decision is to take milliseconds, however large the backlog.";
-        TALLY_STEP_BYTES: usize = 8 * MIB, "tally.step.bytes", "bytes",
+        TALLY_STEP_BYTES: usize = 8 * MIB, "tally.step.bytes", "bytes" internal,
             "How much of a log one count of the planner reads on to know it exactly, once eight such steps reach its end.";
         TALLIES_MAX: usize = 256, "tallies.max", "logs",
             "Logs whose records are known by slot at a time; each costs up to `tally.bytes.max`, and 512 KiB for samples.";
@@ -220,7 +223,7 @@ limits! {
             "Groups in which one transaction commits offsets. A further one gets POLICY_VIOLATION.";
         TRANSACTION_OFFSETS_MAX: usize = 10_000, "transaction.offsets.max", "offsets",
             "Offsets that one transaction commits. A request with more gets INVALID_COMMIT_OFFSET_SIZE.";
-        LAG_SAMPLES_MAX: usize = 256, "lag.samples.max", "samples",
+        LAG_SAMPLES_MAX: usize = 256, "lag.samples.max", "samples" internal,
             "Points of a partition at which the number of markers and aborted records is remembered. Lag is interpolated between them.";
     }
 
@@ -249,7 +252,7 @@ limits! {
             "Topics, groups, partitions or decisions in one response; what is left out is counted, and can be asked for by name.";
         ADMIN_PLACES_MAX: usize = 10_000, "admin.places.max", "rows",
             "Committed offsets of one group in one response.";
-        ADMIN_VIEWS_MAX: usize = 64, "admin.views.max", "groups",
+        ADMIN_VIEWS_MAX: usize = 64, "admin.views.max", "groups" internal,
             "Pictures of groups that are kept for a moment, so that many who look at one group cost as much as one.";
         ADMIN_SEARCH_RECORDS_MAX: u64 = 100_000, "admin.search.records.max", "records",
             "Records that one request for messages looks at; the response says where to continue.";
@@ -284,21 +287,21 @@ limits! {
     }
 
     "Split cursors" {
-        CHAIN_SLICES_MAX: usize = 8, "chain.slices.max", "slices",
+        CHAIN_SLICES_MAX: usize = 8, "chain.slices.max", "slices" internal,
             "Slices that a member's chain may have before moves wait for its commits.";
-        CHAIN_CLOSED_IDS_MAX: usize = 1_024, "chain.closed.ids.max", "ids",
+        CHAIN_CLOSED_IDS_MAX: usize = 1_024, "chain.closed.ids.max", "ids" internal,
             "Ids of finished slices that a member's chain remembers, since a paused client may stand on any of them. Beyond half of it the member's next commit makes it forget the oldest; at the limit slots move from or to the member only after that.";
-        HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records",
+        HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records" internal,
             "Records delivered to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
-        HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records",
+        HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records" internal,
             "Under `elastic.handover=seamless`, what a member may have taken and not committed, however slow it is. Under `revoke` that is half of `handed.out.records.max`.";
-        HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
+        HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records" internal,
             "The same for a member of a group in which no member's speed is known yet; it doubles every second until the first commit.";
-        GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
+        GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps" internal,
             "Gaps in the offsets of one slice that a member has to commit across before a stall in its group is no longer explained by them.";
-        SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",
+        SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records" internal,
             "Of a member that stood still and went, at least so many of the first records in its hands are searched for the slow one: one poll of Kafka's clients.";
-        SLOW_SUSPECTS_MAX: usize = 16_384, "slow.suspects.max", "records",
+        SLOW_SUSPECTS_MAX: usize = 16_384, "slow.suspects.max", "records" internal,
             "And at most so many (16 bytes each). Between the two: twice what it did from one commit to the next.";
         SKIPPED_RECORDS_MAX: usize = 1_024, "skipped.records.max", "records",
             "Records that `group skip` keeps from a group in one partition.";
@@ -310,9 +313,9 @@ limits! {
             "Failing records for each one that a group commits or accepts. With more, the broker assumes an outage.";
         DEAD_LETTERS_SAVED_MAX: usize = 8, "dead.letters.saved.max", "records",
             "Dead letters in a row that the committed records of a consumer group allow, however many those were.";
-        DEAD_LETTER_ISOLATION_MS: u64 = 15_000, "dead.letter.isolation.ms", "milliseconds",
+        DEAD_LETTER_ISOLATION_MS: u64 = 15_000, "dead.letter.isolation.ms", "milliseconds" internal,
             "How long the search for a failing record withholds a member's other partitions before they get a turn: three automatic commits.";
-        DEAD_LETTER_SEARCH_MS: u64 = 180_000, "dead.letter.search.ms", "milliseconds",
+        DEAD_LETTER_SEARCH_MS: u64 = 180_000, "dead.letter.search.ms", "milliseconds" internal,
             "How long that search delivers its suspects in portions after a failure.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
@@ -320,24 +323,24 @@ limits! {
             "Different ordering keys that groups may set for one topic; its records are decompressed and parsed once for each.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
-        SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
+        SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets" internal,
             "How far ahead the mark of what was delivered is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
-        SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids",
+        SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids" internal,
             "Free slice ids below 128 that a partition keeps for groups whose clients may be JavaScript, which cannot represent the offsets of larger ones. Other groups get one of these only when no larger id is free.";
     }
 
     "Times of elastic groups" {
-        COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
+        COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds" internal,
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
-        HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
+        HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work" internal,
             "What a response has, in a group that may be split. Also what a window has beyond what its member processes until the next commit.";
-        QUEUED_AHEAD_MS: u64 = 1_500, "queued.ahead.ms", "milliseconds of work",
+        QUEUED_AHEAD_MS: u64 = 1_500, "queued.ahead.ms", "milliseconds of work" internal,
             "What waits of its slices in the client of a member that also holds a partition without a backlog. It grows to a batch for an application that needs more records at once.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
             "Unless `elastic.split.min.remaining` is set, a member is behind if it needs so long for its records, plus its time between two commits.";
         SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
             "The least that a member must have left for its slice to be split again, unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
-        HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
+        HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds" internal,
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
         MOVE_COOLDOWN_MS_MIN: u64 = 5_000, "move.cooldown.ms.min", "milliseconds",
             "Unless `elastic.split.cooldown.ms` is set, the planner leaves a member alone for so long after its first move. Each further move doubles that.";
@@ -347,39 +350,39 @@ limits! {
             "A standing split is evened out when its members and partitions have not changed for so long.";
         STANDING_WAIT_MS_MAX: u64 = 300_000, "standing.wait.ms.max", "milliseconds",
             "It waits no longer than this for changes to end.";
-        STANDING_START_MS: u64 = 10_000, "standing.start.ms", "milliseconds",
+        STANDING_START_MS: u64 = 10_000, "standing.start.ms", "milliseconds" internal,
             "The first members of a standing split do not wait, as long as each joins within this time of the one before.";
-        SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
+        SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds" internal,
             "A member is stalled when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
-        SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
+        SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds" internal,
             "They are delivered in portions that get a member through all of them in this time. After twice this time no member is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
-            "The slot of a slow record waits for a member without a slice as long as its last member stood at it: at least `slow.search.ms`, at most this.";
+            "The slot of a slow record waits for a member without a slice as long as its last member stood at it: at least 30 s, at most this.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
             "How long a retired slice id rests before it names another slice: applications store offsets and come back to them. Ids below 128 can return sooner when they are short.";
-        MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",
+        MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds" internal,
             "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
-        MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",
+        MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds" internal,
             "The same for a member that has not connected since the broker started: by then clients wait up to 10 s between two attempts.";
-        STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds",
+        STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds" internal,
             "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
-        LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds",
+        LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds" internal,
             "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
-        START_LOOKUP_MS: u64 = 30_000, "start.lookup.ms", "milliseconds",
+        START_LOOKUP_MS: u64 = 30_000, "start.lookup.ms", "milliseconds" internal,
             "How long the new owner of a partition without a commit is told its predecessor's start as the end, from its first lookup on. Its first Fetch ends that.";
         EVICTED_REJOIN_MS: u64 = 10_000, "evicted.rejoin.ms", "milliseconds",
             "How long tools cannot reset or delete the offsets of a group whose members a node has removed, as at a release. The first member that joins again ends that.";
-        RELEASE_PAUSE_MS_MAX: u64 = 7_000, "release.pause.ms.max", "milliseconds",
+        RELEASE_PAUSE_MS_MAX: u64 = 7_000, "release.pause.ms.max", "milliseconds" internal,
             "How long a member of a released group waits for the others to revoke. It then gets partitions again until they have.";
-        CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
+        CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds" internal,
             "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
-        MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds",
+        MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds" internal,
             "Shortest time over which a rate is measured.";
-        LOAD_HORIZON_MS: u64 = 60_000, "load.horizon.ms", "milliseconds",
+        LOAD_HORIZON_MS: u64 = 60_000, "load.horizon.ms", "milliseconds" internal,
             "The records that are expected within this time count beside the backlog in `anabranch_group_desired_members`, and those of half to twice this time in a split.";
-        COUNT_WAIT_MS: u64 = 50, "count.wait.ms", "milliseconds",
+        COUNT_WAIT_MS: u64 = 50, "count.wait.ms", "milliseconds" internal,
             "How long slots without an owner wait for their records to be counted before one member gets them all.";
-        HEARTBEAT_WHILE_IDLE_MS: i32 = 500, "heartbeat.while.idle.ms", "milliseconds",
+        HEARTBEAT_WHILE_IDLE_MS: i32 = 500, "heartbeat.while.idle.ms", "milliseconds" internal,
             "Longest heartbeat interval of KIP-848 members while one is idle; twice this while a partition is split. Not for librdkafka.";
     }
 
@@ -457,9 +460,9 @@ limits! {
             "How much of its rate an idle client may use at once. Kafka measures over the same time.";
         QUOTA_DEBT_MS_MAX: u64 = 60_000, "quota.debt.ms.max", "milliseconds",
             "Longest time that a client waits for what it has used.";
-        QUOTA_SHORT_DELAY_MS_MAX: u64 = 1_000, "quota.short.delay.ms.max", "milliseconds",
+        QUOTA_SHORT_DELAY_MS_MAX: u64 = 1_000, "quota.short.delay.ms.max", "milliseconds" internal,
             "Longest single delay for consumer_byte_rate and request_percentage. Some clients send heartbeats and commits on the same connection.";
-        TLS_SEND_BUFFER_BYTES_MAX: usize = 32 * KIB, "tls.send.buffer.bytes.max", "bytes",
+        TLS_SEND_BUFFER_BYTES_MAX: usize = 32 * KIB, "tls.send.buffer.bytes.max", "bytes" internal,
             "Encrypted bytes that a connection holds while its socket is full, besides the memory for responses.";
         TLS_FILE_BYTES_MAX: usize = 16 * MIB, "tls.file.bytes.max", "bytes",
             "Size of a file with certificates, a key or revocation lists.";
@@ -470,7 +473,7 @@ limits! {
     "Retention" {
         RETENTION_CLOCK_SPEED: u64 = 24, "retention.clock.speed", "times real time",
             "How fast the clock that retention goes by may catch up with the wall clock. After a jump of a year nothing is deleted at once: the clock needs two weeks to get there; a weekend that the machine was off takes two hours.";
-        RETENTION_CLOCK_NOTE_MS: u64 = 3_600_000, "retention.clock.note.ms", "milliseconds",
+        RETENTION_CLOCK_NOTE_MS: u64 = 3_600_000, "retention.clock.note.ms", "milliseconds" internal,
             "How often that clock is written to the journal: what a restart may cost in deferred deletion.";
         RETENTION_CLOCK_SETBACK_MS_MAX: u64 = 30 * 86_400_000, "retention.clock.setback.ms.max", "milliseconds",
             "How long the broker runs with a wall clock before the latest time that it has seen, until it takes that time for the wrong one. Until then retention returns to it at once when the wall clock does.";

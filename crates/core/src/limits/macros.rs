@@ -9,9 +9,18 @@ macro_rules! key {
     };
 }
 
+macro_rules! is_internal {
+    () => {
+        false
+    };
+    (internal) => {
+        true
+    };
+}
+
 macro_rules! limits {
     ($($group:literal {
-        $($(#[$attribute:meta])* $constant:ident: $type:ty = $value:expr, $name:literal, $unit:literal $(, key $key:literal)?, $reason:literal;)*
+        $($(#[$attribute:meta])* $constant:ident: $type:ty = $value:expr, $name:literal, $unit:literal $($internal:ident)? $(, key $key:literal)?, $reason:literal;)*
     })*) => {
         $($(
             #[doc = $reason]
@@ -28,6 +37,7 @@ macro_rules! limits {
                 default: $constant as u64,
                 unit: $unit,
                 key: key!($($key)?),
+                is_internal: is_internal!($($internal)?),
                 reason: $reason,
             },)*)*
         ];

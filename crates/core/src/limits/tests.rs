@@ -14,3 +14,11 @@ fn rows_are_complete_and_unique() {
         );
     }
 }
+
+#[test]
+fn the_manual_has_every_limit_with_a_setting_or_a_counter() {
+    for limit in ALL.iter().filter(|limit| limit.is_internal) {
+        let is_counted = reached::ALL.iter().any(|counter| counter.limit() == limit.name);
+        assert!(limit.key.is_none() && !is_counted, "{}", limit.name);
+    }
+}

@@ -11,7 +11,7 @@ const INTRODUCTION: &str = "\
 <!-- Made by `anabranch config limits`; a test holds this page against the table of limits. -->
 
 What a client can make the broker spend has a bound, which is checked before the memory or the time is spent.
-A limit with a setting can be changed ([all settings](config.md)); the others are fixed.
+A limit with a setting can be changed ([all settings](config.md)); the others are fixed. Internal timers and step sizes are in `crates/core/src/limits.rs`.
 
 The last column says what happens when a limit is reached; it is empty for timings and thresholds. Each event marked † is counted
 in `anabranch_limit_reached_total`, whose label `limit` is the name in the first column.
@@ -21,7 +21,7 @@ in `anabranch_limit_reached_total`, whose label `limit` is the name in the first
 pub fn limits_page() -> String {
     let mut page = String::from(INTRODUCTION);
     let mut group = "";
-    for limit in ALL {
+    for limit in ALL.iter().filter(|limit| !limit.is_internal) {
         if limit.group != group {
             group = limit.group;
             page.push_str(&format!(

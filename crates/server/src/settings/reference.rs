@@ -107,14 +107,7 @@ fn group_default(key: &ConfigKey, quote: &str) -> String {
 /// The reference page of all settings, in Markdown.
 pub fn reference_page() -> String {
     let mut page = String::from(INTRODUCTION);
-    page.push_str("## Settings\n\n| setting | default | what it is |\n|---|---|---|\n");
-    for item in ITEMS {
-        let anchor = item.name.replace('.', "");
-        page.push_str(&format!(
-            "| [`{}`](#{anchor}) | `{}` | {} |\n",
-            item.name, item.default, item.summary
-        ));
-    }
+    page.push_str("## Settings\n");
     for item in ITEMS {
         page.push_str(&section(item));
     }
