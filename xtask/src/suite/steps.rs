@@ -1,4 +1,4 @@
-//! The steps of `cargo xtask test`. A new step is one entry of [`STEPS`] and one row of docs/internals/testing.md.
+//! The steps of `cargo xtask test`. A new step is one entry of [`STEPS`] and one row of xtask/README.md.
 
 use anyhow::Result;
 
@@ -424,12 +424,12 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_lists_every_step() {
-        let page = std::fs::read_to_string(crate::step::root().join("docs/internals/testing.md")).unwrap();
+    fn the_readme_lists_every_step() {
+        let page = std::fs::read_to_string(crate::step::root().join("xtask/README.md")).unwrap();
         for step in STEPS {
             assert!(
                 page.contains(&format!("`{}`", step.name)),
-                "docs/internals/testing.md lacks `{}`",
+                "xtask/README.md lacks `{}`",
                 step.name
             );
         }
