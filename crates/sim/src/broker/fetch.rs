@@ -234,6 +234,8 @@ impl Process {
             let got = self.got(ctx, topic, seen, read);
             if let Ok(seen) = seen
                 && !needs_end
+                // The script is no member. Under a slice id it reads the whole log, and is shown the end of that.
+                && !fetching.is_script
             {
                 ctx.oracle
                     .judge(ctx.oracle.check_end(self.node(), &got, seen.end()));

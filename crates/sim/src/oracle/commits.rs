@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::rewinds::{Rewinds, Scope};
-use super::{Verdict, Violation};
+use super::{Verdict, Violation, log_offset};
 use crate::message::Tp;
 use anabranch_wire::ErrorCode;
 
@@ -35,6 +35,8 @@ struct Write {
 #[derive(Debug, Default)]
 pub struct Commits {
     registers: BTreeMap<Key, Vec<Write>>,
+    /// The commits that members have sent while their offsets were in the log: the value, and the step.
+    sent_in_log: BTreeMap<Key, Vec<(i64, u64)>>,
     /// The steps back that clients have asked for.
     pub rewinds: Rewinds,
 }
@@ -48,6 +50,22 @@ impl Commits {
             began: step,
             ended: u64::MAX,
         });
+    }
+
+    /// Notes that the offset of a write is not below the log start when it is sent.
+    pub fn began_in_log(&mut self, key: Key, value: i64, step: u64) {
+        self.sent_in_log.entry(key).or_default().push((value, step));
+    }
+
+    /// Returns whether such a write of a log offset has had no response. Its effect may become durable after a deletion.
+    pub fn awaits_since_in_log(&self, key: &Key, offset: i64) -> bool {
+        let mut writes = self.registers.get(key).into_iter().flatten();
+        writes.any(|write| {
+            let sent = self.sent_in_log.get(key);
+            write.ended == u64::MAX
+                && log_offset(write.value) == offset
+                && sent.is_some_and(|sent| sent.contains(&(write.value, write.began)))
+        })
     }
 
     /// Notes that the broker has set an offset to the log start, as it does for an empty co-partitioned topic without one.
@@ -151,6 +169,18 @@ pub(crate) fn check_map_commit(member: &str, error: ErrorCode) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_commit_that_was_sent_before_the_deletion_and_has_no_response_may_lower_a_position() {
+        let key = ("g".to_owned(), Tp::default());
+        let mut oracle = Commits::default();
+        oracle.began(key.clone(), 200, 1);
+        oracle.began_in_log(key.clone(), 200, 1);
+        assert!(oracle.awaits_since_in_log(&key, 200) && !oracle.awaits_since_in_log(&key, 199));
+        oracle.ended(&key, 200, 1, 2);
+        oracle.began(key.clone(), 200, 3);
+        assert!(!oracle.awaits_since_in_log(&key, 200));
+    }
 
     #[test]
     fn an_overwritten_value_must_not_come_back_and_an_unknown_one_may() {

@@ -49,6 +49,8 @@ pub struct Watch<'a> {
     pub outside: &'a mut Outside,
     pub delivery: &'a Delivery,
     pub log_start: &'a LogStart,
+    /// The names of the topics that Kafka has deleted.
+    pub deleted_in_kafka: &'a std::collections::BTreeMap<anabranch_core::ids::TopicId, String>,
     pub strangers: &'a Strangers,
     pub enabling: &'a Enabling,
     pub ledger: &'a Ledger,
@@ -100,6 +102,7 @@ impl Oracles {
             exemptions: &mut self.exemptions,
             delivery: &self.delivery,
             log_start: &self.log_start,
+            deleted_in_kafka: &self.deleted_in_kafka,
             strangers: &self.strangers,
             enabling: &self.enabling,
             ledger: &self.ledger,
@@ -140,7 +143,12 @@ impl Watch<'_> {
             }
             let before = before.map(|cursor| cursor.outside_view(None).offset);
             if before <= Some(offset) {
-                if (offset <= start_of(node, self.log_start, key.1)
+                // A node asks Kafka for the log start by name, which a new topic may have taken meanwhile.
+                let name = self.deleted_in_kafka.get(topic);
+                let successor = name.and_then(|name| node.topic_by_name(name));
+                let successor = successor.map_or(key.1, |topic| (topic.id, *partition));
+                let start = |tp| start_of(node, self.log_start, tp);
+                if (offset <= start(key.1).max(start(successor))
                     || self.queues.resets.is_unwanted(&key, offset))
                     && self.commits.set_by_broker(&key, offset, self.step)
                 {
@@ -280,6 +288,7 @@ impl Watch<'_> {
             let may_fall = |to| {
                 to >= self.log_start.highest(key.1)
                     || self.commits.rewinds.allows(key, Scope::Slice, Some(to))
+                    || self.commits.awaits_since_in_log(key, to)
             };
             self.chains.edited(key, edits, divided, may_fall)?;
             if divided.chains().any(|(_, chain)| chain.slices().len() > 2) {

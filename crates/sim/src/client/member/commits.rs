@@ -145,6 +145,10 @@ impl Member {
                 .commits
                 .began((self.habits.group.clone(), *tp), *offset, step);
             ctx.oracle.reach.committed(*tp, log_offset(*offset));
+            if log_offset(*offset) >= ctx.oracle.log_start.highest(*tp) {
+                let key = (self.habits.group.clone(), *tp);
+                ctx.oracle.commits.began_in_log(key, *offset, step);
+            }
         }
     }
 
