@@ -68,7 +68,12 @@ impl Ownership {
     fn assign_unshared(&mut self, group: GroupView<'_>, problem: &mut Problem) -> Plan {
         problem.shared = shared(group).map(|(tp, _)| *tp).collect();
         // A client's assignor may order members otherwise than the broker's of the same name.
-        let kept = group.has_kafkas_targets().then(|| assign::keep_previous(problem));
+        // A split must not move the whole partitions of members that have no part in it.
+        let is_split = !places_by_load(group) && !problem.shared.is_empty();
+        let has_queues = problem.topics.iter().any(|topic| topic.is_queued);
+        let keeps = group.has_kafkas_targets() || (is_split && !has_queues);
+        let shares = |id: &str, tp| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(id));
+        let kept = keeps.then(|| assign::keep_previous(group.assignor(), problem, &shares));
         let mut assignment = kept
             .flatten()
             .or_else(|| keeps_numbers(group, problem).then(|| assign::fill_gaps(problem)))

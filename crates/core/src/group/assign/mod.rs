@@ -159,23 +159,49 @@ pub(crate) fn assign(assignor: Assignor, problem: &Problem) -> Plan {
     }
 }
 
-/// Returns the members' previous partitions as the plan, if they have all open ones, once each, and of each topic about equally many.
-pub(crate) fn keep_previous(problem: &Problem) -> Option<Plan> {
+/// Returns the members' previous partitions as the plan, if they have all open ones, once each, and of each topic about
+/// equally many. A shared partition counts for one of the members that `shares` it.
+pub(crate) fn keep_previous(
+    assignor: Assignor,
+    problem: &Problem,
+    shares: &dyn Fn(&str, (TopicId, i32)) -> bool,
+) -> Option<Plan> {
     let mut plan = problem.empty_plan();
+    // The holders of each partition number, in the topics that the range assignor keeps together.
+    let mut joined = BTreeMap::new();
     for topic in &problem.topics {
-        let (mut held, mut counts) = (Vec::new(), BTreeSet::new());
-        for (id, seeker) in &problem.members {
-            if seeker.topics.contains(&topic.id) {
-                let before = held.len();
-                for partition in seeker.previous.get(&topic.id).into_iter().flatten() {
-                    give(&mut plan, id, topic.id, *partition);
-                    held.push(*partition);
+        let takers = problem.members.iter();
+        let takers = Vec::from_iter(takers.filter(|(_, seeker)| seeker.topics.contains(&topic.id)));
+        let ids = Vec::from_iter(takers.iter().map(|(id, _)| *id));
+        let holders: &mut BTreeMap<i32, &String> = joined.entry((topic.partitions, ids)).or_default();
+        let is_joined = assignor == Assignor::Range && !topic.is_queued;
+        let is_shared = |partition: &i32| problem.shared.contains(&(topic.id, *partition));
+        let mut held = Vec::new();
+        let mut counts = Vec::new();
+        for (id, seeker) in takers {
+            let before = held.len();
+            let previous = seeker.previous.get(&topic.id).into_iter().flatten();
+            for partition in previous.filter(|partition| !is_shared(partition)) {
+                if is_joined && *holders.entry(*partition).or_insert(id) != id {
+                    return None;
                 }
-                counts.insert(held.len() - before);
+                give(&mut plan, id, topic.id, *partition);
+                held.push(*partition);
             }
+            counts.push((id, held.len() - before));
         }
         held.sort_unstable();
-        if held != problem.open(topic) || counts.last()? - counts.first()? > 1 {
+        let least = counts.iter().map(|(_, count)| count).max()?.saturating_sub(1);
+        let mut spare = Vec::from_iter((0..topic.partitions).filter(is_shared));
+        for (id, count) in counts {
+            for _ in count..least {
+                let own = spare
+                    .iter()
+                    .position(|partition| shares(id, (topic.id, *partition)))?;
+                spare.swap_remove(own);
+            }
+        }
+        if held != problem.open(topic) {
             return None;
         }
     }

@@ -56,7 +56,7 @@ fn previous_partitions_are_kept_only_if_they_are_complete_and_even() {
                 .previous
                 .insert(id(0), partitions.iter().copied().collect());
         }
-        keep_previous(&problem).map(|plan| [of(&plan, "a"), of(&plan, "b")])
+        keep_previous(Assignor::Range, &problem, &|_, _| false).map(|plan| [of(&plan, "a"), of(&plan, "b")])
     };
     let same = [vec![(0, vec![0])], vec![(0, vec![1, 2])]];
     assert_eq!(kept([&[0], &[1, 2]]), Some(same));
@@ -143,6 +143,25 @@ fn round_robin_goes_in_turn_and_skips_who_does_not_want() {
     assert_eq!(of(&plan, "a"), [(0, vec![0]), (1, vec![0])]);
     assert_eq!(of(&plan, "b"), [(0, vec![1])]);
     assert_eq!(of(&plan, "c"), [(0, vec![2]), (1, vec![1])]);
+}
+
+#[test]
+fn a_leaders_order_is_kept_beside_a_shared_partition_unless_it_separates_a_join() {
+    let mut with = problem(&[3, 3], &[("a", &[0, 1]), ("b", &[0, 1]), ("c", &[0, 1])]);
+    for (member, partition) in [("a", 2), ("b", 1), ("c", 0)] {
+        let previous = [0, 1].map(|topic| (id(topic), BTreeSet::from([partition])));
+        with.members.get_mut(member).unwrap().previous = previous.into();
+    }
+    with.shared = [(id(0), 1), (id(1), 1)].into();
+    let plan = keep_previous(Assignor::Range, &with, &|_, _| true).unwrap();
+    assert_eq!(of(&plan, "a"), [(0, vec![2]), (1, vec![2])]);
+    assert_eq!(of(&plan, "b"), []);
+    for (member, partition) in [("a", 0), ("c", 2)] {
+        let previous = &mut with.members.get_mut(member).unwrap().previous;
+        previous.insert(id(1), [partition].into());
+    }
+    assert_eq!(keep_previous(Assignor::Range, &with, &|_, _| true), None);
+    assert!(keep_previous(Assignor::RoundRobin, &with, &|_, _| true).is_some());
 }
 
 #[test]
