@@ -146,7 +146,12 @@ impl Delivery {
             false => split.outstanding(live, plan.chain),
         };
         let room = flow.capped_room(outstanding, self.flows.least_window(group, tp.0));
-        let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
+        // A member that commits its last offset can commit no more of the record at its position.
+        let chain = split.chain(plan.chain);
+        let chain = chain.filter(|_| self.last_offsets.commits_last(group, member_id));
+        let last = chain.map(|chain| chain.position().offset);
+        let is_uncommitted =
+            |offset| !is_repeated && Some(offset) != last && split.is_in_hand(live, plan.chain, offset);
         let portion = self
             .suspects
             .portion((group, tp), &plan, pace.steady_interval_ms(), is_uncommitted);

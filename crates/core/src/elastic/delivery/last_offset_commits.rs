@@ -53,7 +53,21 @@ impl Signs {
     }
 }
 
+impl GroupSigns {
+    fn commits_last(&self, member_id: &str) -> bool {
+        let own = self.members.get(member_id).and_then(|own| own.commits_last());
+        own.or(self.all.commits_last()) == Some(true)
+    }
+}
+
 impl LastOffsetCommits {
+    /// Returns whether a member is known to commit the offset of its last record.
+    pub(super) fn commits_last(&self, group: &str, member_id: &str) -> bool {
+        self.groups
+            .get(group)
+            .is_some_and(|signs| signs.commits_last(member_id))
+    }
+
     /// Notes a member's commit. Call it before the cursor changes.
     pub(super) fn committing(
         &mut self,
@@ -83,22 +97,15 @@ impl LastOffsetCommits {
         signs
             .members
             .retain(|member_id, _| view.member(member_id).is_some());
-        let mut processed = Vec::new();
-        signs.latest.retain(|&(tp, name), latest| {
+        let held = |&(tp, name): &(TopicPartition, SliceId)| {
             let chain = view.split_cursor(tp).and_then(|split| split.chain(name));
-            let Some(chain) = chain.filter(|chain| chain.state() == ChainState::Held) else {
-                return false;
-            };
-            let own = signs
-                .members
-                .get(chain.member())
-                .and_then(|own| own.commits_last());
-            if own.or(signs.all.commits_last()) == Some(true) && *latest == chain.position() {
-                processed.push((tp, name));
-            }
-            true
+            chain.filter(|chain| chain.state() == ChainState::Held)
+        };
+        signs.latest.retain(|key, _| held(key).is_some());
+        let processed = signs.latest.iter().filter(|(key, latest)| {
+            held(key).is_some_and(|chain| signs.commits_last(chain.member()) && **latest == chain.position())
         });
-        for (tp, name) in processed {
+        for (tp, name) in Vec::from_iter(processed.map(|(key, _)| *key)) {
             ownership.edit_cursor(group, tp, |edit| edit.note_processed(name));
         }
     }

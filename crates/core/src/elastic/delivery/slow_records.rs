@@ -106,14 +106,20 @@ impl Suspects {
                 is_freer |= (span.records.len() as u64) < span.count;
                 span.count = span.records.len() as u64;
             }
-            // A member that gathers records for one large commit must not wait for them for good.
-            if search
-                .begun_ms
-                .is_some_and(|begun_ms| now_ms >= begun_ms + 2 * SLOW_SEARCH_MS)
-            {
-                search.stage = Stage::Noted;
-                is_freer = true;
+        }
+        // A member that gathers records for one large commit must not wait for them for good, nor for the next search.
+        let is_overdue = |search: &Search| {
+            let begun_ms = search.begun_ms.filter(|_| search.has_slice_portions());
+            search.suspects.contains_key(&tp) && begun_ms.is_some_and(|ms| now_ms >= ms + 2 * SLOW_SEARCH_MS)
+        };
+        if self.of(group).iter().any(is_overdue) {
+            for search in self.of_mut(group) {
+                let is_next = search.begun_ms.is_none() && search.suspects.contains_key(&tp);
+                if is_overdue(search) || (is_next && search.has_slice_portions()) {
+                    search.stage = Stage::Noted;
+                }
             }
+            is_freer = true;
         }
         is_freer
     }

@@ -2,8 +2,9 @@
 
 use super::moves::{World, moved};
 use crate::cursor::SliceOffset;
-use crate::group::elastic::DeletedRecords;
+use crate::group::elastic::{DeletedRecords, SliceFetch};
 use crate::ids::Offset;
+use crate::limits::SLOW_SEARCH_MS;
 
 /// Returns a split in which "a" has fetched 150, 151, 160 and 161, and "b" has fetched 998 and 999, with the position
 /// of "a". "a" commits the offsets given, and "b" commits 999.
@@ -30,6 +31,48 @@ fn the_lag_is_one_and_the_slices_merge() {
     assert_eq!(world.position("a"), moved(a, 161));
     world.live(5);
     assert_eq!(world.kinds().first(), Some(&"fold"));
+}
+
+/// Has both members stall and leave, so that their records are suspects. Returns the position of the next one.
+fn succeed(world: &mut World) -> SliceOffset {
+    let bench = &mut world.bench;
+    let (_, effects) = bench.coordinator.set_paused(bench.now, &bench.topics, "g", true);
+    bench.take(effects);
+    world.live(20);
+    world.join("c");
+    world.calm();
+    world.leave("a");
+    world.leave("b");
+    world.live(2);
+    world.position("c")
+}
+
+/// Returns the end of the portion at a position, `Some(None)` if it has no end, and `None` if it is withheld.
+fn portion(world: &World, at: SliceOffset) -> Option<Option<Offset>> {
+    match world.bench.coordinator.locate_slice(world.key(), at) {
+        SliceFetch::Read(read) => Some(read.until),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_search_does_not_wait_for_the_commit_of_the_record_at_the_position() {
+    let (mut world, _) = all_fetched(&[160]);
+    let c = succeed(&mut world);
+    assert_eq!((c.offset(), portion(&world, c)), (160, Some(Some(161))));
+    world.read(c, &[(160, 5)], 161);
+    assert_eq!(portion(&world, moved(c, 161)), Some(Some(162)));
+}
+
+#[test]
+fn a_member_that_commits_no_portion_is_not_held_back_by_one_search_after_the_other() {
+    let (mut world, _) = all_fetched(&[]);
+    let c = succeed(&mut world);
+    assert_eq!(portion(&world, c), Some(Some(151)));
+    world.read(c, &[(150, 5)], 151);
+    assert_eq!(portion(&world, moved(c, 151)), None);
+    world.live(2 * SLOW_SEARCH_MS / 1_000 + 1);
+    assert_eq!(portion(&world, moved(c, 151)), Some(None));
 }
 
 #[test]
