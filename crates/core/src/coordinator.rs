@@ -160,8 +160,21 @@ impl Coordinator {
             );
             self.recover_subscriptions(&mut step, group);
             self.review_suspension(&mut step, group);
+            self.recover_draining(&mut step, group);
         }
         step.effects
+    }
+
+    /// Begins the waits again for the members that had yet to revoke.
+    fn recover_draining(&mut self, step: &mut Step<'_>, group: &str) {
+        let (model, elastic) = self.inner.parts_mut();
+        let members = model.view(group).members();
+        let targets = members.map(|state| (state.member.member_id.clone(), state.target.clone()));
+        let targets = targets.collect();
+        let group = model.edit(step, group);
+        elastic
+            .delivery
+            .review_draining(&group, &targets, &elastic.ownership, &|_| false);
     }
 
     fn recover_subscriptions(&mut self, step: &mut Step<'_>, group: &str) {

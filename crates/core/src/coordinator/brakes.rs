@@ -173,7 +173,13 @@ impl Coordinator {
                 None => format!("member {id} (client id {:?})", member.client_id),
             };
             if self.elastic().clients.is_connected(group, id) {
-                return Some(format!("{name} has yet to revoke"));
+                let is_draining = self.elastic().delivery.draining.includes(group, id);
+                let why = if is_draining {
+                    ", and first commits what it has fetched"
+                } else {
+                    ""
+                };
+                return Some(format!("{name} has yet to revoke{why}"));
             }
             let session = member
                 .classic

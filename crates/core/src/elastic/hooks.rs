@@ -176,8 +176,12 @@ impl Hooks for Elastic {
             let signs = self.steering.signs(group, &self.ownership, member, tp, now_ms);
             let held = group.held_chain(tp, member_id);
             FetchProgress {
-                is_in_slice: held
-                    .is_some_and(|(name, _)| self.steering.is_in_slice(group.id, tp, member_id, name)),
+                // A member that works on what it had fetched before a restart of the broker has sent no Fetch since.
+                is_in_slice: held.is_some_and(|(name, _)| {
+                    self.steering.is_in_slice(group.id, tp, member_id, name)
+                        || (signs.fetched_ms.is_none() && self.ownership.is_recovered(group.id, tp, name))
+                }),
+                advanced_ms: signs.advanced_ms,
                 delivered_to: signs.delivered_to,
                 is_waiting: signs.waits_at.is_some(),
             }

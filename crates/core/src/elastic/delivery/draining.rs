@@ -2,9 +2,10 @@
 //!
 //! Java's cooperative consumer commits when it rejoins, goes on polling, and then revokes without another commit. What it
 //! has polled in between would be delivered again. So such a member gets no more records of a partition that it has to
-//! yield, and is told to rejoin when it has committed those that it has, or after a bounded time. That time is
-//! not waited out for a member that has fetched far more of an unsplit partition than it gets through, nor for one that
-//! has nothing left to do and commits rarely.
+//! yield, and is told to rejoin when it has committed those that it has. It is waited for as long as its commits advance,
+//! up to [`DRAIN_MS_MAX`], and not at all if it has fetched far more than it gets through in that time. One that has
+//! nothing left to do and commits rarely is not waited for either. Only the time for one flow control window is left to
+//! a member that has to stop, or for which a partition waits unread.
 //!
 //! An eager or KIP-848 Java consumer that commits after each poll waits in the same way for the planner's moves. Only its
 //! last commit shows that it does not keep a failed batch, which it would retry after the revocation.
@@ -30,6 +31,9 @@ use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_W
 /// A member that commits this often does so after each poll, and loses little time by waiting for that.
 const EACH_POLL_INTERVAL_MS_MAX: u64 = COMMIT_INTERVAL_ASSUMED_MS / 2;
 
+/// The longest wait for a member that works through what it has fetched, in milliseconds.
+const DRAIN_MS_MAX: u64 = 120_000;
+
 /// The members that are waited for, by group and member id.
 #[derive(Debug, Default)]
 pub(crate) struct Draining {
@@ -43,6 +47,8 @@ struct Wait {
     epoch: i32,
     since_ms: u64,
     until_ms: u64,
+    /// For so long after each commit with progress the wait goes on beyond `until_ms`; `None` if it may not.
+    extension_ms: Option<u64>,
     /// [`records_per_offset`] at the start.
     records_per_offset: f64,
     /// How long a member that has nothing left to do is given for its next commit.
@@ -84,13 +90,28 @@ impl Wait {
         idle_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= self.patience_ms)
     }
 
+    /// Returns when the wait ends at the latest.
+    fn limit_ms(&self) -> u64 {
+        match self.extension_ms {
+            Some(_) => self.since_ms.saturating_add(DRAIN_MS_MAX),
+            None => self.until_ms,
+        }
+    }
+
+    /// Returns whether the wait goes on for a member whose latest commit with progress came at `advanced_ms`.
+    fn is_extended(&self, advanced_ms: Option<u64>, now_ms: u64) -> bool {
+        let from_ms = advanced_ms.unwrap_or(0).max(self.since_ms);
+        self.extension_ms
+            .is_some_and(|ms| now_ms < from_ms.saturating_add(ms).min(self.limit_ms()))
+    }
+
     /// Returns whether the `left` offsets after a commit during the wait take half as long again as the wait
     /// had left then.
     fn is_futile(&self, estimator: &Estimator, left: u64) -> bool {
         let commit_ms = estimator.commits().last_ms.filter(|at_ms| *at_ms > self.since_ms);
         let records = (left as f64 * self.records_per_offset) as u64;
         let needed_ms = estimator.pace().speed.map(|speed| speed.ms_for(records));
-        commit_ms.is_some_and(|at_ms| needed_ms > Some(self.until_ms.saturating_sub(at_ms) * 3 / 2))
+        commit_ms.is_some_and(|at_ms| needed_ms > Some(self.limit_ms().saturating_sub(at_ms) * 3 / 2))
     }
 }
 
@@ -177,6 +198,12 @@ fn leaving(group: &GroupEdit<'_, '_>, state: &MemberState, assignment: &Plan) ->
         .collect()
 }
 
+/// Returns whether a new assignment gives a member a partition that no member reads meanwhile.
+fn gains_unread(group: GroupView<'_>, member_id: &str, assignment: &Plan) -> bool {
+    let mut target = assignment.get(member_id).into_iter().flatten();
+    target.any(|(topic, all)| all.iter().any(|number| group.owners((*topic, *number)).is_none()))
+}
+
 impl Draining {
     /// Lists the members to wait for under a new assignment. `is_planned` tells those that revoke only for the planner.
     pub(super) fn review(
@@ -213,7 +240,8 @@ impl Draining {
             let estimator = estimators.get(group.id, &member.member_id);
             let measured_ms = estimator.and_then(|estimator| estimator.commits().interval_ms);
             let mut interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
-            if !(member.is_classic() && member.is_cooperative()) && running.is_none() {
+            let revokes_without_commit = member.is_classic() && member.is_cooperative();
+            if !revokes_without_commit && running.is_none() {
                 if interval_ms > EACH_POLL_INTERVAL_MS_MAX || !is_planned {
                     continue;
                 }
@@ -225,6 +253,10 @@ impl Draining {
                 epoch,
                 records_per_offset: records_per_offset(edit, ownership, drained),
                 since_ms: now_ms,
+                // One poll may take longer than the usual time between two commits.
+                extension_ms: Some(
+                    wait_ms(interval_ms, None).max(measured_ms.unwrap_or(0).saturating_mul(2)),
+                ),
                 patience_ms: match measured_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS) {
                     ms if ms > 2 * COMMIT_INTERVAL_ASSUMED_MS => 0,
                     ms => ms.max(COMMIT_INTERVAL_ASSUMED_MS) + HANDED_OUT_AHEAD_MS,
@@ -241,6 +273,10 @@ impl Draining {
                 }),
             });
             wait.leaving = leaving;
+            let must_stop = group.brakes().is_suspended || group.is_returning();
+            if !revokes_without_commit || must_stop || gains_unread(group, &member.member_id, assignment) {
+                wait.extension_ms = None;
+            }
             self.groups
                 .entry(group.id.to_owned())
                 .or_default()
@@ -259,7 +295,7 @@ impl Draining {
     }
 
     /// Returns whether a member is waited for.
-    pub(super) fn includes(&self, group: &str, member_id: &str) -> bool {
+    pub(crate) fn includes(&self, group: &str, member_id: &str) -> bool {
         self.groups
             .get(group)
             .is_some_and(|waits| waits.contains_key(member_id))
@@ -303,6 +339,8 @@ pub(in crate::elastic) struct FetchProgress {
     /// In an unsplit partition: the end of what it was delivered, and whether its latest Fetch got no records.
     pub(in crate::elastic) delivered_to: Option<Offset>,
     pub(in crate::elastic) is_waiting: bool,
+    /// When it last committed a higher offset, in monotonic milliseconds.
+    pub(in crate::elastic) advanced_ms: Option<u64>,
 }
 
 impl Delivery {
@@ -317,7 +355,7 @@ impl Delivery {
         let waits = self.draining.groups.get(group.id);
         let wait = waits
             .and_then(|waits| waits.get(member_id))
-            .filter(|wait| now_ms < wait.until_ms);
+            .filter(|wait| now_ms < wait.limit_ms());
         let Some((wait, state)) = wait
             .zip(group.member(member_id))
             .filter(|(_, state)| state.current.revoking.is_empty())
@@ -333,12 +371,18 @@ impl Delivery {
             .copied()
             .filter(|tp| group.is_owner(*tp, member_id));
         let drained = yields_of(group, member_id).chain(leaving);
-        drained.filter(|tp| !wait.has_idled(*tp, now_ms)).any(|tp| {
-            let progress = progress(&state.member, tp);
+        let drained = Vec::from_iter(drained.map(|tp| (tp, progress(&state.member, tp))));
+        let advanced_ms = drained.iter().filter_map(|(_, it)| it.advanced_ms).max();
+        let is_late = now_ms >= wait.until_ms;
+        if is_late && !wait.is_extended(advanced_ms, now_ms) {
+            return false;
+        }
+        let mut busy = drained.into_iter().filter(|(tp, _)| !wait.has_idled(*tp, now_ms));
+        busy.any(|(tp, progress)| {
             if group.is_split(tp) {
-                return group
-                    .held_chain(tp, member_id)
-                    .is_some_and(|(name, _)| positions.uncommitted(tp, name) > 0 && progress.is_in_slice);
+                let chain = group.held_chain(tp, member_id);
+                let left = chain.map_or(0, |(name, _)| positions.uncommitted(tp, name));
+                return left > 0 && progress.is_in_slice && !(is_late && is_futile(left));
             }
             match positions.lowest(tp).zip(progress.delivered_to) {
                 Some((lowest, end)) if lowest < end => {

@@ -91,6 +91,31 @@ fn the_wait_is_bounded_and_an_eager_member_has_none() {
 }
 
 #[test]
+fn a_member_is_waited_for_while_it_works_through_what_it_has_fetched() {
+    // It has 800 records, and commits 50 every 5 s until it stops. Whether the broker restarts meanwhile.
+    for (last_commit, restarts, expected_s) in [(900, false, 80), (900, true, 80), (400, false, 44)] {
+        let (mut room, a) = about_to_split("cooperative-sticky");
+        let told_after = (1..130).find(|second| {
+            let bench = &mut room.bench;
+            bench.now.mono_ms += 1_000;
+            if restarts && *second == 2 {
+                bench.restart();
+                let effects = bench.coordinator.recover_slices(bench.now, &bench.topics);
+                bench.take(effects);
+            }
+            if *second == 80 {
+                fetch_at(bench, "a", (room.t, 0), 900);
+            }
+            if second % 5 == 0 {
+                commit(&mut room, &a, last_commit.min(100 + second * 10));
+            }
+            is_told(&mut room, &a)
+        });
+        assert_eq!(told_after, Some(expected_s), "{last_commit} {restarts}");
+    }
+}
+
+#[test]
 fn a_member_whose_fetch_is_out_of_range_is_not_waited_for() {
     let (room, a) = about_to_split("cooperative-sticky");
     let (mut world, at) = with_whole_slice(room.bench, &a);
@@ -114,7 +139,7 @@ fn a_member_that_is_too_slow_to_catch_up_in_time_is_told_at_once() {
     for (committed, expected) in [(110, true), (150, false)] {
         let (mut room, a) = about_to_split("cooperative-sticky");
         room.bench.now.mono_ms += 3_000;
-        fetch_at(&mut room.bench, "a", (room.t, 0), 300);
+        fetch_at(&mut room.bench, "a", (room.t, 0), 900);
         commit(&mut room, &a, committed);
         assert_eq!(is_told(&mut room, &a), expected, "{committed}");
     }
@@ -122,9 +147,9 @@ fn a_member_that_is_too_slow_to_catch_up_in_time_is_told_at_once() {
 
 #[test]
 fn a_member_whose_buffer_is_too_full_for_another_fetch_is_told_at_once_too() {
-    for (committed, expected) in [(110, true), (150, false), (300, false)] {
+    for (committed, expected) in [(110, true), (150, false), (900, false)] {
         let (mut room, [a, b]) = with_two_members("cooperative-sticky");
-        assert_eq!(fetch_at(&mut room.bench, "a", (room.t, 0), 300), Screening::Serve);
+        assert_eq!(fetch_at(&mut room.bench, "a", (room.t, 0), 900), Screening::Serve);
         share(&mut room, How::Divide, [&a, &b]);
         room.bench.now.mono_ms += 3_000;
         commit(&mut room, &a, committed);
@@ -134,7 +159,7 @@ fn a_member_whose_buffer_is_too_full_for_another_fetch_is_told_at_once_too() {
 
 #[test]
 fn a_long_response_counts_before_the_next_fetch_shows_its_end() {
-    for (end, is_too_long) in [(700, false), (5_000, true)] {
+    for (end, is_too_long) in [(700, false), (50_000, true)] {
         let (mut room, [a, b]) = with_two_members("cooperative-sticky");
         fetch_at(&mut room.bench, "a", (room.t, 0), 100);
         room.bench
@@ -175,9 +200,9 @@ fn a_member_gets_no_records_after_a_long_poll_either_but_not_for_ever() {
 }
 
 #[test]
-fn a_member_is_given_the_time_for_a_large_response_unless_that_is_too_long() {
+fn a_member_is_given_the_time_for_a_large_response() {
     // It commits 100 records every 200 ms.
-    for (records, expected_ms) in [(1_200, 400), (3_000, 4_000), (9_000, 1_600)] {
+    for (records, expected_ms) in [(1_200, 400), (3_000, 4_000), (9_000, 16_000)] {
         let (mut room, [a, b]) = with_two_members("cooperative-sticky");
         room.bench.topics.ends.insert((room.t, 0), 10_000);
         room.bench.topics.elastic.split_min_remaining = u64::MAX;
