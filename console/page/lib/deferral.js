@@ -3,7 +3,7 @@
 import { count, plural } from "./format.js";
 
 /**
- * @typedef {{ topic: string, partition: number, boundary: number | null, backlog: number, new_records: number }} DeferredPartition
+ * @typedef {{ topic: string, partition: number, boundary: number | null, backlog: number, new_records: number, lag_max?: number }} DeferredPartition
  * @typedef {object} Deferral The response of `GET /api/v1/groups/GROUP/deferral`.
  * @property {string} phase
  * @property {number} keepers

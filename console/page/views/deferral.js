@@ -102,8 +102,9 @@ function withCode(sentences, tone = "") {
 
 /** @param {Deferral} deferral */
 function boundaries({ partitions }) {
-  const rows = partitions.map(({ topic, partition, boundary, backlog, new_records: added }) => {
-    const cells = [boundary == null ? "none: whole to a keeper" : text.count(boundary), text.count(backlog), text.count(added)];
+  const rows = partitions.map(({ topic, partition, boundary, backlog, new_records: added, lag_max: most }) => {
+    const lag = most == null ? text.count(added) : `up to ${text.count(most)}`;
+    const cells = [boundary == null ? "none: whole to a keeper" : text.count(boundary), text.count(backlog), lag];
     return h("tr", {}, h("td", { class: "name" }, `${topic}-${partition}`), cells.map((cell) => h("td", { class: "number" }, cell)));
   });
   const heads = ["Partition", "Boundary", "Backlog", "New records"].map((title, column) => h("th", { scope: "col", class: column > 0 ? "number" : null }, title));

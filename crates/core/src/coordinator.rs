@@ -31,6 +31,7 @@ mod drill;
 mod estimates;
 mod history;
 mod keepers;
+mod lags;
 mod moves;
 mod pauses;
 mod planning;

@@ -4,6 +4,8 @@
 //! of bounded size. Each count moves the tally of its log on a little if the log's end is near, so that a small backlog is soon
 //! known to the last record.
 
+mod lags;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,6 +20,8 @@ use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
+
+pub use lags::LagTask;
 
 use crate::journal::Appender;
 use crate::slices::{self, CommittedOnly, FromDisk, ScanCache, SourceError, Tally};

@@ -193,7 +193,10 @@ fn print_deferral(deferral: &Deferral) -> Outcome {
             partition.partition.to_string(),
             output::or_dash(partition.boundary),
             partition.backlog.to_string(),
-            partition.new_records.to_string(),
+            match partition.lag_max {
+                Some(records) => format!("up to {records}"),
+                None => partition.new_records.to_string(),
+            },
         ]);
     }
     table.print()?;

@@ -397,7 +397,10 @@ impl Coordinator {
             }
             elastic.note_held_back(group.view(), group.now().mono_ms);
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
-            let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
+            let mut snapshot =
+                elastic
+                    .control
+                    .snapshot(group, parts, &elastic.steering, subscriptions, counts);
             snapshot.paused |= elastic.drills.is_in_charge(group.id);
             let obstacle = group.view().passed().and_then(|passed| passed.obstacle.as_ref());
             if let Some(obstacle) = obstacle.or(seek_refusal.as_ref()) {

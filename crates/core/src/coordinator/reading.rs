@@ -1,6 +1,7 @@
 //! What a group reads, as far as its committed offsets do not show that. It decides no delivery.
 
 use super::Coordinator;
+use crate::elastic::steering::ReadPosition;
 use crate::group::TopicsRead;
 use crate::group::model::TopicPartition;
 use crate::ids::{Now, Offset};
@@ -33,12 +34,9 @@ impl Coordinator {
         if in_topic.next().is_none() && !is_silent() {
             return None;
         }
-        let first = steering.first_fetch(owner, key);
-        let start = first.map_or(end_at_assignment, |first| first.offset);
-        Some(
-            steering
-                .fetched_end(owner, key)
-                .map_or(start, |end| end.max(start)),
-        )
+        Some(match steering.position(view, &self.elastic().ownership, key) {
+            ReadPosition::Committed(offset) | ReadPosition::Started(offset) => offset,
+            ReadPosition::Unknown { reached } => reached.unwrap_or(end_at_assignment),
+        })
     }
 }

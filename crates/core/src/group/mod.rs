@@ -108,6 +108,7 @@ pub mod elastic {
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;
+    pub use crate::elastic::ownership::LagCount;
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;

@@ -17,7 +17,7 @@ use anabranch_wire::slot::{SLOTS, Slot};
 
 use super::SlotScheme;
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::cursor::{Pieces, get_slots, put_slots};
+use crate::cursor::{get_slots, put_slots};
 use crate::ids::Offset;
 use crate::slots::SlotSet;
 
@@ -37,7 +37,7 @@ pub struct Deferral {
     keepers: u32,
 }
 
-/// An estimate of the records that some slots have yet to process.
+/// The records that a group has yet to commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordsLeft {
     /// Those before the boundary; all of them in a partition without one.
@@ -155,26 +155,6 @@ impl Deferral {
 }
 
 impl SlotScheme {
-    /// Estimates the records below `end` that slots have left, if they resume where `resume` says. `between` counts all
-    /// records of the log in a range that is not empty. Each ordinary slot is taken to have equally many.
-    pub fn records_left(
-        &self,
-        resume: &Pieces,
-        end: Offset,
-        between: impl Fn(Offset, Offset) -> u64,
-    ) -> RecordsLeft {
-        let mut sum = RecordsLeft::default();
-        for (from, slots) in resume.iter() {
-            let sides = self.weigh_sides(slots, from..end, &between);
-            sum.backlog = sum.backlog.saturating_add(sides.backlog);
-            sum.new = sum.new.saturating_add(sides.new);
-        }
-        RecordsLeft {
-            backlog: sum.backlog.div_ceil(SLOTS as u64),
-            new: sum.new.div_ceil(SLOTS as u64),
-        }
-    }
-
     /// Returns how many of the 4,096 ordinary slots have their records around `offset` in `slots`.
     pub fn width_at(&self, slots: &SlotSet, offset: Offset) -> usize {
         if self
@@ -187,22 +167,14 @@ impl SlotScheme {
         }
     }
 
-    /// Estimates the records that `slots` have in a range, as [`Self::records_left`] does, in 4,096ths of a record.
+    /// Estimates the records that `slots` have in a range, in 4,096ths of a record, where they cannot be counted.
+    /// `between` counts all records of a range that is not empty. Each ordinary slot is taken to have equally many.
     pub fn weigh(
         &self,
         slots: &SlotSet,
         range: Range<Offset>,
         between: impl Fn(Offset, Offset) -> u64,
     ) -> u64 {
-        self.weigh_sides(slots, range, &between).total()
-    }
-
-    fn weigh_sides(
-        &self,
-        slots: &SlotSet,
-        range: Range<Offset>,
-        between: &dyn Fn(Offset, Offset) -> u64,
-    ) -> RecordsLeft {
         let weighted = |from: Offset, to: Offset, width: usize| {
             if from >= to || width == 0 {
                 return 0;
@@ -210,10 +182,12 @@ impl SlotScheme {
             between(from, to).saturating_mul(width as u64)
         };
         let boundary = self.deferral().map_or(Offset::MAX, Deferral::boundary);
-        RecordsLeft {
-            backlog: weighted(range.start, range.end.min(boundary), self.width_before(slots)),
-            new: weighted(range.start.max(boundary), range.end, self.width_after(slots)),
-        }
+        let before = weighted(range.start, range.end.min(boundary), self.width_before(slots));
+        before.saturating_add(weighted(
+            range.start.max(boundary),
+            range.end,
+            self.width_after(slots),
+        ))
     }
 
     fn width_before(&self, slots: &SlotSet) -> usize {

@@ -8,6 +8,7 @@ mod failing_records;
 pub(crate) mod fetch_wait;
 pub(crate) mod group_replies;
 mod host;
+pub(crate) mod lags;
 mod planner;
 pub(crate) mod portions;
 pub(crate) mod progress;
@@ -60,6 +61,8 @@ pub(crate) struct Broker {
     pub(crate) turns: Arc<Semaphore>,
     /// Turns of the HTTP API's reads. They may wait for a schema registry, so no Kafka request shares them.
     pub(crate) http_turns: Arc<Semaphore>,
+    /// Locked while the lags of deferrals are counted.
+    lag_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) scan_pool: ScanPool,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,
@@ -87,6 +90,7 @@ impl Broker {
             responses: Budget::new(host.shared.limits.response_budget_bytes),
             turns: Arc::new(Semaphore::new(TURNS)),
             http_turns: Arc::new(Semaphore::new(TURNS)),
+            lag_turn: Arc::default(),
             scan_pool: ScanPool::new(),
             logins: Logins::default(),
             rights: Rights::new(security.authorizer(), identity.hidden_prefix),

@@ -16,8 +16,8 @@ use super::trend::Outlook;
 use crate::broker::progress::Progress;
 
 rows! {
-    DEFERRED: Gauge "anabranch_group_deferred_records" ["consumergroup", "topic"] "An estimate of the backlog that a group has deferred: its uncommitted records before the boundaries; absent unless it defers";
-    NEW: Gauge "anabranch_group_new_records" ["consumergroup", "topic"] "An estimate of the other uncommitted records of a group that defers, which are for its keepers; else absent";
+    DEFERRED: Gauge "anabranch_group_deferred_records" ["consumergroup", "topic"] "The backlog that a group has deferred: its uncommitted records before the boundaries; absent unless it defers";
+    NEW: Gauge "anabranch_group_new_records" ["consumergroup", "topic"] "The other uncommitted records of a group that defers, which are for its keepers; else absent";
     NEW_SECONDS: Gauge "anabranch_group_new_lag_seconds" ["consumergroup", "topic"] "As `anabranch_group_lag_seconds`, for the new records of a group that defers; else absent";
     KEEPERS: Gauge "anabranch_group_deferral_keepers" ["consumergroup"] "The keepers that `group defer` has asked for; 0 after a cancel; absent unless the group defers";
     NEEDS_KEEPERS: Gauge "anabranch_group_needs_keepers" ["consumergroup"] "1 while the lag of a group's new records grows, so that `group defer` needs more `--keepers`; else 0, and absent unless the group defers";

@@ -65,7 +65,7 @@ use crate::admin::monitor::desired_share_members;
 use crate::admin::routes::broker;
 use crate::admin::state::Admin;
 use crate::admin::visibility::Visibility;
-use crate::broker::Broker;
+use crate::broker::{Broker, lags};
 use crate::support::on_thread;
 use row::{Family, Row};
 use scrape::Scrape;
@@ -111,6 +111,7 @@ pub(crate) async fn handle(
         .get(header::ACCEPT)
         .and_then(|accept| accept.to_str().ok());
     let format = Format::of(accept.unwrap_or_default());
+    lags::refresh_all(&broker).await;
     // With many partitions all this takes long, and a worker's connections would wait.
     let taker = Arc::clone(&broker);
     let Some(mut scrape) = on_thread(move || Scrape::take(&taker)).await else {

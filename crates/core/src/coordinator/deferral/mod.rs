@@ -47,7 +47,7 @@ impl Coordinator {
         let snapshot = self.operators_snapshot(&mut Step::new(now, topics), group);
         let sources = self.sources(topics, group, &snapshot);
         match self.plan_request(&sources, request)? {
-            Planned::Start(start) => Ok(start.report(sources.group, topics, sources.ownership)),
+            Planned::Start(start) => Ok(start.report(sources.all_lags())),
             Planned::Keepers(keepers) => {
                 let mut report = self.deferral(now, topics, group).ok_or(NotDeferred::NoGroup)?;
                 let goal = Goal::during(&boundaries(sources.group), keepers);
@@ -99,8 +99,7 @@ impl Coordinator {
     /// Returns the report of a group that [is deferring](Self::is_deferring).
     pub fn deferral(&self, _now: Now, topics: &dyn Topics, group: &str) -> Option<DeferralReport> {
         let view = self.model().view(group);
-        let elastic = self.elastic();
-        let mut report = deferral::report(view, topics, &elastic.ownership, &elastic.deferrals)?;
+        let mut report = deferral::report(self.lags(topics, group), &self.elastic().deferrals)?;
         if report.phase != DeferralPhase::Running {
             let shared = view.consumer().into_iter().flat_map(|consumer| &consumer.shared);
             let yielding = shared.flat_map(|(tp, sharers)| {
@@ -137,6 +136,7 @@ impl Coordinator {
             topics,
             ownership: &self.elastic().ownership,
             clients: &self.elastic().clients,
+            steering: &self.elastic().steering,
             snapshot,
         }
     }

@@ -241,10 +241,9 @@ impl Coordinator {
         });
         result.map_err(|(tp, why)| self.sources(topics, group, &snapshot).without_boundary(tp, &why))?;
         let boundaries = Vec::from_iter(start.lagging);
-        let backlog = self.sources(topics, group, &snapshot).records_left().backlog;
         let text = format!(
             "an operator has deferred a backlog of about {} in {}, with {}",
-            count(backlog, "record"),
+            count(start.backlog, "record"),
             count(boundaries.len() as u64, "partition"),
             count(asked.keepers.into(), "keeper"),
         );

@@ -9,7 +9,7 @@ use super::bench::{Bench, half};
 use crate::codec::{Decoder, Encoder};
 use crate::cursor::*;
 use crate::ids::Offset;
-use crate::ordering::{FREED_SLOTS, RecordsLeft, SlotScheme};
+use crate::ordering::{FREED_SLOTS, SlotScheme};
 use crate::slots::SlotSet;
 
 /// A split cursor whose slots are loose at these offsets.
@@ -223,22 +223,4 @@ fn a_cursor_with_a_boundary_reads_back_and_no_cut_of_it_does() {
         assert!(Cursor::get(&mut Decoder::new(&bytes[..length])).is_err());
     }
     assert!(Cursor::get(&mut Decoder::new(&[5; 100_000])).is_err());
-}
-
-#[test]
-fn the_records_left_are_counted_for_each_side() {
-    let mut bench = loose_at(|_| 1_000);
-    let left = |bench: &Bench, slots: &SlotSet| {
-        let resume = bench.divided().loose().restricted(slots);
-        let scheme = bench.divided().slot_scheme();
-        let RecordsLeft { backlog, new } = scheme.records_left(&resume, 9_200, |from, to| to.abs_diff(from));
-        (backlog, new)
-    };
-    assert_eq!(left(&bench, &half(0)), (4_100, 0));
-    defer(&mut bench, 9_000).unwrap();
-    let deferral = bench.divided().deferral().unwrap();
-    assert_eq!(left(&bench, &SlotSet::all()), (8_000, 200));
-    assert_eq!(left(&bench, &half(0)), (4_000, 100));
-    assert_eq!(left(&bench, deferral.freed()), (0, 200));
-    assert_eq!(left(&bench, &deferral.backlog_slots()), (8_000, 0));
 }

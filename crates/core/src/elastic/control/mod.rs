@@ -43,6 +43,7 @@ pub use admin::{Order, Ordered};
 pub(crate) use deferred::DeferredPlan;
 pub(crate) use gains::{is_lone_member, may_gain};
 pub use keepers::{Separation, SeparationCause};
+pub(super) use slice_view::estimate;
 pub use snapshot::Counts;
 
 use super::enabled::SplitModes;

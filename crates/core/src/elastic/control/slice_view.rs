@@ -69,7 +69,7 @@ pub(super) fn mean_log_records(pieces: &Pieces, unread: Range<Offset>) -> u64 {
 }
 
 /// Returns the number of records in the pieces. Without counts, assumes that all ordinary slots have equally many.
-pub(super) fn estimate(
+pub(in crate::elastic) fn estimate(
     scheme: &SlotScheme,
     pieces: &Pieces,
     end: Offset,

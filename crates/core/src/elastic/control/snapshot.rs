@@ -1,7 +1,6 @@
 //! Builds the planner's [`Snapshot`] of a group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use anabranch_wire::slot::{Slot, SlotRule};
 
@@ -17,6 +16,7 @@ use crate::elastic::enabled::{SplitModes, exclusion, lasting_exclusion};
 use crate::elastic::estimator::Work;
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::slot_schemes::{self, slot_scheme};
+use crate::elastic::steering::{ReadPosition, Steering};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
     PlainView, Progress, Reading, SetAside, SlotCounts, Snapshot, TopicView, Transit,
@@ -61,6 +61,7 @@ impl Control {
         &mut self,
         group: &GroupEdit<'_, '_>,
         (clients, ownership, delivery): (&Clients, &Ownership, &mut Delivery),
+        steering: &Steering,
         subscriptions: Subscriptions,
         counts: &dyn Counts,
     ) -> Snapshot {
@@ -73,6 +74,7 @@ impl Control {
             control: self,
             ownership,
             delivery,
+            steering,
             modes: super::split_modes(view, ownership, group.topics()),
             largest_id: largest_usable_id(view),
         };
@@ -200,6 +202,7 @@ struct Sources<'a> {
     control: &'a Control,
     ownership: &'a Ownership,
     delivery: &'a Delivery,
+    steering: &'a Steering,
     modes: SplitModes<'a>,
     largest_id: SliceId,
 }
@@ -292,16 +295,16 @@ impl Sources<'_> {
     }
 
     fn unsplit(&self, tp: TopicPartition, holder: Option<String>) -> PlainView {
-        let log: Range<Offset> = self.topics.log_start(tp.0, tp.1)..self.topics.log_end(tp.0, tp.1);
+        let position = self.steering.position(self.group, self.ownership, tp);
         // Without a committed offset there is no position to split at.
-        let Some(committed) = self.ownership.positions(self.group).lowest(tp) else {
+        let ReadPosition::Committed(committed) = position else {
             return PlainView {
                 holder,
-                without_position: !log.is_empty(),
+                without_position: position.records_max(self.topics, tp) > 0,
                 ..PlainView::default()
             };
         };
-        let from = committed.max(log.start);
+        let from = committed.max(self.topics.log_start(tp.0, tp.1));
         PlainView {
             holder,
             remaining: self.topics.records_from(tp.0, tp.1, from),

@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 
 use super::Sources;
 use super::report::{DeferralRequest, NotDeferred};
-use crate::cursor::Pieces;
+use crate::cursor::{Divided, Pieces};
 use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
 use crate::elastic::enabled::{SplitModes, lasting_exclusion};
 use crate::elastic::names::CONNECT_PREFIX;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::programs::is_connect_task;
+use crate::elastic::steering::{ReadPosition, Steering};
 use crate::elastic::{Eligibility, MemberId, Mode};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
-use crate::ordering::{Deferral, RecordsLeft, SlotScheme};
+use crate::ordering::{Deferral, RecordsLeft};
 
 /// What the start of a deferral is going to do.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ pub(crate) struct Start {
     pub(crate) min_lag: u64,
     /// The partitions that get a boundary.
     pub(crate) lagging: BTreeSet<TopicPartition>,
+    /// Their uncommitted records.
+    pub(crate) backlog: u64,
     /// The members that become keepers.
     pub(crate) chosen: BTreeSet<MemberId>,
 }
@@ -76,35 +79,62 @@ pub(crate) fn stored_keepers(group: GroupView<'_>, boundaries: &[TopicPartition]
     u16::try_from(lowest).unwrap_or(u16::MAX)
 }
 
-/// Estimates the records that these slots of a partition have left. Without a boundary all count as backlog.
-pub(super) fn records_of(
-    group: GroupView<'_>,
-    topics: &dyn Topics,
-    tp: TopicPartition,
-    resume: &Pieces,
-) -> RecordsLeft {
-    let unsplit = SlotScheme::BY_KEY;
-    let scheme = group.split_cursor(tp).map_or(&unsplit, |it| it.slot_scheme());
-    let resume = resume.raised(topics.log_start(tp.0, tp.1));
-    scheme.records_left(&resume, topics.log_end(tp.0, tp.1), |from, upto| {
-        topics.records_between(tp.0, tp.1, from, upto)
-    })
+/// Gives the lags of a group's partitions. In one without a boundary all records count as new.
+#[derive(Clone, Copy)]
+pub(crate) struct Lags<'a> {
+    pub(crate) group: GroupView<'a>,
+    pub(crate) topics: &'a dyn Topics,
+    pub(crate) ownership: &'a Ownership,
+    pub(crate) steering: &'a Steering,
 }
 
-/// Estimates both lags of a partition. Without a boundary all its records count as new.
-pub(super) fn lags(
-    group: GroupView<'_>,
-    topics: &dyn Topics,
-    ownership: &Ownership,
-    tp: TopicPartition,
-) -> RecordsLeft {
-    let left = records_of(group, topics, tp, &ownership.positions(group).resume(tp));
-    match deferral_of(group, tp) {
-        Some(_) => left,
-        None => RecordsLeft {
-            backlog: 0,
-            new: left.total(),
-        },
+impl Lags<'_> {
+    pub(super) fn position(self, tp: TopicPartition) -> ReadPosition {
+        self.steering.position(self.group, self.ownership, tp)
+    }
+
+    /// Returns the lags for operators, as of the latest counts.
+    pub(crate) fn counted(self, tp: TopicPartition) -> RecordsLeft {
+        self.by(tp, Ownership::counted_lag)
+    }
+
+    fn by(
+        self,
+        tp: TopicPartition,
+        of_split: fn(&Ownership, GroupView<'_>, &dyn Topics, TopicPartition) -> RecordsLeft,
+    ) -> RecordsLeft {
+        let left = || of_split(self.ownership, self.group, self.topics, tp);
+        let new = match self.group.split_cursor(tp).map(Divided::deferral) {
+            Some(Some(_)) => return left(),
+            Some(None) => left().total(),
+            None => self.position(tp).records(self.topics, tp),
+        };
+        RecordsLeft { backlog: 0, new }
+    }
+
+    /// Checks that no partition has this lag and no commit. It could get no boundary, so its new records would wait.
+    /// `is_in_kafka` tells the partitions whose commit only Kafka has.
+    pub(crate) fn check_commits(
+        self,
+        min_lag: u64,
+        is_in_kafka: &dyn Fn(TopicPartition) -> bool,
+    ) -> Result<(), NotDeferred> {
+        for tp in partitions_of(self.topics, topics_read(self.group, self.topics)) {
+            let position = self.position(tp);
+            let why = match position {
+                ReadPosition::Committed(_) => continue,
+                _ if is_in_kafka(tp) || position.records(self.topics, tp) < min_lag => continue,
+                ReadPosition::Started(_) => "it lags",
+                ReadPosition::Unknown { .. } => "its position is unknown, so it may lag",
+            };
+            let name = self.topics.by_id(tp.0).map_or("", |topic| topic.name);
+            return Err(NotDeferred::Unfit(format!(
+                "{name}-{} has no committed offset, which a boundary needs, and {why}; repeat this once a member has \
+                 committed there, or set an offset with `anabranch group reset`, or raise --min-lag",
+                tp.1
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -122,11 +152,21 @@ impl Sources<'_> {
         format!("{name}-{partition}")
     }
 
-    pub(super) fn lags(&self, tp: TopicPartition) -> RecordsLeft {
-        lags(self.group, self.topics, self.ownership, tp)
+    pub(crate) fn all_lags(&self) -> Lags<'_> {
+        Lags {
+            group: self.group,
+            topics: self.topics,
+            ownership: self.ownership,
+            steering: self.steering,
+        }
     }
 
-    /// Estimates both lags of the whole group.
+    /// Returns the records from the slowest slot of each side on. This needs no count, so planning rounds go by it.
+    pub(super) fn lags(&self, tp: TopicPartition) -> RecordsLeft {
+        self.all_lags().by(tp, Ownership::lag_bound)
+    }
+
+    /// Sums [`Self::lags`] over the whole group.
     pub(crate) fn records_left(&self) -> RecordsLeft {
         let all = partitions_of(self.topics, topics_read(self.group, self.topics));
         all.map(|tp| self.lags(tp))
@@ -281,6 +321,10 @@ impl Sources<'_> {
         Ok(Start {
             keepers,
             min_lag: request.min_lag,
+            backlog: lagging
+                .iter()
+                .map(|tp| self.all_lags().counted(*tp).total())
+                .sum(),
             chosen: self.first_keepers(&lagging, keepers),
             lagging,
         })
@@ -320,8 +364,8 @@ impl Sources<'_> {
         let has_members = self.group.members().next().is_some();
         let mut lagging = BTreeSet::new();
         let mut largest = 0;
-        for tp in partitions_of(topics, read.clone()) {
-            let lag = self.lags(tp).total();
+        for tp in partitions_of(topics, read.clone()).filter(has_position) {
+            let lag = self.all_lags().counted(tp).total();
             largest = largest.max(lag);
             if lag < min_lag || lagging.contains(&tp) {
                 continue;

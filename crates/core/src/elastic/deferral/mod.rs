@@ -28,7 +28,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use conditions::{Start, boundaries, stored_keepers};
+pub(crate) use conditions::{Lags, Start, boundaries, stored_keepers};
 pub(crate) use sources::{Authority, Goal, Sources};
 pub(crate) use status::report;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::conditions::records_of;
 use super::layout::{Extent, Holders};
 use super::sources::{Authority, Goal, Sources, held_slots, holders, stays};
+use crate::elastic::control::estimate;
 use crate::elastic::gate::Relayout;
 use crate::elastic::planner::Purpose;
 use crate::elastic::{
@@ -167,7 +167,12 @@ impl Sources<'_> {
         let inputs = Inputs::Grant(Box::new(GrantInputs {
             of: one.of.clone(),
             slots: one.slots.clone(),
-            remaining: records_of(self.group, self.topics, tp, &pieces).total(),
+            remaining: estimate(
+                split.slot_scheme(),
+                &pieces,
+                self.topics.log_end(tp.0, tp.1),
+                None,
+            ),
             weights: None,
             for_ms: 0,
             receivers: vec![Receiver {

@@ -32,13 +32,13 @@ pub struct DeferralReport {
 }
 
 impl DeferralReport {
-    /// Estimates the uncommitted records before the boundaries.
+    /// Sums the uncommitted records before the boundaries.
     pub fn backlog(&self) -> u64 {
         let each = self.partitions.iter().map(|partition| partition.backlog);
         each.fold(0, u64::saturating_add)
     }
 
-    /// Estimates all other uncommitted records.
+    /// Sums all other uncommitted records.
     pub fn new_records(&self) -> u64 {
         let each = self.partitions.iter().map(|partition| partition.new_records);
         each.fold(0, u64::saturating_add)
@@ -117,10 +117,12 @@ pub struct DeferralPartition {
     pub key: (TopicId, i32),
     /// The offset of the first new record; `None` if a keeper reads the whole partition.
     pub boundary: Option<Offset>,
-    /// About so many records before the boundary are uncommitted.
+    /// The uncommitted records before the boundary.
     pub backlog: u64,
-    /// About so many other records are uncommitted.
+    /// The other uncommitted records; with an unknown position, those that are known to wait.
     pub new_records: u64,
+    /// The records of the log, if it has some and the group's position in it is unknown.
+    pub lag_max: Option<u64>,
 }
 
 /// Why a group does not defer, or a deferral is not changed. It displays as a clause without a full stop.

@@ -10,6 +10,7 @@ use crate::elastic::clients::Clients;
 use crate::elastic::gate::Revocation;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
+use crate::elastic::steering::Steering;
 use crate::elastic::{MemberId, MemberState, MemberView, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
@@ -29,6 +30,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) topics: &'a dyn Topics,
     pub(crate) ownership: &'a Ownership,
     pub(crate) clients: &'a Clients,
+    pub(crate) steering: &'a Steering,
     /// It has each of co-partitioned topics by itself, and is empty unless the broker can assign the group.
     pub(crate) snapshot: &'a Snapshot,
 }

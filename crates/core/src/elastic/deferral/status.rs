@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::conditions::{deferral_of, lags, partitions_of, topics_read};
+use super::conditions::{Lags, deferral_of, partitions_of, topics_read};
 use super::report::{DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRole};
 use super::sources::{holders, stays};
 use super::{Deferrals, Start, boundaries, stored_keepers};
 use crate::elastic::MemberId;
 use crate::elastic::ownership::Ownership;
+use crate::elastic::steering::ReadPosition;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
@@ -23,17 +24,13 @@ struct Sides {
 }
 
 /// Returns the report of a group, or `None` unless it defers or is starting to. It names no member that is waited for.
-pub(crate) fn report(
-    group: GroupView<'_>,
-    topics: &dyn Topics,
-    ownership: &Ownership,
-    deferrals: &Deferrals,
-) -> Option<DeferralReport> {
+pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralReport> {
+    let group = lags.group;
     let pause = deferrals.pause(group.id);
     if let Some(start) = pause.and_then(|pause| pause.start.as_ref()) {
         return Some(DeferralReport {
             phase: DeferralPhase::Starting,
-            ..start.report(group, topics, ownership)
+            ..start.report(lags)
         });
     }
     let boundaries = boundaries(group);
@@ -51,11 +48,11 @@ pub(crate) fn report(
     } else {
         DeferralPhase::Running
     };
-    let partitions = partitions(group, topics, ownership);
+    let partitions = partitions(lags);
     Some(DeferralReport {
         phase,
         keepers,
-        members: present_roles(group, ownership, &partitions),
+        members: present_roles(group, lags.ownership, &partitions),
         partitions,
         needs_keepers: keepers > 0 && is_read && deferrals.needs_keepers(group.id),
         waits_for: None,
@@ -64,13 +61,9 @@ pub(crate) fn report(
 
 impl Start {
     /// Returns the report of a dry run.
-    pub(crate) fn report(
-        &self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        ownership: &Ownership,
-    ) -> DeferralReport {
-        let mut partitions = partitions(group, topics, ownership);
+    pub(crate) fn report(&self, lags: Lags<'_>) -> DeferralReport {
+        let Lags { group, topics, .. } = lags;
+        let mut partitions = partitions(lags);
         for partition in partitions.iter_mut().filter(|it| self.lagging.contains(&it.key)) {
             partition.boundary = Some(topics.log_end(partition.key.0, partition.key.1));
             partition.backlog = std::mem::take(&mut partition.new_records);
@@ -120,14 +113,22 @@ impl DeferralReport {
     }
 }
 
-fn partitions(group: GroupView<'_>, topics: &dyn Topics, ownership: &Ownership) -> Vec<DeferralPartition> {
+fn partitions(lags: Lags<'_>) -> Vec<DeferralPartition> {
+    let Lags { group, topics, .. } = lags;
     let all = partitions_of(topics, topics_read(group, topics)).map(|key| {
-        let left = lags(group, topics, ownership, key);
+        let left = lags.counted(key);
+        let position = (!group.is_split(key)).then(|| lags.position(key));
+        let lag_max = match position {
+            Some(unknown @ ReadPosition::Unknown { .. }) => Some(unknown.records_max(topics, key)),
+            _ => None,
+        };
+        let is_unread = position == Some(ReadPosition::Unknown { reached: None });
         DeferralPartition {
             key,
             boundary: deferral_of(group, key).map(Deferral::boundary),
             backlog: left.backlog,
-            new_records: left.new,
+            new_records: if is_unread { 0 } else { left.new },
+            lag_max: lag_max.filter(|records| *records > 0),
         }
     });
     all.collect()

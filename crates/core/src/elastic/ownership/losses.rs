@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use anabranch_wire::slot::SLOTS;
+
 use super::Ownership;
 use crate::cursor::Pieces;
 use crate::elastic::slot_schemes::slot_scheme;
@@ -33,8 +35,9 @@ fn unprocessed(group: &GroupEdit<'_, '_>, tp: TopicPartition, resume: &Pieces, r
         kept.abs_diff(from) + topics.records_between(tp.0, tp.1, kept, to)
     };
     let scheme = slot_scheme(group.view(), topics, tp);
-    let left = scheme.records_left(&resume.raised(range.start), range.end, between);
-    left.total()
+    let each = resume.iter();
+    let weights = each.map(|(from, slots)| scheme.weigh(slots, from.max(range.start)..range.end, between));
+    weights.fold(0, u64::saturating_add).div_ceil(SLOTS as u64)
 }
 
 impl Ownership {

@@ -33,6 +33,7 @@ mod handovers;
 mod id_exhaustion;
 mod id_floors;
 mod id_shortage;
+mod lags;
 mod last_records;
 mod layouts;
 mod leavers;
@@ -54,6 +55,7 @@ mod unsplit;
 use std::collections::BTreeMap;
 
 pub use id_shortage::SliceIdShortage;
+pub use lags::LagCount;
 pub(super) use pending_grants::PendingGrants;
 pub(super) use placements::{places_by_load, whole_owner};
 
@@ -100,6 +102,8 @@ struct Split {
     returned_ms: BTreeMap<String, u64>,
     floors: IdFloors,
     deletions: losses::Deletions,
+    /// The latest counts before the boundary, and from it on.
+    counted_lags: [Option<lags::CountedLag>; 2],
     /// The chains from before the start of the broker.
     recovered: Vec<SliceId>,
     /// Whether the broker has revoked the partition for a move since its last reader left.

@@ -200,12 +200,9 @@ fn is_ended_by_operator(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPart
                 .is_some_and(|most| holders as u64 > most))
 }
 
-/// Returns whether a partition has uncommitted records.
+/// Returns whether a partition has uncommitted records, or may have.
 fn has_records(snapshot: &Snapshot, tp: TopicPartition) -> bool {
-    let topic = snapshot.topics.get(&tp.0);
-    topic
-        .and_then(|topic| topic.partitions.get(&tp.1))
-        .is_some_and(|partition| partition.remaining() > 0)
+    snapshot.lacks_position(tp) || snapshot.partition(tp).is_some_and(|view| view.remaining() > 0)
 }
 
 /// Returns whether a member needs work, slots need an owner, or a partition has several slices.

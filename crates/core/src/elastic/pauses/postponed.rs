@@ -98,7 +98,6 @@ impl Elastic {
         now_ms: u64,
     ) -> Option<u64> {
         let state = group.member(member_id)?;
-        let positions = self.ownership.positions(group);
         let mut committed_ms = None;
         let mut busy_fetched_ms = None;
         let mut quiet_fetched_ms = None;
@@ -116,9 +115,11 @@ impl Elastic {
                 .by_id(tp.0)
                 .is_some_and(|topic| group.model.reach.leads(topic.name));
             if is_led
-                && positions
-                    .lowest(tp)
-                    .is_some_and(|from| topics.records_from(tp.0, tp.1, from) > 0)
+                && self
+                    .steering
+                    .position(group, &self.ownership, tp)
+                    .records(topics, tp)
+                    > 0
             {
                 busy_fetched_ms = busy_fetched_ms.max(fetched_ms.or(Some(0)));
             } else {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | co-partitioned topics | while they cannot be split together |
 //! | pauses | while it may have paused, since a revocation would cancel that |
+//! | no commit | a partition with records and without a commit, unless keepers or a deferral need it. Its next owner would repeat them all |
 //! | static members | while it is away. Its whole partitions never go to a keeper |
 //! | draining | while it has yet to commit and revoke for an earlier move |
 //! | the budget | once it has revoked too often; the gate has the exact count |
@@ -75,6 +76,7 @@ impl Snapshot {
             && !self.could_tear_joins(purpose, tp)
             && !self.could_cancel_pause(purpose, id, tp)
             && !self.is_draining(purpose, id, tp)
+            && (purpose != Purpose::Balance || !self.lacks_position(tp))
             && (purpose != Purpose::Keepers || !self.stays_beside_keepers(id, tp))
     }
 
@@ -150,6 +152,12 @@ impl Snapshot {
             Purpose::Keepers => is_revoking && self.has_slices(tp),
             Purpose::EmptyQueue => is_revoking,
         }
+    }
+
+    /// Returns whether a partition has no commit, and has records that its holder may have to read.
+    pub(in crate::elastic) fn lacks_position(&self, tp: TopicPartition) -> bool {
+        let reading = self.partition(tp).map(|view| &view.reading);
+        matches!(reading, Some(Reading::Plain(unsplit)) if unsplit.without_position)
     }
 
     fn has_slices(&self, tp: TopicPartition) -> bool {

@@ -259,7 +259,7 @@ pub struct PlainView {
     pub holder: Option<MemberId>,
     /// Records from the committed position to the end of the log.
     pub remaining: u64,
-    /// There are records, but the group has committed nothing: how many its holder will read is its own choice.
+    /// The group has committed nothing, and there are records that its holder has to read, or may have to.
     pub without_position: bool,
     /// The same by slot, if they were counted.
     pub counts: Option<SlotCounts>,

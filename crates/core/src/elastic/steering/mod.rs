@@ -36,6 +36,7 @@ pub(super) use commits::Verdict;
 pub(crate) use fetches::{FetchContext, Screened};
 pub use readers::OffsetLookup;
 pub(super) use signs::Signs;
+pub(crate) use starts::ReadPosition;
 
 use super::clients::Clients;
 use super::delivery::{Ramp, RampPart};

@@ -99,6 +99,25 @@ fn a_member_that_has_nothing_to_read_gets_one_of_two_full_partitions() {
 }
 
 #[test]
+fn a_partition_with_records_and_no_commit_is_not_moved_as_an_empty_one() {
+    let mut world = World::of_partitions(&["a", "b"], &[10_000, 10_000, 0, 0]);
+    let key = (world.bench.topics.id("t"), 4);
+    world.bench.topics.grow("t", 5);
+    world.bench.topics.ends.insert(key, 72);
+    world.bench.topics_changed();
+    world.calm();
+    let bench = &mut world.bench;
+    let owner = whole_owner(bench.coordinator.model().view("g"), key).0.unwrap();
+    let snapshot = bench
+        .coordinator
+        .look_at(bench.now, &bench.topics, "g", &Uncounted);
+    let snapshot = snapshot.unwrap();
+    assert!(snapshot.may_have_paused(&owner, key), "it does not fetch");
+    world.let_pass(40);
+    assert!(world.placed() > 0 && world.partitions(&owner).contains(&4));
+}
+
+#[test]
 fn a_topic_that_goes_to_queue_mode_has_its_queues_spread_evenly_again() {
     let mut world = World::of_partitions(&["a", "b"], &[0, 0, 10_000, 10_000]);
     world.let_pass(4);

@@ -18,8 +18,8 @@ use super::durably::{durable, not_held, seen_is_durable, unavailable};
 use super::model::{DeferRequest, Deferral};
 use super::routes::{Live, Rejection, bad_request, refused};
 use super::visibility::Visibility;
-use crate::broker::backend::{Hold, NotHeld};
-use crate::broker::{Broker, progress};
+use crate::broker::backend::{Hold, KafkaOffsets, NotHeld};
+use crate::broker::{Broker, lags, progress};
 
 /// The group of a request, and what its sender may see.
 struct Target<'a> {
@@ -34,7 +34,7 @@ pub(super) async fn deferral(
     Path(group): Path<String>,
 ) -> Result<Json<Deferral>, Rejection> {
     require_known(&broker, &group)?;
-    Ok(Json(report::current(&broker, &visible, &group)))
+    Ok(Json(report::current(&broker, &visible, &group).await))
 }
 
 pub(super) async fn defer(
@@ -94,12 +94,14 @@ impl<'a> Target<'a> {
             );
             return Err(refused(StatusCode::CONFLICT, "deferring", &text).into());
         }
-        self.require_offsets(request.min_lag.unwrap_or(MIN_LAG_DEFAULT))
-            .await?;
+        let min_lag = request.min_lag.unwrap_or(MIN_LAG_DEFAULT);
+        let in_kafka = broker.backend.stored_offsets(self.group).await;
+        let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+        self.require_offsets(min_lag, &in_kafka)?;
         // A node changes the cursors of a group without members only while it holds that.
         let topic = topic_if_empty(broker, self.group).await?;
         let _held_while_empty = self.hold(topic.as_deref()).await?;
-        let plan = self.plan(checked).await?;
+        let plan = self.plan(checked, min_lag, &in_kafka).await?;
         if !request.execute {
             return Ok(plan);
         }
@@ -114,17 +116,15 @@ impl<'a> Target<'a> {
             keepers = plan.keepers,
             "deferral requested through the HTTP API"
         );
-        Ok(report::current(broker, self.visible, self.group))
+        Ok(report::current(broker, self.visible, self.group).await)
     }
 
     /// Fails if a start would leave out a lagging partition because a node has no cursor for it, and only Kafka has its offset.
-    async fn require_offsets(&self, min_lag: u64) -> Result<(), Rejection> {
-        let in_kafka = self.broker.backend.stored_offsets(self.group).await;
-        let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+    fn require_offsets(&self, min_lag: u64, in_kafka: &KafkaOffsets) -> Result<(), Rejection> {
         let is_missing = self.broker.with(|core| {
             let node = core.node();
             let read = node.groups().topics_read(self.group);
-            let mut partitions = progress::in_kafka(node, &in_kafka);
+            let mut partitions = progress::in_kafka(node, in_kafka);
             !node.groups().is_deferring(self.group)
                 && partitions
                     .any(|partition| read.contains(&partition.topic.name) && partition.lag() >= min_lag)
@@ -144,20 +144,37 @@ impl<'a> Target<'a> {
         Ok(held.map_err(not_held)?)
     }
 
-    async fn plan(&self, request: DeferralRequest) -> Result<Deferral, Rejection> {
+    async fn plan(
+        &self,
+        request: DeferralRequest,
+        min_lag: u64,
+        in_kafka: &KafkaOffsets,
+    ) -> Result<Deferral, Rejection> {
         let broker = self.broker;
         for topic in broker.with(|core| core.node().topics_read_by(self.group)) {
             let refreshed = broker.backend.refresh_topic(&topic).await;
             refreshed.map_err(|why| unavailable("unavailable", &why))?;
         }
+        lags::refresh(broker, vec![self.group.to_owned()], lags::PLAN_WAIT).await;
         let plan = broker.plan_deferral(self.group, request);
+        if matches!(plan, Ok(_) | Err(NotDeferred::NoLag { .. })) {
+            let checked = broker.with(|core| {
+                let groups = core.node().groups();
+                if groups.is_deferring(self.group) {
+                    return Ok(());
+                }
+                let is_in_kafka = |key| in_kafka.contains_key(&key);
+                groups.check_commits(&core.node().partitions(), self.group, min_lag, &is_in_kafka)
+            });
+            checked.map_err(|why| self.rejection(&why))?;
+        }
         let plan = plan.map_err(|why| self.rejection(&why))?;
         Ok(report::of_plan(broker, self.visible, self.group, plan))
     }
 
     /// Cancels the deferral. Without `execute` it only checks that there is one.
     async fn cancel(&self, execute: bool) -> Result<Deferral, Rejection> {
-        let before = report::current(self.broker, self.visible, self.group);
+        let before = report::current(self.broker, self.visible, self.group).await;
         if !before.is_active() {
             return Err(self.rejection(&NotDeferred::NotDeferring));
         }
@@ -168,7 +185,7 @@ impl<'a> Target<'a> {
         cancelled.map_err(|why| self.rejection(&why))?;
         durable(self.broker, after).await?;
         tracing::info!(group = self.group, "deferral cancelled through the HTTP API");
-        Ok(report::current(self.broker, self.visible, self.group))
+        Ok(report::current(self.broker, self.visible, self.group).await)
     }
 
     fn rejection(&self, why: &NotDeferred) -> Rejection {

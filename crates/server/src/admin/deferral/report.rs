@@ -1,6 +1,7 @@
 //! The document of a deferral, with the sentences that the commands and the console show.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anabranch_core::group::Brakes;
 use anabranch_core::group::deferral::{DeferralPhase, DeferralReport, DeferralRole};
@@ -10,7 +11,7 @@ use anabranch_core::node::Node;
 use crate::admin::health::{member_names, plural};
 use crate::admin::model::{Deferral, DeferralMember, DeferralPartition};
 use crate::admin::visibility::Visibility;
-use crate::broker::Broker;
+use crate::broker::{Broker, lags};
 
 const WARNING: &str = "Each key stays in order within the backlog and within the new records, but not across them, and two \
     members can work on one key at once. For example, the backlog has \"order 7 is paid\", and \"order 7 is shipped\" arrives \
@@ -24,7 +25,10 @@ enum Mood {
 }
 
 /// Returns the deferral of a group, in the phase `none` if it has none.
-pub(in crate::admin) fn current(broker: &Broker, visible: &Visibility, group: &str) -> Deferral {
+pub(in crate::admin) async fn current(broker: &Arc<Broker>, visible: &Visibility, group: &str) -> Deferral {
+    if broker.with(|core| core.node().groups().is_deferring(group)) {
+        lags::refresh(broker, vec![group.to_owned()], lags::STATUS_WAIT).await;
+    }
     broker.with(|core| {
         let now = core.group_clock.now(broker.clock.now());
         let node = core.node();
@@ -78,6 +82,7 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
             boundary: partition.boundary,
             backlog: partition.backlog,
             new_records: partition.new_records,
+            lag_max: partition.lag_max,
         })
     }));
     partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -99,8 +104,8 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
             member: member.member_id.clone(),
             role: member.role.name().to_owned(),
         })),
+        summary: summary(group, deferral, backlog, new_records) + &unknown_positions(&partitions),
         partitions,
-        summary: summary(group, deferral, backlog, new_records),
         roles: roles(deferral, &client_ids(node, now, group), Mood::Fact),
         advice: advice(deferral, node.groups().brakes(group)),
         warning: WARNING.to_owned(),
@@ -135,6 +140,21 @@ fn summary(group: &str, deferral: &DeferralReport, backlog: u64, new_records: u6
         "Group {group} {state}: its lag is {}, and {} of backlog.",
         plural(new_records, "new record"),
         plural(backlog, "record")
+    )
+}
+
+/// Returns a sentence, after a space, about the partitions whose lag is unknown; nothing if there is none.
+fn unknown_positions(partitions: &[DeferralPartition]) -> String {
+    let unknown = Vec::from_iter(partitions.iter().filter(|partition| partition.lag_max.is_some()));
+    let place = match unknown.as_slice() {
+        [] => return String::new(),
+        [only] => format!("{}-{}", only.topic, only.partition),
+        all => plural(all.len() as u64, "partition"),
+    };
+    let records = unknown.iter().filter_map(|partition| partition.lag_max);
+    format!(
+        " Its position in {place} is unknown for lack of a commit, and up to {} may wait there.",
+        plural(records.fold(0, u64::saturating_add), "record")
     )
 }
 

@@ -180,7 +180,7 @@ pub(super) async fn take(
         let separation = core.node().groups().separation(&facts.group)?;
         Some(keepers::describe(separation, &facts.client_ids))
     });
-    let deferring = Some(report::current(&broker, &visible, &facts.group)).filter(Deferral::is_active);
+    let deferring = Some(report::current(&broker, &visible, &facts.group).await).filter(Deferral::is_active);
     let speed_up = facts.speed_up_deferred();
     let client_ids = facts.client_ids.clone();
     let mut health = facts.into_health();

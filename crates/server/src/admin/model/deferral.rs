@@ -31,9 +31,9 @@ pub struct Deferral {
     pub phase: String,
     /// The number of keepers that was asked for; 0 after a cancel.
     pub keepers: u16,
-    /// An estimate of the uncommitted records before the boundaries.
+    /// The uncommitted records before the boundaries.
     pub backlog: u64,
-    /// An estimate of the uncommitted records from the boundaries on, and in the partitions without one.
+    /// The uncommitted records from the boundaries on, and in the partitions without one.
     pub new_records: u64,
     /// Whether the lag of new records has been growing.
     pub needs_keepers: bool,
@@ -78,10 +78,13 @@ pub struct DeferralPartition {
     pub partition: i32,
     /// The log offset of the first new record; `None` if a keeper reads the whole partition. In a plan it is the present end.
     pub boundary: Option<i64>,
-    /// An estimate of the uncommitted records before the boundary.
+    /// The uncommitted records before the boundary.
     pub backlog: u64,
-    /// An estimate of the other uncommitted records.
+    /// The other uncommitted records; with an unknown position, those that are known to wait.
     pub new_records: u64,
+    /// The records of the log, if the group has no commit in it and its position is unknown; else absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_max: Option<u64>,
 }
 
 impl Deferral {

@@ -26,10 +26,10 @@ use anabranch_engine::counting::Counted;
 use super::model::{LagSample, Stall};
 use super::state::Admin;
 use super::visibility::Visibility;
-use crate::broker::Broker;
 use crate::broker::portions::SHORT_PORTION;
 use crate::broker::progress::{GroupProgress, Progress};
 use crate::broker::unread::{self, OldestUnread};
+use crate::broker::{Broker, lags};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
 use history::{GroupSample, History};
@@ -51,6 +51,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 /// Takes samples for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     loop {
+        lags::refresh_all(&broker).await;
         let admin = admin.clone();
         let sampled = Arc::clone(&broker);
         on_thread(move || admin.monitor().sample(&sampled)).await;

@@ -10,23 +10,18 @@ use crate::broker::progress::Progress;
 /// A slice with less than an even part of the slots, divided by this, is slow because of a hot key.
 const HOT_SLICE_DIVISOR: usize = 4;
 
-/// Adds the lead of the faster slices to a topic's sample. All slots are taken to have equally many records.
+/// Adds the lead of the faster slices to a topic's sample. Without a boundary, all slots are taken to have equally many records.
 pub(super) fn add_lead(topic: &mut TopicLag, node: &Node, group: &str, progress: &Progress<'_>) {
     let Some(split) = progress.split else { return };
     let lag = progress.lag();
-    let points = node
-        .groups()
-        .resume_points(group, (progress.topic.id, progress.partition));
     if split.deferral().is_some() {
-        let between = |from, to| {
-            progress
-                .records_from(from)
-                .saturating_sub(progress.records_from(to))
-        };
-        let left = split.slot_scheme().records_left(&points, i64::MAX, between);
+        let left = node
+            .groups()
+            .counted_lag(&node.partitions(), group, progress.key());
         topic.committed_ahead = topic.committed_ahead.saturating_add(lag - left.total().min(lag));
         return;
     }
+    let points = node.groups().resume_points(group, progress.key());
     let leads = points.iter().map(|(offset, slots)| {
         let lead = lag - progress.records_from(offset).min(lag);
         lead.saturating_mul(slots.len() as u64)

@@ -359,6 +359,7 @@ impl<'a> Gather<'a> {
                     Some((id, _)) if self.snapshot.may_have_paused(id, place) || self.is_kept(place) => {
                         continue;
                     }
+                    Some(_) if reading.without_position => continue,
                     // It will be split, and moving it first would only delay that.
                     Some((_, member))
                         if self.will_be_split(*topic, view, member) && reading.remaining / 5 * 4 > even =>

@@ -14,6 +14,7 @@ use crate::group::model::{GroupView, TopicPartition};
 use crate::group::tests::fixture::{Bench, alive, fetch, modern};
 use crate::group::{ConsumerHeartbeat, TopicRef, Topics};
 use crate::ids::Offset;
+use crate::ordering::SlotScheme;
 
 /// The offset that the group has committed in each partition at first.
 pub(super) const FIRST: Offset = 10;
@@ -27,6 +28,8 @@ pub(super) struct Incident {
     pub(super) paused: Vec<&'static str>,
     /// The members that send nothing.
     pub(super) frozen: Vec<&'static str>,
+    /// Whether one key has every second record.
+    pub(super) has_hot_key: bool,
     /// Each processed record, in order, with its member and the offset that the member saw.
     pub(super) processed: Vec<(&'static str, TopicPartition, SliceOffset)>,
 }
@@ -58,6 +61,7 @@ impl Incident {
             members: BTreeSet::new(),
             paused: Vec::new(),
             frozen: Vec::new(),
+            has_hot_key: false,
             processed: Vec::new(),
         };
         members.iter().for_each(|name| incident.join(name));
@@ -197,6 +201,15 @@ impl Incident {
         SliceOffset::from_wire(answer.unwrap()[0].1[0].offset)
     }
 
+    pub(super) fn record(&self, scheme: &SlotScheme, offset: Offset) -> Record {
+        let is_hot = self.has_hot_key && offset % 2 == 0;
+        let ordinary = slot(if is_hot { 0 } else { slot_of(offset) });
+        Record {
+            offset,
+            slot: scheme.place(ordinary, offset),
+        }
+    }
+
     /// Delivers up to so many records of a slice.
     fn read_slice(&mut self, tp: TopicPartition, at: SliceOffset, most: usize) -> Vec<SliceOffset> {
         let SliceFetch::Read(read) = self.bench.coordinator.locate_slice(tp, at) else {
@@ -204,10 +217,7 @@ impl Incident {
         };
         let scheme = self.view().split_cursor(tp).unwrap().slot_scheme().clone();
         let end = self.bench.topics.log_end(tp.0, tp.1);
-        let all = (read.plan.scan_from..end).map(|offset| Record {
-            offset,
-            slot: scheme.place(slot(slot_of(offset)), offset),
-        });
+        let all = (read.plan.scan_from..end).map(|offset| self.record(&scheme, offset));
         let own = all.filter(|record| read.plan.sieve.keeps(record.slot, record.offset));
         let records = Vec::from_iter(own.take(most));
         let upto = records.get(most - 1).map_or(end, |last| last.offset + 1);

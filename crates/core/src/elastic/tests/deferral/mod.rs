@@ -1,6 +1,7 @@
 //! `group defer` from its start to its end. `elastic::deferral::layout` has the tests of who gets which slots.
 
 mod fixture;
+mod lags;
 
 use crate::elastic::Mode;
 use crate::group::deferral::{DeferralPhase, NotDeferred};
@@ -25,7 +26,8 @@ impl Incident {
         owners.into_iter().flatten().cloned().collect()
     }
 
-    fn lags(&self) -> (u64, u64) {
+    fn lags(&mut self) -> (u64, u64) {
+        self.count_lags();
         let report = self.report().unwrap();
         (report.backlog(), report.new_records())
     }

@@ -1,0 +1,73 @@
+//! Counts the uncommitted records of split partitions, for the lags of a deferral.
+
+use anabranch_core::group::Topics;
+use anabranch_core::group::elastic::LagCount;
+use anabranch_core::ids::{LogId, Now, Offset};
+use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLY_STEP_BYTES};
+use anabranch_core::log::AbortedRanges;
+use anabranch_core::slots::SlotSet;
+
+use super::{Counting, PackedBoundary, counted_scheme};
+use crate::Engine;
+use crate::journal::Appender;
+use crate::slices::{self, CommittedOnly, ScanCache, Source, SourceError};
+
+/// A [`LagCount`] with the log that it is in.
+#[derive(Debug)]
+pub struct LagTask {
+    count: LagCount,
+    log: LogId,
+    end: Offset,
+    aborted: AbortedRanges,
+}
+
+impl Counting {
+    /// Counts the records of a task. Of a range that is too long for one count it takes a sample. May block.
+    ///
+    /// # Errors
+    /// Those of the source.
+    pub fn count_lag(
+        &mut self,
+        source: &dyn Source,
+        scans: &ScanCache,
+        task: &LagTask,
+    ) -> Result<u64, SourceError> {
+        let source = CommittedOnly(source, &task.aborted);
+        let scheme = task.count.sieve.scheme();
+        let scheme = counted_scheme(scheme.ordinary().clone(), PackedBoundary::of(scheme));
+        let sieve = task.count.sieve.clone().with_scheme(scheme.clone());
+        // A short range gets no tally, which would push out one of the planner's.
+        let bytes = source.bytes_between(task.log, sieve.start(), sieve.to());
+        let counts = if bytes <= SURVEY_BYTES_MAX as u64 / 2 {
+            slices::survey(&source, scans, task.log, &sieve, 0, task.end, SURVEY_BYTES_MAX)?
+        } else {
+            let tally = self.tally((task.log, scheme), task.count.lowest);
+            scans.note(tally.catch_up(&source, task.end, TALLY_STEP_BYTES)?);
+            tally.remaining(&source, scans, &sieve, task.end, SURVEY_BYTES_MAX)?
+        };
+        Ok(counts.sum(&SlotSet::all()))
+    }
+}
+
+impl<J: Appender> Engine<J> {
+    /// Returns what has to be counted for a group's lags to be current, the most outdated first.
+    pub fn lag_tasks(&self, group: &str) -> Vec<LagTask> {
+        let topics = self.node.partitions();
+        let task = |count: LagCount| {
+            let log = self.node.log(self.log_of(count.key)?)?;
+            Some(LagTask {
+                log: log.id(),
+                end: topics.log_end(count.key.0, count.key.1),
+                aborted: log.aborted(),
+                count,
+            })
+        };
+        let counts = self.node.groups().lag_counts(&topics, group);
+        counts.into_iter().filter_map(task).collect()
+    }
+
+    /// Notes the result of [`Counting::count_lag`].
+    pub fn note_lag(&mut self, now: Now, group: &str, task: LagTask, records: u64) {
+        self.node.groups_mut().0.note_lag(now, group, task.count, records);
+    }
+}
