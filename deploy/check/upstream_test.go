@@ -307,18 +307,3 @@ func TestNodesWaitForKafkaUnlessASettingSaysOtherwise(t *testing.T) {
 		}
 	}
 }
-
-func TestAPinnedImageGetsNewerSettingsOnlyInAFormThatItCanIgnore(t *testing.T) {
-	for _, pin := range []string{"tag: v0.3.1", "digest: 'sha256:" + strings.Repeat("a", 64) + "'"} {
-		for settings, isChosen := range map[string]bool{"": false, "upstream.start.wait: false": true} {
-			release := mustRender(t, fmt.Sprintf("{image: {repository: a, %s}, upstream: {%s}, settings: {%s}}", pin, inFront, settings))
-			file := parse[struct{ Data map[string]string }](release.only(t, "ConfigMap")).Data["anabranch.toml"]
-			variables := strings.Join(environment(t, release), "\n")
-			isInFile := strings.Contains(file, "upstream.start.wait")
-			isVariable := strings.Contains(variables, "KAFKA_CFG_UPSTREAM_START_WAIT=true")
-			if isInFile != isChosen || isVariable == isChosen {
-				t.Errorf("%s, %s: the settings are\n%s\n%s", pin, settings, file, variables)
-			}
-		}
-	}
-}

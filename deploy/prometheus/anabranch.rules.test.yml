@@ -298,17 +298,9 @@ tests:
         alertname: AnabranchGroupWithoutMembers
         exp_alerts: *service_is_down
 
-  - name: one alert for each broker, whether it has the kafka_* series (0.5.1), ours or both
+  - name: one alert for each broker, whether it has the kafka_* series or not
     interval: 1m
     input_series:
-      - series: 'anabranch_build_info{job="anabranch",instance="old:9099"}'
-        values: "1x30"
-      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="old:9099",consumergroup="g",topic="t"}'
-        values: "900x30"
-      - series: 'kafka_consumergroup_members{job="anabranch",instance="old:9099",consumergroup="g"}'
-        values: "0x30"
-      - series: 'kafka_consumergroup_lag_sum{job="anabranch",instance="old:9099",consumergroup="g",topic="t"}'
-        values: "10+10x30"
       - series: 'anabranch_build_info{job="anabranch",instance="ours:9099"}'
         values: "1x30"
       - series: 'anabranch_group_lag_seconds{job="anabranch",instance="ours:9099",consumergroup="g",topic="t"}'
@@ -333,25 +325,21 @@ tests:
       - eval_time: 25m
         alertname: AnabranchGroupWithoutMembers
         exp_alerts:
-          - exp_labels: {severity: warning, job: anabranch, instance: "old:9099", consumergroup: g}
+          - exp_labels: {severity: warning, job: anabranch, instance: "ours:9099", consumergroup: g}
             exp_annotations: &without_members
               summary: "Group g has unread records and no members"
               description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
               runbook_url: docs/operate/alerts.md
-          - exp_labels: {severity: warning, job: anabranch, instance: "ours:9099", consumergroup: g}
-            exp_annotations: *without_members
           - exp_labels: {severity: warning, job: anabranch, instance: "both:9099", consumergroup: g}
             exp_annotations: *without_members
       - eval_time: 25m
         alertname: AnabranchGroupFallsBehind
         exp_alerts:
-          - exp_labels: {severity: warning, job: anabranch, instance: "old:9099", consumergroup: g, topic: t}
+          - exp_labels: {severity: warning, job: anabranch, instance: "ours:9099", consumergroup: g, topic: t}
             exp_annotations: &falls_behind
               summary: "Group g is 15m 0s behind in t, and falls further behind"
               description: "anabranch_group_desired_members says how many members would catch up within a minute."
               runbook_url: docs/operate/alerts.md
-          - exp_labels: {severity: warning, job: anabranch, instance: "ours:9099", consumergroup: g, topic: t}
-            exp_annotations: *falls_behind
           - exp_labels: {severity: warning, job: anabranch, instance: "both:9099", consumergroup: g, topic: t}
             exp_annotations: *falls_behind
 

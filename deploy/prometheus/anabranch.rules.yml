@@ -149,10 +149,9 @@ groups:
           description: "A split has delivered them in no order with the others. `anabranch group explain {{ $labels.consumergroup }}` names the latest; correct the producer, or add an alternative to the ordering key."
           runbook_url: docs/operate/alerts.md
 
-      # Before 0.6.0 a broker has lag and members only as kafka_* series. `or` takes those where ours are missing.
       # The lag of a group that defers includes the new records that are done, so there its two lags decide.
       - alert: AnabranchGroupFallsBehind
-        expr: anabranch_group_lag_seconds > 600 and (deriv(anabranch_group_lag_records[15m]) or deriv(kafka_consumergroup_lag_sum[15m])) > 0 unless (deriv(anabranch_group_deferred_records[15m]) + deriv(anabranch_group_new_records[15m]) <= 0 and anabranch_group_deferred_records)
+        expr: anabranch_group_lag_seconds > 600 and deriv(anabranch_group_lag_records[15m]) > 0 unless (deriv(anabranch_group_deferred_records[15m]) + deriv(anabranch_group_new_records[15m]) <= 0 and anabranch_group_deferred_records)
         for: 15m
         labels:
           severity: warning
@@ -172,12 +171,11 @@ groups:
           description: "`anabranch group explain {{ $labels.consumergroup }}` says whether it needs more keepers, or one of them is stalled."
           runbook_url: docs/operate/alerts.md
 
-      # This rule falls back too. anabranch_build_info keeps out the series of a kafka_exporter.
       # last_over_time carries the alert through a restart of the broker.
-      # A group whose members stayed for less than 30 minutes is left out. An enabled one has no such series, nor has a broker before 0.7.0.
+      # A group whose members stayed for less than 30 minutes is left out. An enabled one has no such series.
       # So is one whose lag is all in topics that it no longer reads: it has no unprocessed records.
       - alert: AnabranchGroupWithoutMembers
-        expr: (last_over_time(anabranch_group_members[5m]) or (last_over_time(kafka_consumergroup_members[5m]) and on (job, instance) last_over_time(anabranch_build_info[5m]))) == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_lag_records[5m]) or last_over_time(kafka_consumergroup_lag_sum[5m])) > 0 unless on (job, instance, consumergroup) last_over_time(anabranch_group_longest_stay_seconds[5m]) < 1800 unless on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_unprocessed_records[5m])) == 0
+        expr: last_over_time(anabranch_group_members[5m]) == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_lag_records[5m])) > 0 unless on (job, instance, consumergroup) last_over_time(anabranch_group_longest_stay_seconds[5m]) < 1800 unless on (job, instance, consumergroup) sum by (job, instance, consumergroup) (last_over_time(anabranch_group_unprocessed_records[5m])) == 0
         for: 15m
         labels:
           severity: warning

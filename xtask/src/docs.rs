@@ -2,7 +2,7 @@
 
 use crate::programs::{Build, COMMIT_VARIABLE};
 use crate::step::{command, finish, root, say};
-use crate::{include, links, released_links, site, unit};
+use crate::{include, links, site, unit};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
@@ -15,12 +15,10 @@ const MAPS: [&str; 3] = [
     "docs/internals/walks.md",
 ];
 
-/// Checks in all pages what they show of files, every link within the repository, the links of released versions, and every
-/// path that the [`MAPS`] name.
+/// Checks in all pages what they show of files, every link within the repository, and every path that the [`MAPS`] name.
 pub(crate) fn check_pages() -> Result<usize> {
     let pages = pages()?;
-    let linking = [&pages[..], &[released_links::page()]].concat();
-    let mut broken = links::broken(&linking, |path| root().join(path).exists());
+    let mut broken = links::broken(&pages, |path| root().join(path).exists());
     for (file, text) in &pages {
         if included(file, text)? != *text {
             broken.push(format!(

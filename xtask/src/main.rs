@@ -14,7 +14,6 @@ mod links;
 mod lint;
 mod programs;
 mod readme;
-mod released_links;
 mod results;
 mod setup;
 mod site;

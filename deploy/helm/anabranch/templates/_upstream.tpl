@@ -98,7 +98,7 @@
 {{- $upstream := .Values.upstream -}}
 upstream = {{ join "," $upstream.bootstrap | toJson }}
 "upstream.name" = {{ include "anabranch.upstream.name" . | toJson }}
-{{- if not (or .Values.image.tag .Values.image.digest (hasKey (include "anabranch.settings" . | fromJson) "upstream.start.wait")) }}
+{{- if not (hasKey (include "anabranch.settings" . | fromJson) "upstream.start.wait") }}
 "upstream.start.wait" = true
 {{- end }}
 {{- if $upstream.shards }}
@@ -124,9 +124,4 @@ upstream = {{ join "," $upstream.bootstrap | toJson }}
   value: {{ printf "%s:%d" $host (int .Values.kafka.port) | quote }}
 - name: ANABRANCH_ADMIN_HOSTS
   value: {{ append (include "anabranch.hosts" . | fromJsonArray) $host | join "," | quote }}
-{{- if and (or .Values.image.tag .Values.image.digest) (not (hasKey (include "anabranch.settings" . | fromJson) "upstream.start.wait")) }}
-{{- /* A pinned image may be older than this setting. In the file it would be an error, and here it is a warning. */}}
-- name: KAFKA_CFG_UPSTREAM_START_WAIT
-  value: "true"
-{{- end }}
 {{- end -}}
