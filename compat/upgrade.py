@@ -35,8 +35,7 @@ BACKLOG = 90_000
 # The number of nodes in front of Kafka.
 LAYOUTS = {"nodes": 3, "node": 1, "standalone": 0}
 NEW_FORMAT = 9
-# The format that brought `cluster finalize`, and the group settings that need it.
-GATED_FORMAT = 8
+# The group settings that need data format 8.
 GATED = ("elastic.order.by=header:account", "elastic.suspended=true", "elastic.rate.records.per.second=100")
 
 
@@ -159,10 +158,9 @@ class Deployment:
 
     def check_format(self, expected: int) -> None:
         """Checks at every broker the format that it shows, and the settings that it accepts."""
-        remedy = "anabranch cluster finalize" if expected < GATED_FORMAT else ""
         for broker in self.brokers:
             for setting in GATED:
-                self.run(broker, "group", "config", "gated", setting, rejected_with=remedy)
+                self.run(broker, "group", "config", "gated", setting)
             shown = json.loads(self.run(broker, "cluster", "--format", "json"))["data_format"]
             wanted = {"current": expected, "supported": NEW_FORMAT}
             check(shown == wanted, f"port {broker.port} shows the data format {shown}")
@@ -184,11 +182,7 @@ def upgrade(deployment: Deployment, old: str, new: str, old_format: int) -> None
     first, *others = brokers
     deployment.replace("upgraded", brokers, new)
     deployment.check_format(old_format)
-    # Release 0.5.0 does not know this setting, which does nothing by itself.
-    deployment.run(first, "group", "config", "gated", "elastic.rate.ahead.ms=60000")
     deployment.replace("rolled back", brokers, old)
-    if old_format < GATED_FORMAT:
-        deployment.run(first, "cluster", "finalize", rejected_with="upgrade it first")
     deployment.replace("upgraded again", [first], new)
     if others and old_format < NEW_FORMAT:
         deployment.run(first, "cluster", "finalize", rejected_with=others[0].bootstrap)
@@ -209,10 +203,8 @@ def upgrade(deployment: Deployment, old: str, new: str, old_format: int) -> None
 def main() -> int:
     """Runs the upgrade, and prints the verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--old", required=True, help="the binary of release 0.5.0 or a later one")
-    parser.add_argument(
-        "--old-format", type=int, choices=(7, 8, 9), default=9, help="7 for 0.5.0, 8 for 0.5.1 to 0.7.0"
-    )
+    parser.add_argument("--old", required=True, help="the binary of release 0.7.0 or a later one")
+    parser.add_argument("--old-format", type=int, choices=(8, 9), default=9, help="8 for 0.7.0")
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")

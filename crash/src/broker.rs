@@ -18,6 +18,7 @@ impl Broker {
         let launcher = Launcher::new(binary, work.join("data"))?
             .log(work.join("broker.log"))
             .timeout(START_MAX)
+            .args(["--test-without-budgets"])
             // Small segments: many changes of segment and snapshots to die in.
             .set("wal.segment.bytes", "2097152")
             .set("log.cleaner.backoff.ms", "100")

@@ -19,7 +19,6 @@ pub fn run(data: &[u8]) {
             OrderBy::find(&text, topic.unwrap_or_default()).as_ref(),
             Some(key)
         );
-        assert_eq!(key.pack().unpack(), *key);
         for source in key.sources() {
             let found = source.extract_from(document);
             if let Source::Json(_, path) = source

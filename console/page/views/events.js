@@ -91,7 +91,7 @@ async function lookUp(group, question) {
 
 /** @param {{ begins_ms: number | null }} history */
 function beginning({ begins_ms }) {
-  if (begins_ms == null) return "The history has not begun: no member has joined, or a node of an older version is still running.";
+  if (begins_ms == null) return "The history has not begun: no member has joined.";
   return `The history begins at ${text.stamp(begins_ms)}.`;
 }
 

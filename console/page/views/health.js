@@ -113,7 +113,7 @@ function skipDialog(group, stall) {
   const { topic, partition, offset } = stall;
   const agreed = h("input", { type: "checkbox" });
   const orderingKey = h("p", { hidden: true });
-  // A node of an older version lacks the route, and has no ordering keys.
+  // The dialog works without the key, which this user may not be allowed to read.
   get(["groups", group, "ordering"], { topic, partition, offset }).catch(() => ({})).then(({ record }) => {
     put(orderingKey, record?.text ?? "");
     orderingKey.hidden = !record;

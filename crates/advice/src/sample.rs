@@ -60,16 +60,8 @@ impl Samples {
     /// a response or an error for each, or `None` to stop.
     ///
     /// Only a batch that is larger than all before it can exceed the budget.
+    /// In a topic that has an ordering key, its values count as the keys.
     pub fn take(
-        loads: &[GroupLoad],
-        budget: u64,
-        fetch: impl FnMut(&[(Partition, u64)], u64) -> Option<Vec<Result<Fetched, String>>>,
-    ) -> Self {
-        Self::take_by(loads, &OrderBy::default(), budget, fetch)
-    }
-
-    /// Samples as [`Self::take`] does. In a topic that has an ordering key, its values count as the keys.
-    pub fn take_by(
         loads: &[GroupLoad],
         order_by: &OrderBy,
         budget: u64,

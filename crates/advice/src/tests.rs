@@ -1,5 +1,6 @@
 //! The findings for made-up groups, whose right values can be worked out by hand.
 
+use anabranch_ordering::OrderBy;
 use anabranch_wire::batch::{BatchBuilder, end_marker, patch};
 use anabranch_wire::msg::fetch::AbortedTransaction;
 
@@ -112,7 +113,7 @@ fn with_keys(key: fn(u64) -> u64) -> impl Fn(u64) -> Fetched {
 }
 
 fn sample(loads: &[GroupLoad], budget: u64, fetch: impl Fn(u64) -> Fetched) -> Samples {
-    Samples::take(loads, budget, |places, _| {
+    Samples::take(loads, &OrderBy::default(), budget, |places, _| {
         Some(places.iter().map(|(_, from)| Ok(fetch(*from))).collect())
     })
 }
@@ -407,7 +408,7 @@ fn the_budget_holds_and_groups_share_their_reads() {
     assert!(small.bytes <= 60_000 && loads[1].backlogs().iter().all(|one| small.keys(one).is_ok()));
     let bytes = |loads| sample(loads, BUDGET, with_keys(|offset| offset)).bytes;
     assert_eq!(bytes(&loads), bytes(&loads[..1]));
-    let denied = Samples::take(&loads, BUDGET, |places, _| {
+    let denied = Samples::take(&loads, &OrderBy::default(), BUDGET, |places, _| {
         Some(vec![Err("denied".to_owned()); places.len()])
     });
     assert_eq!(denied.keys(loads[0].backlogs()[0]).unwrap_err(), "denied");

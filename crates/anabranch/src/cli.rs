@@ -94,7 +94,6 @@ pub(crate) enum Command {
     /// Check this machine, the settings and the connection to the broker.
     Doctor(doctor::Args),
     /// Write an archive for a bug report: settings, groups, decisions, metrics; no records, no secrets.
-    #[command(alias = "b")]
     Bundle(bundle::Args),
     /// Show the cluster's id and nodes; show and change the running broker's settings; drain a node.
     Cluster(cluster::Args),
@@ -107,8 +106,6 @@ pub(crate) enum Command {
     /// Let a broker start although files of its data directory are missing.
     AcceptLoss(directory::AcceptArgs),
     /// Show the versions of Anabranch and of its librdkafka.
-    // The abbreviations that `verify` would make ambiguous.
-    #[command(aliases = ["v", "ve", "ver"])]
     Version,
     /// Show the help of a command, or a page about a task: start, lag, elastic, trouble, ...
     Help(help::Args),

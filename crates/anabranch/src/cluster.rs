@@ -55,7 +55,7 @@ struct Cluster {
     topics: usize,
     /// The release of Kafka whose protocol the broker says it speaks; brokers from Kafka 4.0 on no longer say.
     protocol: Option<String>,
-    /// `None` for Kafka, and for releases up to 0.5.0.
+    /// `None` for Kafka.
     data_format: Option<DataFormat>,
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         None => None,
     };
     let cluster = Cluster {
-        data_format: admin.instance()?.and_then(|instance| instance.data_format),
+        data_format: admin.instance()?.map(|instance| instance.data_format),
         protocol,
         cluster_id,
         controller,

@@ -178,7 +178,7 @@ fn check(file: &Path) -> Outcome {
     if settings.upstream.is_on() {
         settings
             .upstream
-            .validate(&settings.config(), &settings.node)
+            .validate(&settings.config())
             .map_err(Failure::usage)?;
     }
     let changed = resolved.set_by_someone().count() as u64;

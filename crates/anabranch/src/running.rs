@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anabranch_core::elastic::Mode;
-use anabranch_server::upstream::{Node, NodeOptions, UpstreamConfig};
+use anabranch_server::upstream::{Node, UpstreamConfig};
 use anabranch_server::{Config, Server};
 
 pub(crate) enum Running {
@@ -22,11 +22,7 @@ pub(crate) struct Splitting {
 
 impl Running {
     /// Starts a broker within the current runtime. The error says what to do.
-    pub(crate) async fn start(
-        config: Config,
-        upstream: &UpstreamConfig,
-        options: &NodeOptions,
-    ) -> Result<Running, String> {
+    pub(crate) async fn start(config: Config, upstream: &UpstreamConfig) -> Result<Running, String> {
         if upstream.is_on() {
             let has = |name: &str, value: &str| {
                 config
@@ -42,12 +38,12 @@ impl Running {
                 },
                 enables_all_groups: has("elastic.order", "key") || has("elastic.order", "none"),
             };
-            let node = Node::start_with(config, upstream.clone(), options.clone())
+            let node = Node::start(config, upstream.clone())
                 .await
                 .map_err(|error| error.to_string())?;
             return Ok(Running::Upstream(node, splitting));
         }
-        if *upstream != UpstreamConfig::default() || options.writes_for_scram {
+        if upstream.needs_cluster() {
             return Err("upstream.* is set, but no cluster is named: add --upstream HOST:PORT".to_owned());
         }
         Server::start(config)

@@ -47,6 +47,9 @@ pub(crate) struct Args {
     flags: SettingFlags,
     #[command(flatten)]
     sourcing: Sourcing,
+    /// Move keys as often as the planner likes, for tests.
+    #[arg(long, hide = true)]
+    test_without_budgets: bool,
 }
 
 /// Threads that serve connections, at least and at most: as many as there are cores. The disk has threads of its own, and
@@ -86,16 +89,17 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start threads: {error}")))?;
-    let outcome = runtime.block_on(serve(&resolved, format));
+    let outcome = runtime.block_on(serve(args, &resolved, format));
     // Dropping it would wait for every thread, also for one that a stalled disk never lets go.
     runtime.shutdown_timeout(THREADS_END_TIME);
     outcome
 }
 
-async fn serve(resolved: &Resolved, format: Format) -> Outcome {
+async fn serve(args: &Args, resolved: &Resolved, format: Format) -> Outcome {
     let settings = &resolved.settings;
     let mut config = Config {
         http_required: *resolved.origin("http") != Origin::Default,
+        lifts_budgets: args.test_without_budgets,
         ..settings.config()
     };
     keep_descriptors(&mut config)?;
@@ -107,7 +111,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
     let mut hangup = has_tls.then(catch_hangup).transpose()?;
     let running = tokio::select! {
-        running = Running::start(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,
+        running = Running::start(config, &settings.upstream) => running.map_err(Failure::failed)?,
         // Kafka can take long, and a node has nothing to lose.
         _ = signals.next(), if settings.upstream.is_on() => return Ok(()),
     };
@@ -390,7 +394,7 @@ impl Started {
         let servers: Vec<String> = upstream.bootstrap.iter().map(ToString::to_string).collect();
         let role = match (upstream.shards, owned.len()) {
             (1, 0) => "standby".to_owned(),
-            (1, _) if settings.node.spreads => {
+            (1, _) if settings.upstream.spreads => {
                 "owner; the nodes of a deployment share its topics and groups".to_owned()
             }
             (1, _) => "owner".to_owned(),

@@ -39,8 +39,7 @@ pub use offsets::Partition;
 pub use scram::Scram;
 pub use service_login::ServiceLogin;
 pub use settings::{Effect, Settings};
-pub use tls::TlsSettings;
-pub use tls::{Tls, explain_tls_error};
+pub use tls::{Tls, TlsSettings, explain_tls_error};
 pub use tokens::TokenEndpoint;
 
 #[cfg(test)]

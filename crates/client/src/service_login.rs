@@ -24,16 +24,9 @@ struct State {
 }
 
 impl ServiceLogin {
-    /// Creates a login. `reload` is called after each failure, may block, and returns the credentials if they have changed.
+    /// Creates a login. `reload` is called with the reason of each failure, may block, and returns the credentials if
+    /// they have changed.
     pub fn new(
-        credentials: Credentials,
-        reload: impl Fn() -> Option<Credentials> + Send + Sync + 'static,
-    ) -> Self {
-        Self::with_reasons(credentials, move |_| reload())
-    }
-
-    /// Creates a login as [`Self::new`] does, whose `reload` gets the reason of the failure.
-    pub fn with_reasons(
         credentials: Credentials,
         reload: impl Fn(&str) -> Option<Credentials> + Send + Sync + 'static,
     ) -> Self {

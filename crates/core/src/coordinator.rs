@@ -25,7 +25,6 @@ mod brakes;
 mod custody;
 mod dead_letters;
 mod deferral;
-mod deferred;
 mod deleted_records;
 mod drill;
 mod estimates;
@@ -41,6 +40,9 @@ mod restore;
 mod slices;
 mod slot_schemes;
 mod steering;
+mod takeover_plan;
+#[cfg(test)]
+mod test_calls;
 mod transactions;
 mod upstream;
 mod verdicts;

@@ -24,6 +24,7 @@ pub mod meta;
 pub mod node;
 pub mod ordering;
 pub mod queues;
+mod re2;
 mod refused;
 pub mod security;
 #[expect(

@@ -5,14 +5,11 @@
 //! against the constants). A row marked `internal` is a timer or a step size that no user can set or reach, and is left
 //! out of that page. Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
-mod former;
 #[macro_use]
 mod macros;
 pub mod reached;
 #[cfg(test)]
 mod tests;
-
-pub use former::*;
 
 /// One bound, as people see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -343,7 +340,7 @@ limits! {
         HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds" internal,
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
         MOVE_COOLDOWN_MS_MIN: u64 = 5_000, "move.cooldown.ms.min", "milliseconds",
-            "Unless `elastic.split.cooldown.ms` is set, the planner leaves a member alone for so long after its first move. Each further move doubles that.";
+            "The planner leaves a member alone for so long after its first move. Each further move doubles that.";
         MOVE_COOLDOWN_MS_MAX: u64 = 120_000, "move.cooldown.ms.max", "milliseconds",
             "The longest cooldown of a member. Each five minutes without a move take one doubling back, and a join or leave all of them.";
         STANDING_WAIT_MS: u64 = 30_000, "standing.wait.ms", "milliseconds",

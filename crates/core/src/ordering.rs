@@ -6,8 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
-pub use anabranch_ordering::{OrderBy, OrderingKey, PackedKey, SETTING, slot_of};
-pub use anabranch_ordering::{Part, Source};
+pub use anabranch_ordering::{OrderBy, OrderingKey, Part, SETTING, Source, slot_of};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 

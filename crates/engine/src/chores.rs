@@ -63,15 +63,11 @@ impl<J: Appender> Engine<J> {
         })
     }
 
-    /// Does the part of [`Self::retain`] that concerns the logs of `stats`.
-    pub fn retain_logs(&mut self, now: Now, stats: &[LogStats]) -> Outcome {
-        self.retain_logs_within(now, stats, &mut HoldBudget::of(u64::MAX))
-    }
-
-    /// Does [`Self::retain_logs`], and keeps no more expired records for slices than `budget` allows.
-    pub fn retain_logs_within(&mut self, now: Now, stats: &[LogStats], budget: &mut HoldBudget) -> Outcome {
+    /// Does the part of [`Self::retain`] that concerns the logs of `stats`. Keeps no more expired records for slices than
+    /// `budget` allows.
+    pub fn retain_logs(&mut self, now: Now, stats: &[LogStats], budget: &mut HoldBudget) -> Outcome {
         let work = |update: &mut Update<'_, J>| {
-            let commands = update.node_mut().retention_of_logs_within(now, stats, budget);
+            let commands = update.node_mut().retention_of_logs(now, stats, budget);
             update.run(commands);
         };
         self.update(now, work).1
@@ -86,35 +82,21 @@ impl<J: Appender> Engine<J> {
         self.update(now, work).1
     }
 
-    /// Keeps the histories of groups within their common bounds, by retention's clock.
-    pub fn trim_histories(&mut self, now: Now) -> Outcome {
-        self.trim_histories_keeping(now, &BTreeSet::new())
-    }
-
-    /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
-    pub fn trim_histories_keeping(&mut self, now: Now, kept: &BTreeSet<String>) -> Outcome {
+    /// Keeps the histories of groups within their common bounds, by retention's clock. Deletes none of the `kept` groups.
+    pub fn trim_histories(&mut self, now: Now, kept: &BTreeSet<String>) -> Outcome {
         let now = self.node.by_retention_clock(now);
         self.group(now, |coordinator, topics, now| {
-            ((), coordinator.trim_histories_keeping(now, topics, kept))
+            ((), coordinator.trim_histories(now, topics, kept))
         })
         .1
     }
 
-    /// Does [`Self::expire_groups`] for the groups with these ids.
-    pub fn expire_some_groups(&mut self, now: Now, ids: Vec<String>) -> Outcome {
+    /// Forgets those of these groups, and of their committed offsets, that are too old; by retention's clock, since a jump of
+    /// the wall clock must not make them old.
+    pub fn expire_groups(&mut self, now: Now, ids: Vec<String>) -> Outcome {
         let now = self.node.by_retention_clock(now);
         self.group(now, |coordinator, topics, now| {
-            ((), coordinator.expire_some(now, topics, ids))
-        })
-        .1
-    }
-
-    /// Forgets committed offsets and groups that are too old; by retention's clock, since a jump of the wall clock must not
-    /// make them old.
-    pub fn expire_groups(&mut self, now: Now) -> Outcome {
-        let now = self.node.by_retention_clock(now);
-        self.group(now, |coordinator, topics, now| {
-            ((), coordinator.expire(now, topics))
+            ((), coordinator.expire(now, topics, ids))
         })
         .1
     }
@@ -190,30 +172,15 @@ impl<J: Appender> Engine<J> {
         deadlines.into_iter().flatten().min()
     }
 
-    /// The whole state, and the entry that it is at: for [`Store::write_snapshot`].
-    pub fn snapshot(&self) -> (Lsn, Vec<u8>) {
-        (self.journal.last(), self.node.snapshot())
-    }
-
-    /// Returns [`Self::snapshot`] as a draft, to be finished outside the owner's lock.
-    pub fn snapshot_draft(&self) -> (Lsn, SnapshotDraft) {
+    /// Returns the whole state and the entry that it is at, for [`Store::write_snapshot`]. Finish it outside the owner's lock.
+    pub fn snapshot(&self) -> (Lsn, SnapshotDraft) {
         (self.journal.last(), self.node.snapshot_draft())
     }
 
-    /// Queues an entry that changes nothing, and returns the state with that entry's LSN. It is also the state at the LSN
-    /// before, so it can replace both kept snapshots: see [`Store::is_snapshot_pair_due`].
-    pub fn snapshot_pair(&mut self) -> (Lsn, Vec<u8>) {
-        let (lsn, draft) = self.snapshot_pair_draft();
-        (lsn, draft.finish())
-    }
-
-    /// Returns [`Self::snapshot_pair`] as a draft, to be finished outside the owner's lock.
-    pub fn snapshot_pair_draft(&mut self) -> (Lsn, SnapshotDraft) {
-        (self.append_nothing(), self.node.snapshot_draft())
-    }
-
-    /// Begins [`Self::snapshot_draft`], or [`Self::snapshot_pair_draft`] if `is_pair`, and returns its entry. The engine may go
-    /// on between the calls of [`Self::continue_snapshot`].
+    /// Begins a snapshot, and returns its entry. The engine may go on between the calls of [`Self::continue_snapshot`].
+    ///
+    /// With `is_pair` that entry is a new one that changes nothing, so the snapshot can replace both kept ones: see
+    /// [`Store::is_snapshot_pair_due`].
     pub fn begin_snapshot(&mut self, is_pair: bool) -> Lsn {
         self.node.begin_snapshot();
         if is_pair {

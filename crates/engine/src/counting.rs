@@ -15,11 +15,11 @@ use anabranch_core::group::{CountWanted, Counts, Order, Ordered, PlanningPass, T
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES, reached};
 use anabranch_core::log::AbortedRanges;
-use anabranch_core::ordering::{Deferral, OrderingKey, PackedKey, SlotScheme};
+use anabranch_core::ordering::{Deferral, SlotScheme};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
-use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
+use anabranch_wire::slot::{SLOTS, Slot};
 
 pub use lags::LagTask;
 
@@ -34,11 +34,9 @@ const COUNTS_MAX: usize = 4;
 const FIRST_RECORDS: Offset = 4_096;
 
 /// What is to be counted, with the log it is in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CountTask {
     wanted: CountWanted,
-    ordering_key: Option<PackedKey>,
-    boundary: Option<PackedBoundary>,
     log: LogId,
     log_start: Offset,
     high_watermark: Offset,
@@ -46,33 +44,13 @@ pub struct CountTask {
     lists_records: bool,
 }
 
-/// What a [`Deferral`] adds to a scheme, for a type that must be `Copy`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct PackedBoundary {
-    offset: Offset,
-    freed: [u64; SLOTS / 64],
-}
-
-impl PackedBoundary {
-    fn of(scheme: &SlotScheme) -> Option<Self> {
-        scheme.deferral().map(|deferral| Self {
-            offset: deferral.boundary(),
-            freed: *deferral.freed().words(),
-        })
-    }
-}
-
 /// Returns the scheme that counts are kept under. It has no keepers, since their number changes no slot.
-fn counted_scheme(ordinary: SlotScheme, boundary: Option<PackedBoundary>) -> SlotScheme {
-    let deferral = boundary.and_then(|boundary| {
-        Deferral::new(
-            ordinary.clone(),
-            boundary.offset,
-            &SlotSet::from_words(boundary.freed),
-            0,
-        )
-    });
-    deferral.map_or(ordinary, |deferral| SlotScheme::Deferred(Arc::new(deferral)))
+fn counted_scheme(scheme: &SlotScheme) -> SlotScheme {
+    let ordinary = || scheme.ordinary().clone();
+    let deferral = scheme
+        .deferral()
+        .and_then(|deferral| Deferral::new(ordinary(), deferral.boundary(), deferral.freed(), 0));
+    deferral.map_or_else(ordinary, |deferral| SlotScheme::Deferred(Arc::new(deferral)))
 }
 
 impl CountTask {
@@ -84,15 +62,11 @@ impl CountTask {
     /// Returns the result of this task, if `counted` has it.
     pub fn result(&self, counted: &Counted) -> Option<SlotCounts> {
         let wanted = &self.wanted;
-        counted.records_by_scheme((wanted.topic, wanted.partition), wanted.from, &self.scheme())
+        counted.records_from((wanted.topic, wanted.partition), wanted.from, &self.scheme())
     }
 
     fn scheme(&self) -> SlotScheme {
-        let ordinary = match &self.ordering_key {
-            Some(key) => SlotScheme::Ordered(key.unpack()),
-            None => SlotScheme::Rule(self.wanted.rule),
-        };
-        counted_scheme(ordinary, self.boundary)
+        counted_scheme(&self.wanted.scheme)
     }
 
     fn tally_key(&self) -> (LogId, SlotScheme) {
@@ -111,16 +85,10 @@ pub struct Counted {
 type ByStart = BTreeMap<Offset, (Offset, SlotCounts)>;
 
 impl Counts for Counted {
-    /// Returns the count under whichever rule it was asked for; the current one if under both.
-    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts> {
-        let by = |rule| self.records_by_rule((topic, partition), from, rule);
-        by(SlotRule::CURRENT).or_else(|| by(SlotRule::ByBatch))
-    }
-
     /// The count from that offset, or from one that lies before it by no more than a fiftieth of the records behind it: while
     /// records are counted, members go on.
-    fn records_by_scheme(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
-        let scheme = counted_scheme(scheme.ordinary().clone(), PackedBoundary::of(scheme));
+    fn records_from(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
+        let scheme = counted_scheme(scheme);
         let of_partition = self.counts.get(&(tp, scheme))?;
         let (counted, (end, counts)) = of_partition.range(..=from).next_back()?;
         let missed = from - counted;
@@ -128,15 +96,7 @@ impl Counts for Counted {
         (missed <= behind / 50).then(|| counts.clone())
     }
 
-    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, rule: SlotRule) -> Option<SlotCounts> {
-        self.records_by_scheme(tp, from, &SlotScheme::Rule(rule))
-    }
-
-    fn first_records(&self, tp: (TopicId, i32), rule: SlotRule) -> Vec<Record> {
-        self.first_records_by_scheme(tp, &SlotScheme::Rule(rule))
-    }
-
-    fn first_records_by_scheme(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Record> {
+    fn first_records(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Record> {
         self.first_records
             .get(&(tp, scheme.clone()))
             .cloned()
@@ -341,17 +301,13 @@ fn to_planner(counts: &slices::SlotCounts, records: Offset) -> SlotCounts {
 }
 
 impl<J: Appender> Engine<J> {
-    /// Lets the planner think about the groups whose time has come. What it wants counted first is to be counted without
-    /// the lock, by [`Counting::count`], and given to the next call, which may come at once.
-    pub fn plan(&mut self, now: Now, counted: &Counted) -> (Vec<CountTask>, Outcome) {
-        let mut pass = PlanningPass::default();
-        let ((), outcome) = self.group(now, |coordinator, topics, now| {
-            (
-                (),
-                coordinator.plan_some(now, topics, counted, &mut pass, usize::MAX),
-            )
-        });
-        (self.tasks_of_pass(pass), outcome)
+    /// Does the next portion of a planner's pass; see [`anabranch_core::group::Coordinator::plan`]. Once that is over,
+    /// [`Self::tasks_of_pass`] are to be counted without the lock, and given to the next pass, which may come at once.
+    pub fn plan(&mut self, now: Now, counted: &Counted, pass: &mut PlanningPass, work: usize) -> Outcome {
+        self.group(now, |coordinator, topics, now| {
+            ((), coordinator.plan(now, topics, counted, pass, work))
+        })
+        .1
     }
 
     /// Gives the planner an order; see [`anabranch_core::group::Coordinator::order`]. What it wants counted first comes as with [`Self::plan`].
@@ -366,7 +322,7 @@ impl<J: Appender> Engine<J> {
             coordinator.order(now, topics, group, counted, order)
         });
         let ordered = ordered.map(|ordered| {
-            let tasks = self.for_planning(self.count_tasks_for(group, ordered.wanted.clone()));
+            let tasks = self.for_planning(self.count_tasks(ordered.wanted.clone()));
             (ordered, tasks)
         });
         (ordered, outcome)
@@ -390,58 +346,30 @@ impl<J: Appender> Engine<J> {
     }
 
     /// What is to be counted for an exact look at a group.
-    pub fn count_tasks_of(&self, now: Now, group: &str) -> Vec<CountTask> {
+    pub fn count_tasks_of(&self, group: &str) -> Vec<CountTask> {
         let topics = self.node.partitions();
-        self.count_tasks_for(group, self.node.groups().counts_of_divided(now, &topics, group))
+        self.count_tasks(self.node.groups().counts_of_divided(&topics, group))
     }
 
     /// What is to be counted, with the logs that it is in; what does not exist is left out.
     pub fn count_tasks(&self, wanted: impl IntoIterator<Item = CountWanted>) -> Vec<CountTask> {
-        self.tasks_by_scheme(
-            wanted
-                .into_iter()
-                .map(|count| (count, SlotScheme::Rule(count.rule))),
-        )
-    }
-
-    /// Does [`Self::count_tasks`] with the slots that the records have in a group.
-    pub fn count_tasks_for(
-        &self,
-        group: &str,
-        wanted: impl IntoIterator<Item = CountWanted>,
-    ) -> Vec<CountTask> {
-        self.tasks_by_scheme(
-            self.node
-                .groups()
-                .with_schemes(&self.node.partitions(), group, wanted),
-        )
-    }
-
-    fn tasks_by_scheme(&self, wanted: impl IntoIterator<Item = (CountWanted, SlotScheme)>) -> Vec<CountTask> {
         let partitions = self.node.partitions();
-        let task = |(wanted, scheme): (CountWanted, SlotScheme)| {
+        let task = |wanted: CountWanted| {
             let log = self.log_of((wanted.topic, wanted.partition))?;
             Some(CountTask {
-                wanted,
-                ordering_key: scheme.ordering_key().map(OrderingKey::pack),
-                boundary: PackedBoundary::of(&scheme),
                 log,
                 log_start: partitions.log_start(wanted.topic, wanted.partition),
                 high_watermark: partitions.log_end(wanted.topic, wanted.partition),
                 lists_records: false,
+                wanted,
             })
         };
         wanted.into_iter().filter_map(task).collect()
     }
 
-    /// Like [`Self::count_tasks`], for counts that the planner may split by.
-    pub fn planning_tasks(&self, wanted: impl IntoIterator<Item = CountWanted>) -> Vec<CountTask> {
-        self.for_planning(self.count_tasks(wanted))
-    }
-
     /// Returns the counts that a pass of the planner has asked for.
     pub fn tasks_of_pass(&self, pass: PlanningPass) -> Vec<CountTask> {
-        self.for_planning(self.tasks_by_scheme(pass.into_wanted_by_scheme()))
+        self.for_planning(self.count_tasks(pass.into_wanted()))
     }
 
     fn for_planning(&self, mut tasks: Vec<CountTask>) -> Vec<CountTask> {

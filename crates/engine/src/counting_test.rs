@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use anabranch_store::sim_disk::SimDisk;
+use anabranch_wire::slot::SlotRule;
 
 use super::*;
 use crate::tests::{at, batch, commit, create, open};
@@ -11,11 +12,9 @@ fn task(from: Offset) -> CountTask {
             topic: TopicId::default(),
             partition: 0,
             from,
-            rule: SlotRule::CURRENT,
+            scheme: SlotScheme::BY_KEY,
         },
         lists_records: false,
-        ordering_key: None,
-        boundary: None,
         log: LogId::default(),
         log_start: 0,
         high_watermark: 100,
@@ -56,13 +55,16 @@ fn two_groups_with_different_rules_get_their_own_counts_of_one_partition() {
         topic: tp.0,
         partition: tp.1,
         from: 0,
-        rule,
+        scheme: SlotScheme::Rule(rule),
     }));
     let counted = Counting::default().count(engine.store(), &ScanCache::new(1 << 20), &tasks);
     let counted = counted.unwrap();
     for rule in rules {
         let expected = SlotCounts::exact((0..100).map(|offset| (rule.slot(None, 0, offset), 1)));
-        assert_eq!(counted.records_by_rule(tp, 0, rule), Some(expected));
+        assert_eq!(
+            counted.records_from(tp, 0, &SlotScheme::Rule(rule)),
+            Some(expected)
+        );
     }
 }
 
@@ -75,9 +77,11 @@ fn a_thought_ends_when_nothing_is_wanted_or_after_the_last_count_was_asked_about
     let mut thought = Thought::default();
     let mut asked = Vec::new();
     let mut ask = |counted: &Counted| {
-        let known = (0..100)
-            .step_by(10)
-            .filter(|from| counted.records_from(TopicId::default(), 0, *from).is_some());
+        let known = (0..100).step_by(10).filter(|from| {
+            counted
+                .records_from((TopicId::default(), 0), *from, &SlotScheme::BY_KEY)
+                .is_some()
+        });
         asked.push(known.count());
         vec![task(10 * asked.len() as Offset - 10)]
     };

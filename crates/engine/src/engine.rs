@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::group::elastic::{DrillAction, DrillReport};
-use anabranch_core::group::{
-    Brakes, Caller, Connection, Coordinator, Effects, NotSkipped, Notice, Reply, Token, Topics,
-};
+use anabranch_core::group::{Brakes, Caller, Connection, Coordinator, Effects, Notice, Reply, Token, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{LogEffect, Node};
@@ -48,7 +46,7 @@ impl Outcome {
     }
 
     /// Both together.
-    pub(crate) fn absorb(&mut self, other: Self) {
+    pub fn absorb(&mut self, other: Self) {
         self.after = self.after.max(other.after);
         self.replies.extend(other.replies);
         self.notices.extend(other.notices);
@@ -233,19 +231,6 @@ impl<J: Appender> Engine<J> {
         let now = self.node.dated(now);
         let effects = self.node.review_drill(now, group);
         self.settle(effects)
-    }
-
-    /// Has a group go on without a record; see [`Coordinator::skip_record`].
-    pub fn skip_record(
-        &mut self,
-        now: Now,
-        group: &str,
-        key: (TopicId, i32),
-        offset: Offset,
-    ) -> (Result<(), NotSkipped>, Outcome) {
-        self.group(now, |groups, topics, now| {
-            groups.skip_record(now, topics, group, key, offset)
-        })
     }
 
     /// Breaks a rule of divided cursors on purpose, for simulators.

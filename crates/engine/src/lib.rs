@@ -74,6 +74,7 @@ pub use engine::{Engine, Outcome, Update};
 pub use group_clock::GroupClock;
 pub use journal::Journal;
 pub use recovery::Recovery;
+pub use verdicts::ScreenedFetch;
 
 #[cfg(test)]
 mod queues_test;

@@ -298,7 +298,8 @@ fn retention_tells_what_it_deletes_and_notes_its_clock() {
     let (again, _) = engine.retain(at(11), &stats);
     assert!(again.is_empty(), "decided once");
     assert_eq!(commit(&mut engine), [LogEffect::Start { log, offset: 3 }]);
-    let (lsn, snapshot) = engine.snapshot();
+    let (lsn, draft) = engine.snapshot();
+    let snapshot = draft.finish();
     engine.store().write_snapshot(lsn, &snapshot).unwrap();
     drop(engine);
     let engine = open(&Arc::new(disk.power_cycle(2)));
@@ -335,10 +336,10 @@ fn what_is_committed_while_the_wall_clock_is_set_back_is_not_old_when_it_is_righ
     });
     assert_eq!(outcome.after, engine.store().last());
     let cursors = |engine: &Tested| engine.node().groups().groups()["g"].cursors.len();
-    let _ = engine.expire_groups(at(20));
+    let _ = engine.expire_groups(at(20), vec!["g".to_owned()]);
     assert_eq!(cursors(&engine), 1);
     let week_later = at(8 * DAY_MS as u64);
-    let _ = engine.expire_groups(week_later);
+    let _ = engine.expire_groups(week_later, vec!["g".to_owned()]);
     assert!(
         engine
             .node()

@@ -13,33 +13,23 @@ use crate::slice_fetch::{Part, see_slice};
 use crate::{Engine, Outcome};
 
 /// A Fetch after the coordinator has seen it.
-pub(crate) struct ScreenedFetch {
-    pub(crate) look: Look,
+#[derive(Debug)]
+pub struct ScreenedFetch {
+    /// What each partition may get.
+    pub look: Look,
     /// `None` unless the request has changed a group.
-    pub(crate) outcome: Option<Outcome>,
+    pub outcome: Option<Outcome>,
     /// When time alone may change the look, in real, monotonic milliseconds.
-    pub(crate) retry_ms: Option<u64>,
+    pub retry_ms: Option<u64>,
 }
 
 impl<J: Appender> Engine<J> {
     /// Looks at all partitions of a client's Fetch, after the coordinator has seen it: see
     /// [`Coordinator::fetch_verdicts`]. `waits` is when the request has arrived and until when it waits, the same at
-    /// each look. The outcome is `None` unless the request has changed a group.
+    /// each look. The time of groups, `now`, may differ from the real one.
     ///
     /// [`Coordinator::fetch_verdicts`]: anabranch_core::group::Coordinator::fetch_verdicts
     pub fn screen_fetch(
-        &mut self,
-        now: Now,
-        caller: &Caller,
-        fetch: &Fetch,
-        waits: (u64, u64),
-    ) -> (Look, Option<Outcome>) {
-        let screened = self.screen_fetch_at(now, now.mono_ms, caller, fetch, waits);
-        (screened.look, screened.outcome)
-    }
-
-    /// Does [`Self::screen_fetch`] where the time of groups, `now`, may differ from the real one.
-    pub(crate) fn screen_fetch_at(
         &mut self,
         now: Now,
         real_ms: u64,

@@ -74,12 +74,6 @@ impl OrderingKey {
     pub fn tag(&self, record: &Record<'_>) -> u16 {
         self.extract(record).map_or(0, |value| key_tag(Some(&value), 0))
     }
-
-    /// Returns it in a form that is `Copy`.
-    pub fn pack(&self) -> PackedKey {
-        let text = self.as_str().as_bytes();
-        PackedKey(std::array::from_fn(|at| text.get(at).copied().unwrap_or(b' ')))
-    }
 }
 
 impl FromStr for OrderingKey {
@@ -119,18 +113,5 @@ impl fmt::Display for OrderingKey {
 impl fmt::Debug for OrderingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
-    }
-}
-
-/// The text of an [`OrderingKey`], padded with blanks, for a type that must be `Copy`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PackedKey([u8; TEXT_BYTES_MAX]);
-
-impl PackedKey {
-    /// Returns the ordering key that was packed.
-    pub fn unpack(&self) -> OrderingKey {
-        String::from_utf8_lossy(&self.0)
-            .parse()
-            .expect("the canonical text of an ordering key parses")
     }
 }

@@ -17,7 +17,7 @@ mod source;
 mod tests;
 
 pub use json::{JsonField, visit_json_fields};
-pub use key::{OrderingKey, PackedKey, slot_of};
+pub use key::{OrderingKey, slot_of};
 pub use protobuf::has_several_protobuf_values;
 pub use setting::OrderBy;
 pub use source::{Missing, Part, Source, without_prefix};

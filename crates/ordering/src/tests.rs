@@ -80,8 +80,6 @@ fn a_setting_has_one_canonical_text() {
         setting.of_topic("other").unwrap().sources(),
         [Source::Header("a=b c".to_owned())]
     );
-    let key = setting.of_topic("orders").unwrap();
-    assert_eq!(key.pack().unpack(), *key);
     assert_eq!("a=key".parse::<OrderBy>().unwrap().of_topic("b"), None);
     for topic in ["orders", "order", "header:a"] {
         assert_eq!(

@@ -37,7 +37,7 @@ impl Registry {
     ) -> Option<Result<FieldPath, String>> {
         let frame = Frame::of(bytes, header)?;
         let found = self
-            .schema(Lookup::of(&frame, part, Some(topic)))
+            .schema(Lookup::of(&frame, part, topic))
             .and_then(|schema| match &*schema {
                 Schema::Avro(_) => Ok(FieldPath::Avro),
                 Schema::Json => Ok(FieldPath::Json),

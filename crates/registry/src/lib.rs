@@ -116,14 +116,7 @@ impl Registry {
         let frame = Frame::of(bytes, header(part.header()))?;
         let source = header(SOURCE_TOPIC_HEADER).filter(|name| name.len() <= TOPIC_BYTES_MAX);
         let topic = source.and_then(|name| str::from_utf8(name).ok()).unwrap_or(topic);
-        Some(self.decode_frame(&frame, Lookup::of(&frame, part, Some(topic))))
-    }
-
-    /// Decodes a key or value whose topic is not known, with the schemas of the registry's default context.
-    /// `header` is the value of the record's last [`Part::header`]. Returns what [`Self::decode_in`] does.
-    pub fn decode(&self, part: Part, bytes: &[u8], header: Option<&[u8]>) -> Option<Result<Decoded, String>> {
-        let frame = Frame::of(bytes, header)?;
-        Some(self.decode_frame(&frame, Lookup::of(&frame, part, None)))
+        Some(self.decode_frame(&frame, Lookup::of(&frame, part, topic)))
     }
 
     fn decode_frame(&self, frame: &Frame<'_>, lookup: Lookup) -> Result<Decoded, String> {

@@ -68,21 +68,19 @@ impl Registry {
         numbers: &[u32],
     ) -> Result<NamedField, String> {
         let frame = Frame::of(bytes, header).ok_or("the record names no schema")?;
-        let found = self
-            .schema(Lookup::of(&frame, part, Some(topic)))
-            .and_then(|schema| {
-                let Schema::Protobuf(protobuf) = &*schema else {
-                    return Err("it is not a Protobuf schema".to_owned());
-                };
-                let message = schema.decode(&frame)?.type_name.unwrap_or_default();
-                let descriptor = protobuf
-                    .message(&message)
-                    .ok_or("the record's message is unknown")?;
-                Ok(NamedField {
-                    message: shortened(message),
-                    path: names(descriptor, numbers).map(shortened),
-                })
-            });
+        let found = self.schema(Lookup::of(&frame, part, topic)).and_then(|schema| {
+            let Schema::Protobuf(protobuf) = &*schema else {
+                return Err("it is not a Protobuf schema".to_owned());
+            };
+            let message = schema.decode(&frame)?.type_name.unwrap_or_default();
+            let descriptor = protobuf
+                .message(&message)
+                .ok_or("the record's message is unknown")?;
+            Ok(NamedField {
+                message: shortened(message),
+                path: names(descriptor, numbers).map(shortened),
+            })
+        });
         found.map_err(|reason| format!("schema {}: {}", frame.id, shortened(reason)))
     }
 }

@@ -21,14 +21,14 @@ pub(crate) enum Doubt {
 pub(crate) struct Lookup {
     pub(crate) id: SchemaId,
     pub(crate) part: Part,
-    /// `None` if it is not known, and for a GUID, which is the same in all contexts.
+    /// `None` for a GUID, which is the same in all contexts.
     pub(crate) topic: Option<String>,
     pub(crate) doubt: Option<Doubt>,
 }
 
 impl Lookup {
-    pub(crate) fn of(frame: &Frame<'_>, part: Part, topic: Option<&str>) -> Self {
-        let topic = topic.filter(|_| matches!(frame.id, SchemaId::Id(_)));
+    pub(crate) fn of(frame: &Frame<'_>, part: Part, topic: &str) -> Self {
+        let topic = matches!(frame.id, SchemaId::Id(_)).then_some(topic);
         let doubt = match (frame.prefixed_length(), part) {
             (Some(8), _) => Some(Doubt::Number),
             (Some(16), Part::Key) => Some(Doubt::Pair),

@@ -25,7 +25,8 @@ fn records_of_confluents_serializers_are_decoded_and_corrupt_ones_give_json_or_a
     for (name, record) in fixture["records"].as_object().unwrap() {
         let bytes = |field: &str| Some(STANDARD.decode(record[field].as_str()?).unwrap());
         let (value, header) = (bytes("value").unwrap(), bytes("header"));
-        let decode = |value: &[u8]| registry.decode(Part::Value, value, header.as_deref()).unwrap();
+        let header = |name: &str| header.as_deref().filter(|_| name == Part::Value.header());
+        let decode = |value: &[u8]| registry.decode_in("t", Part::Value, value, header).unwrap();
         assert_eq!(decode(&value).expect(name).json, record["json"], "{name}");
         for at in 5..value.len() {
             for byte in [0, 1, 0x7e, 0xff] {
@@ -37,7 +38,7 @@ fn records_of_confluents_serializers_are_decoded_and_corrupt_ones_give_json_or_a
         }
     }
     for unframed in [&b"text"[..], b"", &[0, 0, 0, 1], &42_u64.to_be_bytes()] {
-        assert_eq!(registry.decode(Part::Key, unframed, None), None);
+        assert_eq!(registry.decode_in("t", Part::Key, unframed, |_| None), None);
     }
 }
 

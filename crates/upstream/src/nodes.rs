@@ -10,6 +10,7 @@ mod tests;
 mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +39,9 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The highest data format of the journals that this node reads.
 const FORMAT: u32 = anabranch_core::data_format::NEWEST;
 
+/// A node does not start beside one that reads less than this data format.
+const PEER_FORMAT_MIN: u32 = 8;
+
 /// What a node announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -49,6 +53,15 @@ pub struct Node {
     pub http: Option<(String, u16)>,
     /// How many shards it is configured with.
     pub shards: u16,
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.listeners.first() {
+            Some((host, port)) => write!(f, "node {} at {host}:{port}", self.id),
+            None => write!(f, "node {}", self.id),
+        }
+    }
 }
 
 /// The live nodes, and the owner of each shard.
@@ -97,7 +110,7 @@ struct Assignment {
     /// The format of each node. A leader of 0.3.0 or older lists none.
     #[serde(default)]
     formats: Vec<(i32, u32)>,
-    /// The members' reports that count. A leader of 0.6.0 or older lists none.
+    /// The members' reports that count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     reports: Vec<Report>,
 }
@@ -110,6 +123,21 @@ impl Assignment {
             .iter()
             .filter(|node| self.format_of(node) < FORMAT);
         older.map(|node| node.id).collect()
+    }
+
+    /// Returns why the node `own` must not start beside the others; `None` if it may.
+    fn refusal(&self, own: i32) -> Option<String> {
+        let nodes = self.placement.nodes.iter();
+        let too_old = nodes.filter(|node| node.id != own && self.format_of(node) < PEER_FORMAT_MIN);
+        let names = Vec::from_iter(too_old.map(ToString::to_string));
+        (!names.is_empty()).then(|| {
+            format!(
+                "this node works only beside release 0.7.0 or later, and {} cannot read data format {PEER_FORMAT_MIN}; \
+                 stop all older nodes, then start this one again (a node that was killed counts for {} s)",
+                names.join(", "),
+                SESSION.as_secs()
+            )
+        })
     }
 
     /// Returns the highest data format that a node reads; 0 if it has announced none.
@@ -178,12 +206,6 @@ pub struct View {
     /// When the last request was sent whose response showed that the placement is current. After this node has missed a
     /// placement it is `None` until the next heartbeat.
     pub confirmed_at: Option<Instant>,
-    /// Whether a node cannot read the entries of data format 5.
-    pub has_older_node: bool,
-    /// Whether a node cannot read the entries of data format 6.
-    pub lacks_format_6: bool,
-    /// Whether a node cannot read the entries of data format 7.
-    pub lacks_format_7: bool,
     /// The nodes that cannot read this version's newest data format.
     pub older_nodes: Vec<i32>,
 }
@@ -276,14 +298,12 @@ impl Membership {
                     let has_missed = self.view.borrow().confirmed_at.is_some()
                         && assignment.is_some()
                         && !matches!(self.member.generation.checked_sub(generation), Some(0 | 1));
-                    let format = assignment.as_ref().and_then(|assignment| {
-                        assignment
-                            .placement
-                            .nodes
-                            .iter()
-                            .map(|node| assignment.format_of(node))
-                            .min()
-                    });
+                    // The view is empty until this node has taken part.
+                    if self.view.borrow().placement.nodes.is_empty()
+                        && let Some(refusal) = assignment.as_ref().and_then(|it| it.refusal(self.node.id))
+                    {
+                        return refusal;
+                    }
                     let older_nodes = assignment.as_ref().map(Assignment::older_nodes);
                     let placement = assignment.map(
                         |Assignment {
@@ -298,11 +318,8 @@ impl Membership {
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);
                     self.view.send_modify(|view| {
                         view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
-                        if let Some(format) = format {
-                            view.has_older_node = format < 5;
-                            view.lacks_format_6 = format < 6;
-                            view.lacks_format_7 = format < 7;
-                            view.older_nodes = older_nodes.unwrap_or_default();
+                        if let Some(older_nodes) = older_nodes {
+                            view.older_nodes = older_nodes;
                         }
                         view.confirmed_at = (!has_missed).then_some(sent_at);
                     });

@@ -259,7 +259,7 @@ fn advise(
     };
     let fetcher = Fetcher::new(connection)?;
     let deadline = Instant::now() + SAMPLE_TIME_MAX;
-    let samples = Samples::take_by(
+    let samples = Samples::take(
         &unsampled,
         &order_by,
         options.sample_bytes.saturating_sub(evidence.survey.bytes),

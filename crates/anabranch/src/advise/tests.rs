@@ -105,13 +105,16 @@ fn advise_on(
         })
     };
     let load = |samples: &Samples| GroupLoad::of(&history, &watched.history, None, samples);
-    let samples = Samples::take(&[load(&Samples::default())], 64 << 20, |places, _| {
-        Some(places.iter().map(fetch).collect())
-    });
+    let samples = Samples::take(
+        &[load(&Samples::default())],
+        &OrderBy::default(),
+        64 << 20,
+        |places, _| Some(places.iter().map(fetch).collect()),
+    );
     let advisor = Advisor {
         options: &Options::default(),
         samples: &samples,
-        order_by: &anabranch_ordering::OrderBy::default(),
+        order_by: &OrderBy::default(),
         given: &OrderBy::default(),
         transactions,
         catalog: &Catalog::default(),

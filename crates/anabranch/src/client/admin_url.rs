@@ -194,8 +194,6 @@ impl AdminUrl {
         match asked {
             Ok(Some(broker)) => return self.find(&broker.id, pick(&broker)),
             Err(_) if self.connection.is_default() && !self.is_given() => return Ok(listener),
-            // Both may be of an older release.
-            Ok(None) if is_near && self.id_at(&listener)?.is_none() => {}
             Ok(None) => {
                 return Err(not_found(&format!(
                     "the broker at {name} does not report an HTTP listener"

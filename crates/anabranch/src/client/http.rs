@@ -141,7 +141,7 @@ impl AdminApi {
         &self.base
     }
 
-    /// Returns the id of the broker behind the listener; `None` for releases up to 0.2.0 and other servers.
+    /// Returns the id of the broker behind the listener; `None` for other servers.
     pub(super) fn instance_id(&self) -> Outcome<Option<String>> {
         let request = self.agent.get(format!("{}/healthz", self.base)).config();
         let response = request.timeout_global(Some(self.patience)).build().call();
@@ -173,7 +173,6 @@ impl AdminApi {
     pub(crate) fn ready(&self) -> Outcome<Option<DiskSpace>> {
         let (status, body) = self.page("readyz?verbose")?;
         if status.is_success() {
-            // A broker of release 0.1.0 sends the first line only.
             let second = body.split(|byte| *byte == b'\n').nth(1);
             return Ok(second.and_then(|line| serde_json::from_slice(line).ok()));
         }
@@ -190,7 +189,7 @@ impl AdminApi {
         self.get(&format!("groups/{}", escape(group)), Duration::ZERO)
     }
 
-    /// Returns the state of a group in words; `None` if the broker has no such group, or is too old to have the route.
+    /// Returns the state of a group in words; `None` if the broker has no such group.
     pub(crate) fn health(&self, group: &str) -> Outcome<Option<Health>> {
         let path = format!("groups/{}/health", escape(group));
         let request = self.logged_in(self.agent.get(self.url(&path))).config();

@@ -2,26 +2,16 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::model::{BrokerInfo, DataFormat};
+use anabranch_server::admin::model::DataFormat;
 use serde_json::json;
 
 use crate::client::AdminUrl;
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::output::{self, Format};
 
 pub(super) fn run(url: &AdminUrl, format: Format) -> Outcome {
     let api = url.open()?;
-    let before: DataFormat = api.get("cluster/format", Duration::ZERO).map_err(|failure| {
-        // That route needs the same permission, and older releases have it.
-        match api.get::<BrokerInfo>("broker", Duration::ZERO) {
-            Ok(_) => Failure::failed(format!(
-                "the broker at {} is of a release that cannot finalize",
-                api.base()
-            ))
-            .hint("upgrade it first, and every other node"),
-            Err(_) => failure,
-        }
-    })?;
+    let before: DataFormat = api.get("cluster/format", Duration::ZERO)?;
     // Also if this shard has the newest format: an earlier attempt may have missed another.
     let after: DataFormat = api.post("cluster/finalize", &json!({}))?;
     match format {

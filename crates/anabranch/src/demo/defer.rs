@@ -182,10 +182,12 @@ impl Incident<'_> {
         let committed =
             committed.and_then(|all| all.into_iter().find_map(|one| one.error).map_or(Ok(()), Err));
         committed.map_err(|error| error.failure(&format!("commit an offset for group \"{group}\"")))?;
-        let mut request = DeferRequest::default();
-        request.keepers = Some(1);
-        request.min_lag = Some(1);
-        request.execute = true;
+        let request = DeferRequest {
+            keepers: Some(1),
+            min_lag: Some(1),
+            cancel: false,
+            execute: true,
+        };
         let deferral = self.api.defer(group, request, PATIENCE, self.format)?;
         self.say(&format!(
             "\n$ anabranch group defer {group} --keepers 1 --execute\nWarning: {}\n\n\

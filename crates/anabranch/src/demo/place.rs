@@ -1,6 +1,6 @@
 //! Where the demo runs: a broker of its own in a temporary folder, or one that runs already. What was made goes again.
 
-use anabranch_server::upstream::{NodeOptions, UpstreamConfig, remove_deployment};
+use anabranch_server::upstream::{UpstreamConfig, remove_deployment};
 use anabranch_server::{Config, Storage};
 use anabranch_wire::ErrorCode;
 use rdkafka::ClientConfig;
@@ -188,7 +188,7 @@ struct Own {
 }
 
 impl Own {
-    fn start(upstream: UpstreamConfig, lends_account: bool) -> Outcome<Own> {
+    fn start(mut upstream: UpstreamConfig, lends_account: bool) -> Outcome<Own> {
         let folder = tempfile::Builder::new()
             .prefix("anabranch-demo-")
             .tempdir()
@@ -203,10 +203,9 @@ impl Own {
             ..Config::default()
         };
         let config = config.listen("127.0.0.1:0");
-        let mut options = NodeOptions::default();
-        let needs_consent = upstream.validate(&config, &options).is_err();
-        options.listener_names = vec![Some("PLAINTEXT".to_owned())];
-        if needs_consent && !lends_account && upstream.validate(&config, &options).is_ok() {
+        let needs_consent = upstream.validate(&config).is_err();
+        upstream.listener_names = vec![Some("PLAINTEXT".to_owned())];
+        if needs_consent && !lends_account && upstream.validate(&config).is_ok() {
             return Err(Failure::usage(
                 "the demo's node takes no logins, so every user of this machine would have the rights of --upstream-config",
             )
@@ -219,7 +218,7 @@ impl Own {
             .build()
             .map_err(|error| Failure::failed(format!("cannot start threads: {error}")))?;
         let running = runtime
-            .block_on(Running::start(config, &upstream, &options))
+            .block_on(Running::start(config, &upstream))
             .map_err(|error| {
                 if upstream.is_on() {
                     return Failure::failed(error);

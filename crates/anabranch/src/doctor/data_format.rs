@@ -12,7 +12,7 @@ use crate::client::AdminApi;
 
 pub(super) const CHECK: &str = "format";
 
-/// Asks a running broker. Returns `None` for releases up to 0.5.0.
+/// Asks a running broker. Returns `None` if it does not tell this user.
 pub(super) fn of_broker(api: &AdminApi) -> Option<Finding> {
     let format: DataFormat = api.get("cluster/format", Duration::ZERO).ok()?;
     Some(judge(format.current, format.supported))

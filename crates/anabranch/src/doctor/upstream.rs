@@ -1,7 +1,7 @@
 //! The Kafka cluster of upstream mode: reachability, versions and the rights of the service account.
 
 use anabranch_server::settings::Settings;
-use anabranch_server::upstream::{Checked, check_with};
+use anabranch_server::upstream::{Checked, check};
 
 use super::finding::Finding;
 
@@ -9,7 +9,7 @@ const CHECK: &str = "upstream";
 
 pub(super) fn examine(settings: &Settings) -> Vec<Finding> {
     let checked = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(check_with(&settings.config(), &settings.upstream, &settings.node)),
+        Ok(runtime) => runtime.block_on(check(&settings.config(), &settings.upstream)),
         Err(error) => vec![Checked::Error(
             format!("Kafka was not asked: {error}"),
             "see the limits of this process",

@@ -49,21 +49,6 @@ fn new_limit(text: &str, most: u64) -> Result<NewLimit, String> {
     limit.transpose().map(NewLimit)
 }
 
-/// Returns whether a request has reached a broker that lacks its route.
-pub(super) fn is_older_release(failure: &Failure) -> bool {
-    failure.exit == Exit::NotFound && failure.message == "not found"
-}
-
-/// Words the failure of a request about brakes.
-fn request_failure(failure: Failure, group: &str) -> Failure {
-    if !is_older_release(&failure) {
-        return unless_rejected(failure);
-    }
-    Failure::not_found(format!("group \"{group}\" is served by an older release, which has no brakes")).hint(
-        "nothing was changed; stop its consumers instead, or upgrade all nodes and run `anabranch cluster finalize`",
-    )
-}
-
 pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Outcome {
     let group = &args.group;
     let api = url.open()?;
@@ -90,13 +75,13 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
     })?;
     let stored = match response {
         // A mistyped name must not pass for a group that has stopped.
-        Err(failure) if failure.exit == Exit::NotFound && !is_older_release(&failure) => {
+        Err(failure) if failure.exit == Exit::NotFound => {
             return Err(failure.hint(format!(
                 "`anabranch group list` shows all groups. For one whose members have yet to connect here, set {}=true with `anabranch group config`",
                 Brakes::SUSPENDED
             )));
         }
-        result => result.map_err(|failure| request_failure(failure, group))?,
+        result => result.map_err(unless_rejected)?,
     };
     let wait = Wait {
         limit: limit.saturating_sub(began.elapsed()),
@@ -134,31 +119,22 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
 
 pub(super) fn end_suspension(url: &AdminUrl, group: &str, format: Format) -> Outcome {
     let brakes = url.open()?.brake(group, "continue", &GroupLimits::default());
-    print(
-        &brakes.map_err(|failure| request_failure(failure, group))?,
-        format,
-    )
+    print(&brakes.map_err(unless_rejected)?, format)
 }
 
 pub(super) fn limit(url: &AdminUrl, args: &LimitArgs, format: Format) -> Outcome {
     let group = &args.group;
     let mut api = url.open()?;
-    let mut limits = GroupLimits::default();
-    limits.records_per_second = args.records_per_second;
-    limits.slices_max = args.slices_max;
+    let limits = GroupLimits {
+        records_per_second: args.records_per_second,
+        slices_max: args.slices_max,
+    };
     if limits == GroupLimits::default() {
-        let shown = api.brakes(group).map_err(|failure| {
-            if is_older_release(&failure) {
-                request_failure(failure, group)
-            } else {
-                failure
-            }
-        });
-        return print(&shown?, format);
+        return print(&api.brakes(group)?, format);
     }
     let stored = match api.brake(group, "limit", &limits) {
         Err(failure) if failure.exit == Exit::NotFound => {
-            return print(&limit_in_advance(url, group, &limits, failure, format)?, format);
+            return print(&limit_in_advance(url, group, &limits, format)?, format);
         }
         result => result.map_err(unless_rejected)?,
     };
@@ -208,17 +184,10 @@ fn limit_in_advance(
     url: &AdminUrl,
     group: &str,
     limits: &GroupLimits,
-    not_found: Failure,
     format: Format,
 ) -> Outcome<GroupBrakes> {
     let admin = url.connect_broker(false)?;
     if super::find(&admin, group)?.is_some_and(|found| !found.members.is_empty()) {
-        if is_older_release(&not_found) {
-            return Err(Failure {
-                exit: Exit::Failed,
-                ..request_failure(not_found, group)
-            });
-        }
         return Err(Failure::failed(format!(
             "group \"{group}\" cannot be limited: its members do not connect through this node"
         ))
@@ -235,11 +204,12 @@ fn limit_in_advance(
         &format!("there is no group \"{group}\" here yet; these limits apply once there is"),
         format,
     );
-    let mut brakes = GroupBrakes::default();
-    group.clone_into(&mut brakes.group);
-    brakes.records_per_second = limits.records_per_second.and_then(|limit| limit.0);
-    brakes.slices_max = limits.slices_max.and_then(|limit| limit.0);
-    Ok(brakes)
+    Ok(GroupBrakes {
+        group: group.to_owned(),
+        records_per_second: limits.records_per_second.and_then(|limit| limit.0),
+        slices_max: limits.slices_max.and_then(|limit| limit.0),
+        ..GroupBrakes::default()
+    })
 }
 
 fn print(brakes: &GroupBrakes, format: Format) -> Outcome {

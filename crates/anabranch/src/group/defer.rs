@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use anabranch_server::admin::model::{DeferRequest, Deferral};
 
-use super::brakes::is_older_release;
 use super::release::print_lines;
 use super::waiting::{Wait, unless_rejected, with_in_force};
 use crate::client::{AdminApi, AdminUrl};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, Table};
 
@@ -55,10 +54,12 @@ pub(super) fn run(url: &AdminUrl, args: &Args, format: Format) -> Outcome {
     let api = url.open()?;
     let began = Instant::now();
     let time_left = || Duration::from_millis(args.wait).saturating_sub(began.elapsed());
-    let mut request = DeferRequest::default();
-    request.keepers = args.keepers;
-    request.min_lag = args.min_lag;
-    request.cancel = args.cancel;
+    let mut request = DeferRequest {
+        keepers: args.keepers,
+        min_lag: args.min_lag,
+        cancel: args.cancel,
+        execute: false,
+    };
     let plan = api.defer(&args.group, request, time_left(), format);
     let plan = plan.map_err(|failure| request_failure(failure, &args.group))?;
     if !args.execute {
@@ -87,7 +88,8 @@ pub(super) fn run(url: &AdminUrl, args: &Args, format: Format) -> Outcome {
 }
 
 fn request_failure(failure: Failure, group: &str) -> Failure {
-    if !is_older_release(&failure) && !failure.message.starts_with("not available in upstream mode") {
+    let lacks_route = failure.exit == Exit::NotFound && failure.message == "not found";
+    if !lacks_route && !failure.message.starts_with("not available in upstream mode") {
         return failure;
     }
     Failure::failed(format!(

@@ -102,11 +102,7 @@ fn ask<T: DeserializeOwned>(
     query: &[(&str, String)],
 ) -> Outcome<T> {
     api.ask_about_group(&args.group, route, query).map_err(|failure| {
-        // These are the words for a route that the group's node lacks.
-        if failure.message == "not found" {
-            Failure::failed("the group's node is of an older version, which keeps no history")
-                .hint("`anabranch decisions` lists its decisions")
-        } else if failure.message.starts_with("there is no topic") {
+        if failure.message.starts_with("there is no topic") {
             failure.hint("`anabranch topic list` shows all topics; a partition is written like orders:0")
         } else {
             failure
@@ -137,10 +133,7 @@ fn question(args: &Args, place: Option<&str>) -> Outcome<Vec<(&'static str, Stri
 fn beginning(begins_ms: Option<i64>) -> String {
     match begins_ms {
         Some(ms) => format!("The history begins at {}.", format_time_ms(ms)),
-        None => {
-            "The history has not begun: no member has joined, or a node of an older version is still running."
-                .to_owned()
-        }
+        None => "The history has not begun: no member has joined.".to_owned(),
     }
 }
 

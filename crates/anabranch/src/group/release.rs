@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use anabranch_core::config::group::RELEASED;
 use anabranch_server::admin::model::{Custody, Health};
 use anabranch_server::upstream::Unlocked;
-use anabranch_wire::ErrorCode;
 use serde_json::json;
 
 use super::uncommitted::{self, Uncommitted, WATCH_TIME};
@@ -260,13 +259,7 @@ fn store_release(admin: &Admin, group: &str) -> Outcome {
         name: name.to_owned(),
         value: Some(value.to_owned()),
     });
-    let stored = match admin.alter_configs_of(ConfigOwner::Group(group), &changes)? {
-        // A node of 0.5.1 or older does not know the mark.
-        Err(error) if error.code == ErrorCode::InvalidConfig.code() => {
-            admin.alter_configs_of(ConfigOwner::Group(group), &changes[..1])?
-        }
-        stored => stored,
-    };
+    let stored = admin.alter_configs_of(ConfigOwner::Group(group), &changes)?;
     stored.map_err(|error| error.failure(&format!("release group \"{group}\"")))
 }
 
@@ -422,8 +415,10 @@ mod tests {
 
     #[test]
     fn a_group_that_is_still_held_ends_the_wait_only_if_its_mode_was_turned_on() {
-        let mut custody = Custody::default();
-        custody.state = "held".to_owned();
+        let custody = Custody {
+            state: "held".to_owned(),
+            ..Custody::default()
+        };
         let end = |is_turned_on| end_of_release("g", &custody, || Ok(false), || is_turned_on).unwrap();
         assert!(end(false).is_none());
         let failure = end(true).unwrap().unwrap_err();

@@ -17,8 +17,7 @@ impl Sample<'_> {
     }
 }
 
-/// Our names of series, with those of `kafka_exporter`. An older broker has only the latter, and a newer one may
-/// leave them out.
+/// Our names of series, with those of `kafka_exporter`. A broker may leave the latter out.
 const EXPORTER_NAMES: [(&str, &str); 4] = [
     ("anabranch_group_members", "kafka_consumergroup_members"),
     ("anabranch_group_lag_records", "kafka_consumergroup_lag_sum"),

@@ -49,18 +49,6 @@ fn suspend_outlasts_a_restart_or_says_that_it_stays_in_force() {
 }
 
 #[test]
-fn suspend_names_a_node_that_has_no_brakes() {
-    let older = Fake::start(|_, _| {
-        (
-            404,
-            json!({"error": {"code": "not-found", "message": "not found"}}),
-        )
-    });
-    let failed = older.run(&["group", "suspend", "g"]).expect(3);
-    assert!(failed.err.contains("older release"), "{}", failed.err);
-}
-
-#[test]
 fn commands_on_a_suspended_group_name_the_suspension_and_change_nothing_if_they_fail() {
     let data = TempDir::new().unwrap();
     let (_kafka, started) = serve(&data.path().join("kafka"), &["--set", "elastic.mode=off"]);

@@ -368,7 +368,6 @@ fn a_group_is_explained() {
 #[test]
 fn a_mark_is_explained_once_with_the_command_that_clears_it() {
     let fake = Fake::start(|_, path| {
-        // As an older broker responds.
         if path.ends_with("/health") {
             return (404, Value::Null);
         }

@@ -137,7 +137,7 @@ fn credentials(token: &str) -> Credentials {
 #[tokio::test]
 async fn a_service_login_fails_for_good_only_before_its_first_success() {
     let cluster = Cluster::start(1, oauth);
-    let login = Arc::new(ServiceLogin::new(credentials("rotated"), || {
+    let login = Arc::new(ServiceLogin::new(credentials("rotated"), |_| {
         Some(credentials("good"))
     }));
     let config = Arc::new(Config {
@@ -154,7 +154,7 @@ async fn a_service_login_fails_for_good_only_before_its_first_success() {
 
 #[tokio::test]
 async fn failing_logins_are_paced_and_reported_while_they_last() {
-    let login = Arc::new(ServiceLogin::new(credentials("bad"), || None));
+    let login = Arc::new(ServiceLogin::new(credentials("bad"), |_| None));
     login.note_success();
     let began = tokio::time::Instant::now();
     let at = |ms| began + Duration::from_millis(ms);

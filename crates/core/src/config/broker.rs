@@ -245,7 +245,7 @@ pub const KEYS: &[ConfigKey] = &[
         .read_only(),
     ConfigKey::new("message.max.bytes", Int, Some("1048588"), Check::AtLeast(0),
         "The largest record batch, compressed as it comes, in bytes; topics override it by max.message.bytes."),
-    ConfigKey::new(super::group_pattern::EXCLUDE, String, Some(""), Check::Any,
+    ConfigKey::new(super::group_pattern::EXCLUDE, String, Some(""), Check::Pattern,
         "A regular expression. Groups whose id it matches have no series in /metrics, and so no alerts. It may match any \
          part of the id, as --group.exclude of kafka_exporter does: ^ci- leaves out those that begin with ci-."),
     ConfigKey::new("metrics.kafka.series.enable", Boolean, Some("true"), Check::Any,

@@ -65,7 +65,7 @@ rows! {
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
         "The most members that share one partition of a group. If more do, their slices merge at once.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),
-        "The least time between two splits of a topic in one group, in milliseconds. While this is set in no scope, each \
+        "The least time between two splits of a topic in one group, in milliseconds. Whatever this says, each \
          member also has a cooldown, which doubles with its moves from 5 seconds to 2 minutes, and a budget of revocations.";
     SPLIT_MIN_REMAINING: "elastic.split.min.remaining", Long, "1000", Check::AtLeast(1),
         "A partition or slice is split for members without work only if so many of its records are still to be \

@@ -2,6 +2,8 @@
 
 use regex::{Regex, RegexBuilder};
 
+use crate::re2::{self, Subject};
+
 /// The broker setting that has the pattern.
 pub(crate) const EXCLUDE: &str = "metrics.group.exclude";
 
@@ -29,7 +31,7 @@ impl GroupPattern {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let built = RegexBuilder::new(&with_ascii_classes(text))
+        let built = RegexBuilder::new(&re2::translate(text, Subject::GroupIds))
             .size_limit(COMPILED_BYTES_MAX)
             .build();
         built.map(|regex| Self(Some(regex))).map_err(|error| {
@@ -62,30 +64,6 @@ impl GroupPattern {
     }
 }
 
-/// Gives `\w`, `\d`, `\s` and their opposites the meaning that they have in Go. Unicode's classes are so large that a
-/// few dozen of them exceed the size limit.
-fn with_ascii_classes(pattern: &str) -> String {
-    let mut translated = String::new();
-    let mut chars = pattern.chars();
-    while let Some(next) = chars.next() {
-        if next != '\\' {
-            translated.push(next);
-            continue;
-        }
-        // Within a class these are nested classes.
-        match chars.next() {
-            Some('w') => translated.push_str("[[:word:]]"),
-            Some('W') => translated.push_str("[[:^word:]]"),
-            Some('d') => translated.push_str("[[:digit:]]"),
-            Some('D') => translated.push_str("[[:^digit:]]"),
-            Some('s') => translated.push_str("[[:space:]]"),
-            Some('S') => translated.push_str("[[:^space:]]"),
-            other => translated.extend(std::iter::once(next).chain(other)),
-        }
-    }
-    translated
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,6 +84,17 @@ mod tests {
             (r"^[^\W\d]+\S$", "ci7", true),
             (r"^\w+$", "grüppe", false),
             (r"^a\\w$", r"a\w", true),
+            (r"^[a&&b]$", "&", true),
+            (r"^[+--]$", ",", true),
+            (r"^[a~~b]$", "~", true),
+            (r"\<ci", "ci", false),
+            (r"\<ci", "<ci", true),
+            (r"\bci", "üci", true),
+            (r"\Bci", "üci", false),
+            (r"^\Qa.b\E$", "a.b", true),
+            (r"^\101[[]a{b}$", "A[a{b}", true),
+            (r"a\sb", "a\tb", true),
+            (r"a\sb", "a\u{b}b", false),
         ];
         for (pattern, group, is_match) in cases {
             assert_eq!(

@@ -44,7 +44,6 @@ pub fn has_adaptive_default(name: &str) -> bool {
     matches!(
         name,
         "consumer.heartbeat.interval.ms"
-            | "elastic.split.cooldown.ms"
             | "elastic.split.min.remaining"
             | "elastic.split.transactional"
             | "elastic.steal.min.ms"
@@ -170,12 +169,7 @@ impl ConfigKey {
             );
             return Err(Refused::new(ErrorCode::InvalidConfig, message));
         }
-        // The released type `Check` can have no variant for a pattern.
-        let checked = match self.name {
-            group_pattern::EXCLUDE => GroupPattern::parse(value).map(drop),
-            _ => value::check(self.kind, self.check, value),
-        };
-        checked.map_err(|allowed| {
+        value::check(self.kind, self.check, value).map_err(|allowed| {
             let message = format!("`{value}` is not a value of `{}`: {allowed}", self.name);
             Refused::new(ErrorCode::InvalidConfig, message)
         })

@@ -32,6 +32,8 @@ pub enum Check {
     OffsetReset,
     /// Entries of ordering keys.
     OrderBy,
+    /// A regular expression for group ids, in Go's syntax.
+    Pattern,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -44,6 +46,7 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
     })?;
     match check {
         Check::Any => Ok(()),
+        Check::Pattern => super::GroupPattern::parse(value).map(drop),
         Check::OrderBy => value.parse::<OrderBy>().map(drop).map_err(|why| why.to_string()),
         Check::AtLeast(min) => match number {
             Some(number) if number >= min => Ok(()),

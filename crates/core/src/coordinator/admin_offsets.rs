@@ -10,20 +10,8 @@ use crate::ids::{Now, Offset};
 
 impl Coordinator {
     /// Keeps the record at a log offset from a group, and no other. A member that may have fetched it is assigned the
-    /// partition again.
+    /// partition again. If the group has no cursor, its committed offset is `inherited`.
     pub fn skip_record(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        group: &str,
-        key: TopicPartition,
-        offset: Offset,
-    ) -> (Result<(), NotSkipped>, Effects) {
-        self.skip_inheriting(now, topics, group, key, offset, None)
-    }
-
-    /// Skips a record as [`Self::skip_record`] does. If the group has no cursor, its committed offset is `inherited`.
-    pub fn skip_inheriting(
         &mut self,
         now: Now,
         topics: &dyn Topics,

@@ -214,12 +214,6 @@ impl Coordinator {
         self.inner.kept_offsets.replayed_topics(view).collect()
     }
 
-    /// Returns whether a group has fetched so much that it would have to revoke for this rate limit.
-    pub fn has_prefetched(&self, now: Now, group: &str, records_per_second: u64) -> bool {
-        self.elastic()
-            .has_prefetched(self.model().view(group), records_per_second, now.mono_ms)
-    }
-
     /// Returns what keeps a group from being faster, if that is [`Limiter::Rate`], [`Limiter::Prefetch`] or [`Limiter::Quota`].
     pub fn group_limiter(&self, now: Now, group: &str) -> Option<Limiter> {
         self.elastic()

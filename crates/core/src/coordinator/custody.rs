@@ -5,23 +5,14 @@ use anabranch_wire::slot::SLOTS;
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
 use crate::elastic::enabled::SplitModes;
-use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
+use crate::elastic::{self, MemberState, Mode, Plan, Snapshot};
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
-use crate::group::{Counts, Effects, GroupChange, Observed, Topics};
+use crate::group::{Counts, Effects, GroupChange, Observed, Topics, Uncounted};
 use crate::ids::{Now, Offset, TopicId};
 
 /// The mark of a group that stays Kafka's. It is stored, so its text must not change.
 const TRANSACTIONAL: &str = "it commits offsets in transactions, so Kafka coordinates it";
-
-/// With these counts the planner only names the partitions that it would split.
-pub(super) struct Uncounted;
-
-impl Counts for Uncounted {
-    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
-        None
-    }
-}
 
 impl Coordinator {
     /// Leaves a group without splits to Kafka's coordinator. From now on only [`Self::observe`] changes its members.

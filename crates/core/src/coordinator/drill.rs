@@ -1,8 +1,8 @@
 //! The requests of a drill; see [`crate::elastic::drill`].
 
 use super::Coordinator;
-use super::custody::Uncounted;
 use super::pauses::Initiator;
+use crate::group::Uncounted;
 use crate::group::elastic::{DrillAction, DrillReport};
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};

@@ -45,19 +45,6 @@ impl Coordinator {
         step.effects
     }
 
-    /// Sets whether a node of the deployment cannot read the entries of data format 7. Histories begin once all can.
-    pub fn keep_format_6(&mut self, now: Now, topics: &dyn Topics, has_older_node: bool) -> Effects {
-        let mut step = Step::new(now, topics);
-        let had_older_node = std::mem::replace(&mut self.model_mut().reach.keeps_format_6, has_older_node);
-        if had_older_node && !has_older_node {
-            let groups: Vec<String> = self.groups().keys().cloned().collect();
-            for group in &groups {
-                self.note_takeover(&mut step, group, "the last node of an older version has left");
-            }
-        }
-        step.effects
-    }
-
     /// Adds a change of the coordinator to the history of a group with members.
     pub(super) fn note_takeover(&mut self, step: &mut Step<'_>, group: &str, text: &str) {
         if self.has_members(group) && !self.model().view(group).is_changing_shard() {
@@ -66,18 +53,8 @@ impl Coordinator {
     }
 
     /// Deletes old histories of groups that no longer exist, and shortens the longest until all fit their common bound.
-    /// Call it every few minutes.
-    pub fn trim_histories(&mut self, now: Now, topics: &dyn Topics) -> Effects {
-        self.trim_histories_keeping(now, topics, &BTreeSet::new())
-    }
-
-    /// Does what [`Self::trim_histories`] does, but deletes no history of the `kept` groups.
-    pub fn trim_histories_keeping(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        kept: &BTreeSet<String>,
-    ) -> Effects {
+    /// Those of the `kept` groups are not deleted. Call it every few minutes.
+    pub fn trim_histories(&mut self, now: Now, topics: &dyn Topics, kept: &BTreeSet<String>) -> Effects {
         let mut step = Step::new(now, topics);
         for group in self.outdated_histories(now) {
             if !kept.contains(&group) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
-use super::custody::Uncounted;
 use crate::elastic::{self, MemberState};
+use crate::group::Uncounted;
 use crate::group::model::Model;
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};

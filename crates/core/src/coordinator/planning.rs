@@ -15,26 +15,25 @@ use crate::elastic::gate::Permitted;
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::sibling_view::combine_siblings;
 use crate::elastic::{
-    self, Decision, Elastic, Entry, Mode, Reading, Settled, Snapshot, StoredEntry, Totals, WhyNot,
+    self, Decision, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals, WhyNot,
 };
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts, Effects, Order, Ordered, Topics};
 use crate::ids::{Now, Offset, TopicId};
-use crate::ordering::SlotScheme;
 
 /// Units of work of a planning round, and more for each of its members and partitions.
 const ROUND_UNITS: usize = 32;
 const PART_UNITS: usize = 4;
 
-/// How far a pass of [`Coordinator::plan_some`] over all groups has come.
+/// How far a pass of [`Coordinator::plan`] over all groups has come.
 #[derive(Debug, Default)]
 pub struct PlanningPass {
     /// The last group that it has looked at.
     after: Option<String>,
     earliest_ms: Option<u64>,
-    wanted: BTreeSet<(CountWanted, SlotScheme)>,
+    wanted: BTreeSet<CountWanted>,
     is_over: bool,
 }
 
@@ -44,13 +43,8 @@ impl PlanningPass {
         self.is_over
     }
 
-    /// Returns the records to count.
+    /// Returns the records to count. Count them, and begin another pass at once.
     pub fn into_wanted(self) -> BTreeSet<CountWanted> {
-        self.wanted.into_iter().map(|(wanted, _)| wanted).collect()
-    }
-
-    /// Returns the records to count, each with the scheme of the group that wants them.
-    pub fn into_wanted_by_scheme(self) -> BTreeSet<(CountWanted, SlotScheme)> {
         self.wanted
     }
 }
@@ -62,22 +56,9 @@ impl Coordinator {
         self.elastic().control.next_round_ms()
     }
 
-    /// Runs a planning round for each group that is due. Returns the records to count: count them, and call again
-    /// at once.
+    /// Runs a planning round for each group that is due, in portions: about `work` units, of which a group takes one, and
+    /// more if its round is due. Call it until [`PlanningPass::is_over`].
     pub fn plan(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        counts: &dyn Counts,
-    ) -> (BTreeSet<CountWanted>, Effects) {
-        let mut pass = PlanningPass::default();
-        let effects = self.plan_some(now, topics, counts, &mut pass, usize::MAX);
-        (pass.into_wanted(), effects)
-    }
-
-    /// Does the next portion of [`Coordinator::plan`]: about `work` units, of which a group takes one, and more if its
-    /// round is due. Call it until [`PlanningPass::is_over`].
-    pub fn plan_some(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -117,7 +98,7 @@ impl Coordinator {
             };
             let pause_left_ms = self.elastic().deferrals.pause_left_ms(group, now.mono_ms);
             let wait_ms = wait_ms.min(pause_left_ms.unwrap_or(wait_ms));
-            pass.wanted.extend(self.with_schemes(topics, group, uncounted));
+            pass.wanted.extend(uncounted);
             let control = &mut self.inner.parts_mut().1.control;
             control.schedule(group, now.mono_ms.saturating_add(wait_ms));
         }
@@ -170,7 +151,7 @@ impl Coordinator {
             return None;
         }
         let mut step = Step::new(now, topics);
-        let mut snapshot = self.snapshot(&mut step, group, &super::custody::Uncounted)?;
+        let mut snapshot = self.snapshot(&mut step, group, &crate::group::Uncounted)?;
         if !snapshot.settings.is_standing {
             return Some("The standing split waits for `anabranch group enable`.".to_owned());
         }
@@ -197,7 +178,7 @@ impl Coordinator {
     }
 
     /// Returns the counts that [`Coordinator::look_at`] needs to be exact about split partitions.
-    pub fn counts_of_divided(&self, _now: Now, topics: &dyn Topics, group: &str) -> BTreeSet<CountWanted> {
+    pub fn counts_of_divided(&self, topics: &dyn Topics, group: &str) -> BTreeSet<CountWanted> {
         let group = self.model().view(group);
         let split = group.split_cursors().map(|(tp, _)| tp);
         control::counts_wanted(group, &self.elastic().ownership, topics, split)
@@ -256,13 +237,6 @@ impl Coordinator {
         self.edit(now, topics, group, |elastic, group| {
             elastic.control.set_paused(group, paused)
         })
-    }
-
-    /// Iterates over a group's decision log, oldest first: id, entry, and how often a refusal was repeated.
-    /// Each entry that is visited stays decoded, at about eight times its bytes.
-    pub fn decisions_of(&self, group: &str) -> impl DoubleEndedIterator<Item = (u64, &Entry, u64)> {
-        let all = self.stored_decisions(group);
-        all.map(|(stored, repeats)| (stored.number(), stored.lend(), repeats))
     }
 
     /// Iterates over a group's decision log without decoding it: each entry, and how often a refusal was repeated.
@@ -437,9 +411,7 @@ impl Coordinator {
         self.change_for(initiator, step, group, |elastic, group| {
             elastic
                 .ownership
-                .note_first_records(group, &change, |tp, scheme| {
-                    counts.first_records_by_scheme(tp, scheme)
-                });
+                .note_first_records(group, &change, |tp, scheme| counts.first_records(tp, scheme));
             let mut rebalance = elastic.control.apply(group, &mut elastic.ownership, &change);
             if initiator == Initiator::Operator {
                 rebalance |= elastic.interrupt_receivers(group, &change);

@@ -53,14 +53,9 @@ impl Coordinator {
         self.inner.heartbeat(now, topics, caller, request)
     }
 
-    /// Handles LeaveGroup. The effects may hold replies to parked requests of other members.
-    pub fn leave(&mut self, now: Now, topics: &dyn Topics, request: &LeaveGroup) -> (LeaveAnswer, Effects) {
-        self.inner.leave(now, topics, request)
-    }
-
-    /// Handles LeaveGroup with its connection and its reason. Unlike with [`Coordinator::leave`], a member that may have left
-    /// in the middle of a batch can keep its assignment for a while.
-    pub fn leave_from(
+    /// Handles LeaveGroup. A member that may have left in the middle of a batch can keep its assignment for a while. The
+    /// effects may hold replies to parked requests of other members.
+    pub fn leave(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -68,7 +63,7 @@ impl Coordinator {
         request: &LeaveGroup,
         reason: Option<&str>,
     ) -> (LeaveAnswer, Effects) {
-        self.inner.leave_from(now, topics, connection, request, reason)
+        self.inner.leave(now, topics, connection, request, reason)
     }
 
     /// Returns the members that keep their assignment after a timeout, each with the end of that in monotonic milliseconds.
@@ -115,20 +110,9 @@ impl Coordinator {
         (response, effects)
     }
 
-    /// Handles one group of an OffsetFetch. A group that does not exist has no offsets, which is no error.
-    pub fn fetch(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: &OffsetFetch,
-    ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
-        self.inner.fetch(now, topics, caller, request)
-    }
-
     /// Handles one group of an OffsetFetch, in which a partition that the group has not committed here has its offset
     /// from `inherited`. That makes no cursor, so the partition is not split before the group's first commit here.
-    pub fn fetch_inheriting(
+    pub fn fetch(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -136,8 +120,7 @@ impl Coordinator {
         request: &OffsetFetch,
         inherited: &InheritedOffsets,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
-        self.inner
-            .fetch_inheriting(now, topics, caller, request, inherited)
+        self.inner.fetch(now, topics, caller, request, inherited)
     }
 
     /// Returns whether a group has members, including those that wait for their first generation.
@@ -208,14 +191,9 @@ impl Coordinator {
         self.inner.handle_timeouts(now, topics)
     }
 
-    /// Deletes expired offsets, and groups that have neither members nor offsets. Call it every few minutes.
-    pub fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
-        self.inner.expire(now, topics)
-    }
-
-    /// Does [`Coordinator::expire`] for the groups with these ids.
-    pub fn expire_some(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
-        self.inner.expire_some(now, topics, ids)
+    /// Deletes the expired offsets of these groups, and the groups that then have neither members nor offsets.
+    pub fn expire(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
+        self.inner.expire(now, topics, ids)
     }
 
     /// Returns the groups that read these topics in queue mode, with the number of their members that do.

@@ -21,11 +21,6 @@ impl Coordinator {
         self.inner.parts_mut().1.clients.introduced(caller);
     }
 
-    /// Notes that a quota delays a client's fetches, so that its member is not taken for a stalled one.
-    pub fn fetch_throttled(&mut self, now: Now, caller: &Caller) {
-        self.fetch_delayed(now, caller, 0);
-    }
-
     /// Forgets a connection. Call it for every one that closes. That can bring [`Coordinator::next_deadline`] nearer.
     pub fn connection_closed(&mut self, connection: Connection) {
         let (model, elastic) = self.inner.parts_mut();

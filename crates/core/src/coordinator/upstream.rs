@@ -45,11 +45,6 @@ impl Coordinator {
             .collect()
     }
 
-    /// Sets whether a node of the deployment cannot read the entries of data format 6. None are written meanwhile.
-    pub fn keep_format_5(&mut self, has_older_node: bool) {
-        self.model_mut().reach.keeps_format_5 = has_older_node;
-    }
-
     /// Ends those splits of a group without members that one offset can replace without a repeat.
     pub fn end_level_splits(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         self.edit(now, topics, group, |elastic, group| {

@@ -219,7 +219,8 @@ impl Coordinator {
 impl Coordinator {
     /// Notes one partition of a Fetch, each time before it is read, and carries out a seek that it shows. Locate
     /// the offset afterwards: the cursor may have changed.
-    pub fn screen_fetch(
+    #[cfg(test)]
+    pub(crate) fn screen_fetch(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -231,25 +232,5 @@ impl Coordinator {
         self.screen(&mut step, caller, &mut verdict);
         self.report(caller, &verdict);
         (verdict.screening, step.effects)
-    }
-
-    /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
-    /// [`Self::screen_fetch`], which it changes if the Fetch gets nothing.
-    pub fn search_limit(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: PartitionRequest,
-        screening: &mut Screening,
-    ) -> SearchLimit {
-        let mut verdict = FetchVerdict::new(0, request);
-        verdict.screening = *screening;
-        self.limit_by_search(&Step::new(now, topics), caller, &mut verdict);
-        if verdict.limiter.is_some() {
-            self.report(caller, &verdict);
-        }
-        *screening = verdict.screening;
-        verdict.search
     }
 }

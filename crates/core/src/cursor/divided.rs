@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::SlotRule;
-
 use super::Plain;
 use super::fault::Fault;
 use super::live::Live;
@@ -215,11 +213,6 @@ impl Chain {
 }
 
 impl Divided {
-    /// Returns the rule that gives records without a key their slots in this split.
-    pub fn slot_rule(&self) -> SlotRule {
-        self.scheme.rule()
-    }
-
     /// Returns how records get their slots in this split.
     pub fn slot_scheme(&self) -> &SlotScheme {
         &self.scheme

@@ -116,8 +116,6 @@ pub use read::{Found, ReadPlan, Recall, Reserved};
 pub use step::{Changes, Refusal, Step, World};
 pub use view::{ChainView, Rewound, TransitView, Undone};
 
-use anabranch_wire::slot::SlotRule;
-
 use crate::ids::Offset;
 
 /// A group's position in one partition.
@@ -156,15 +154,6 @@ pub struct Plain {
 }
 
 impl Cursor {
-    /// Returns the rule for the slots of records without a key: that of the split, or the one that a split of this
-    /// cursor would get.
-    pub fn slot_rule(&self) -> SlotRule {
-        match self {
-            Self::Plain(_) => SlotRule::CURRENT,
-            Self::Divided(divided) => divided.slot_rule(),
-        }
-    }
-
     /// What somebody who is no member of the group sees as the committed position: while divided, the lowest offset
     /// that any slot resumes at, what is known to hold no record left out. Without `live` it may be lower than with
     /// it, never higher. The metadata is that of the latest commit by any member.

@@ -59,15 +59,8 @@ impl Elastic {
         self.control.forget_group(group);
     }
 
-    /// Returns whether a group has fetched more than a rate limit would have delivered in two commit intervals.
-    pub(crate) fn has_prefetched(&self, group: GroupView<'_>, records_per_second: u64, now_ms: u64) -> bool {
-        let each = group
-            .members()
-            .map(|state| self.uncommitted_of(group, state, now_ms));
-        is_too_much(each, records_per_second)
-    }
-
-    /// Does [`Self::has_prefetched`], and also counts what the members may have fetched from other nodes.
+    /// Returns whether a group may have fetched more, here or from other nodes, than a rate limit would have delivered in
+    /// two commit intervals.
     pub(crate) fn may_have_prefetched(
         &self,
         group: GroupView<'_>,

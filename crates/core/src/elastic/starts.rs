@@ -83,7 +83,7 @@ impl<'a> GroupView<'a> {
 
 /// Records what a change of the starts would alter.
 pub(super) fn record(group: &mut GroupEdit<'_, '_>, mut change: StartsChange) {
-    let Some(state) = group.view().state.filter(|_| !group.model().reach.keeps_format_5) else {
+    let Some(state) = group.view().state else {
         return;
     };
     change

@@ -123,18 +123,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         (error, step.effects)
     }
 
-    /// Handles LeaveGroup. Others' parked requests may be answered by it.
+    /// Handles LeaveGroup. A member that sends its own may be waited for. Others' parked requests may be answered by it.
     pub(crate) fn leave(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        request: &LeaveGroup,
-    ) -> (LeaveAnswer, Effects) {
-        self.handle_leave(now, topics, None, request)
-    }
-
-    /// Handles LeaveGroup from a known connection. A member that sends its own may be waited for.
-    pub(crate) fn leave_from(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -142,16 +132,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &LeaveGroup,
         reason: Option<&str>,
     ) -> (LeaveAnswer, Effects) {
-        self.handle_leave(now, topics, Some(LeaveSender { connection, reason }), request)
-    }
-
-    fn handle_leave(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        sender: Option<LeaveSender<'_>>,
-        request: &LeaveGroup,
-    ) -> (LeaveAnswer, Effects) {
+        let sender = LeaveSender { connection, reason };
         let mut step = Step::new(now, topics);
         self.review_assigner(&mut step, &request.group_id);
         let answer = match self.check_group_id(&request.group_id) {

@@ -47,7 +47,6 @@ mod passed;
 pub mod protocol;
 mod queue_offsets;
 mod queues;
-mod re2;
 mod restore;
 mod settings;
 pub(crate) mod step;
@@ -60,7 +59,7 @@ pub(crate) mod tests;
 
 pub use self::elastic::{
     CountWanted, Counts, NotSkipped, Numbering, OffsetLookup, Order, Ordered, PartitionRequest, SliceFetch,
-    SliceRead, SliceRecall,
+    SliceRead, SliceRecall, Uncounted,
 };
 pub use api::{
     Answer, Caller, CommitAnswer, CommitPartition, Connection, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
@@ -99,8 +98,9 @@ pub mod elastic {
     pub use crate::elastic::clients::{
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
-    pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
-    pub use crate::elastic::control::{Separation, SeparationCause};
+    pub use crate::elastic::control::{
+        CountWanted, Counts, Order, Ordered, Separation, SeparationCause, Uncounted,
+    };
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{
         DeletedRecords, FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening, SliceFetch,

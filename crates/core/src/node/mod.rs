@@ -89,6 +89,8 @@ pub struct Options {
     pub configs: Values,
     /// The moment of the start.
     pub started: Now,
+    /// Whether members have no cooldown and no budget of revocations. For tests that need many moves in a short time.
+    pub lifts_budgets: bool,
 }
 
 /// What a command means for the records of a log, once its entry is durable.
@@ -277,6 +279,7 @@ impl Node {
             shares: &self.shares,
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
+            lifts_budgets: self.options.lifts_budgets,
         };
         (&mut self.groups, partitions)
     }
@@ -290,6 +293,7 @@ impl Node {
             shares: &self.shares,
             layers: self.layers(),
             settings: &self.settings,
+            lifts_budgets: self.options.lifts_budgets,
         }
     }
 

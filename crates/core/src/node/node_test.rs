@@ -22,6 +22,7 @@ pub(super) fn options(configs: &[(&str, &str)]) -> Options {
         cluster_id: "test-cluster".to_owned(),
         configs,
         started: at(0),
+        lifts_budgets: false,
     }
 }
 

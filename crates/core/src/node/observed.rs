@@ -15,17 +15,6 @@ impl Node {
             .is_some_and(group_keys::is_released)
     }
 
-    /// Returns whether a node reports a group without members, which it does until the group is released. Neither the
-    /// group's topics nor the time since its last member left matter.
-    pub fn reports_empty_group(
-        &self,
-        group: &str,
-        _topics: impl Iterator<Item = TopicId>,
-        _empty_ms: u64,
-    ) -> bool {
-        !self.is_group_released(group)
-    }
-
     /// Decides about a topic of another cluster that the state does not have yet. No topic may have its name or id.
     ///
     /// # Errors
@@ -58,17 +47,5 @@ impl Node {
         if let Some(log) = self.logs.get_mut(&log) {
             log.observe_unknown();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::node;
-    use super::*;
-
-    #[test]
-    fn a_group_that_is_not_enabled_is_reported_through_a_long_outage() {
-        let day_ms = 86_400_000;
-        assert!(node(&[]).reports_empty_group("g", [TopicId::default()].into_iter(), day_ms));
     }
 }

@@ -25,6 +25,7 @@ pub struct Partitions<'a> {
     pub(super) drills: &'a super::drill::DrillLeases,
     pub(super) shares: &'a crate::share::ShareGroups,
     pub(super) settings: &'a BrokerSettings,
+    pub(super) lifts_budgets: bool,
 }
 
 impl Partitions<'_> {
@@ -202,7 +203,10 @@ impl Topics for Partitions<'_> {
 
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings {
         let own = self.own_keys(group, topic);
-        own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
+        ElasticSettings {
+            is_budgeted: !self.lifts_budgets,
+            ..own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
+        }
     }
 
     fn splits_transactional(&self, group: &str) -> Option<bool> {

@@ -251,6 +251,7 @@ impl Node {
             shares,
             layers: layers(options, state),
             settings,
+            lifts_budgets: options.lifts_budgets,
         };
         let readers = groups.queue_readers(&partitions, state.queues().keys());
         let surroundings = Surroundings {

@@ -59,7 +59,7 @@ impl Node {
     /// Decides what retention deletes, from what the store knows of each log; to be called every
     /// `settings().retention_check_ms`. Forgets idle producers on the way.
     pub fn retention(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
-        let mut commands = self.retention_of_logs(now, stats);
+        let mut commands = self.retention_of_logs(now, stats, &mut HoldBudget::of(u64::MAX));
         self.expire_producers(now);
         commands.extend(self.retention_of_transactional_ids(now));
         commands
@@ -72,12 +72,8 @@ impl Node {
     }
 
     /// Does the part of [`Self::retention`] that concerns the logs of `stats`, and touches no other.
-    pub fn retention_of_logs(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
-        self.retention_of_logs_within(now, stats, &mut HoldBudget::of(u64::MAX))
-    }
-
-    /// Does [`Self::retention_of_logs`], and keeps no more expired records for slices than `budget` allows.
-    pub fn retention_of_logs_within(
+    /// Keeps no more expired records for slices than `budget` allows.
+    pub fn retention_of_logs(
         &mut self,
         now: Now,
         stats: &[LogStats],

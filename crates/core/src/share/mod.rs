@@ -85,7 +85,6 @@ pub struct ShareGroups {
     generation: u64,
     deadline: Deadline,
     is_stopping: bool,
-    keeps_format_4: bool,
     may_have_letters: bool,
     planted: Planted,
 }
@@ -195,11 +194,6 @@ impl<'a> Shares<'a> {
         self.all.is_stopping = true;
     }
 
-    /// Sets whether all changes must be readable by release 0.3.0. A key that waits for a retry then stays in its slot.
-    pub fn keep_format_4(&mut self, keeps: bool) {
-        self.all.keeps_format_4 = keeps;
-    }
-
     /// Starts session timeouts, locks and retry delays at their full length, after a replay.
     pub(crate) fn recover(&mut self) {
         self.recover_some(|_| true, 0);
@@ -279,7 +273,6 @@ impl<'a> Shares<'a> {
             log.start(),
             self.all.planted,
         );
-        edit.keeps_format_4 = self.all.keeps_format_4;
         let result = work(&mut edit);
         let (delta, has_freed) = edit.finish();
         self.all.usage += partition.usage();

@@ -91,8 +91,6 @@ pub(super) struct Edit<'a> {
     /// Whether the request accepts a record.
     pub(super) has_accepted: bool,
     has_scanned: bool,
-    /// As [`super::Shares::keep_format_4`] has set it.
-    pub(super) keeps_format_4: bool,
 }
 
 impl<'a> Edit<'a> {
@@ -113,7 +111,6 @@ impl<'a> Edit<'a> {
             has_freed: false,
             has_accepted: false,
             has_scanned: false,
-            keeps_format_4: false,
         }
     }
 

@@ -19,7 +19,7 @@ impl Edit<'_> {
         };
         let slot_queue = head.queue;
         // Without key order, only its attempt brings the record back after a restart.
-        if slot_queue.is_of_key() || head.deliveries == 0 || self.keeps_format_4 {
+        if slot_queue.is_of_key() || head.deliveries == 0 {
             return;
         }
         let keys = partition.progress.keys.len() + self.delta.keys.len();

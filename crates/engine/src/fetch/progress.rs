@@ -238,7 +238,7 @@ impl Progress {
             mut look,
             outcome,
             retry_ms,
-        } = engine.screen_fetch_at(now, at.now.mono_ms, at.caller, allowed, waits);
+        } = engine.screen_fetch(now, at.now.mono_ms, at.caller, allowed, waits);
         self.retry_ms = retry_ms;
         if self.fault == Some(Fault::StrayFetchServed) {
             look = allowed.look(engine.node());

@@ -69,10 +69,6 @@ pub struct ScanCache {
     pub(super) spill: Option<Spill>,
 }
 
-// Part of the released interface. The compiler cannot derive them through the spill's trait objects.
-impl std::panic::RefUnwindSafe for ScanCache {}
-impl std::panic::UnwindSafe for ScanCache {}
-
 #[derive(Debug, Default)]
 pub(super) struct Inner {
     pub(super) stretches: BTreeMap<Key, Held>,

@@ -64,9 +64,6 @@ pub const ITEMS: &[ChecklistItem] = &[
     },
 ];
 
-/// The first eleven of [`ITEMS`], for programs that rely on the length of this array.
-pub const CHECKLIST: [ChecklistItem; 11] = *ITEMS.first_chunk().expect("no item is ever removed");
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -153,7 +153,7 @@ pub(super) async fn count(broker: &Arc<Broker>, tasks: Vec<CountTask>) -> Option
 pub(super) async fn count_with(broker: &Arc<Broker>, group: &str, more: &[Banded]) -> Counted {
     broker.await_recalls(group).await;
     let mut tasks = broker.count_tasks_of(group);
-    tasks.extend(broker.count_tasks(group, more.iter().filter_map(|one| one.count)));
+    tasks.extend(broker.count_tasks(more.iter().filter_map(|one| one.count.clone())));
     count(broker, tasks).await.unwrap_or_default()
 }
 
@@ -198,7 +198,7 @@ pub(super) fn fullest(
                     topic: key.0,
                     partition: key.1,
                     from: committed.max(topics.log_start(key.0, key.1)),
-                    rule: groups.slot_rule(&topics, group, key),
+                    scheme: groups.slot_scheme(&topics, group, key),
                 }),
             }
         };

@@ -97,17 +97,14 @@ async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step
         .map(|(from, _)| from)
         .chain([step.new_offset])
         .filter(|_| resume.len() > 1);
-    let tasks = broker.count_tasks(
-        group,
-        offsets.map(|from| CountWanted {
-            topic,
-            partition,
-            from,
-            rule: scheme.rule(),
-        }),
-    );
+    let tasks = broker.count_tasks(offsets.map(|from| CountWanted {
+        topic,
+        partition,
+        from,
+        scheme: scheme.clone(),
+    }));
     let counted = count(broker, tasks).await.unwrap_or_default();
-    let counts_from = |from: Offset| counted.records_by_scheme(key, from, &scheme);
+    let counts_from = |from: Offset| counted.records_from(key, from, &scheme);
     for (from, slots) in resume.iter() {
         let low = from.min(step.new_offset);
         let high = from.max(step.new_offset).min(step.log_end);

@@ -46,9 +46,8 @@ pub(super) async fn skip(
         );
         return Err(refused(StatusCode::CONFLICT, "needs-restart", &text).into());
     }
-    let (result, after) = broker.group(|groups, topics, now| {
-        groups.skip_inheriting(now, topics, &group, key, order.offset, inherited)
-    });
+    let (result, after) = broker
+        .group(|groups, topics, now| groups.skip_record(now, topics, &group, key, order.offset, inherited));
     result.map_err(|why| not_skipped(&group, &order, &why))?;
     durable(&broker, after).await?;
     drop(held);

@@ -257,7 +257,7 @@ pub(crate) fn leave(call: Call<'_>, request: LeaveGroupRequest) -> Result<Pendin
         members,
     };
     let (answer, after) = call.broker.group(|coordinator, topics, now| {
-        coordinator.leave_from(now, topics, connection, &request, reason.as_deref())
+        coordinator.leave(now, topics, connection, &request, reason.as_deref())
     });
     let mut response = LeaveGroupResponse {
         error_code: call.code(answer.error),

@@ -217,7 +217,7 @@ pub(crate) fn fetch_one(
     }
     let caller = caller(call);
     call.broker.group(|coordinator, topics, now| {
-        let (mut answer, effects) = coordinator.fetch_inheriting(now, topics, &caller, asked, inherited);
+        let (mut answer, effects) = coordinator.fetch(now, topics, &caller, asked, inherited);
         if let (Ok(response), true) = (&mut answer, require_stable) {
             coordinator.require_stable(topics, &asked.group_id, response);
         }

@@ -158,7 +158,7 @@ async fn expire_offsets(broker: Arc<Broker>) {
 fn expire_groups(broker: &Broker) {
     broker.chore(|engine, now| {
         let kept = broker.backend.kept_histories(engine.node());
-        engine.trim_histories_keeping(now, &kept)
+        engine.trim_histories(now, &kept)
     });
     let mut after = Bound::Unbounded;
     broker.in_portions(|core| {
@@ -178,7 +178,7 @@ fn expire_groups(broker: &Broker) {
             return ControlFlow::Break(());
         };
         after = Bound::Excluded(last.clone());
-        let outcome = core.engine.expire_some_groups(broker.clock.now(), ids);
+        let outcome = core.engine.expire_groups(broker.clock.now(), ids);
         broker.pass_on(core, outcome);
         ControlFlow::Continue(())
     });

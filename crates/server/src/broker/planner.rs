@@ -34,9 +34,7 @@ impl EngineHost {
             {
                 let (mut core, now) = self.lock_for_groups();
                 let before = core.node().state_lsn();
-                let ((), outcome) = core.engine.group(now, |groups, topics, now| {
-                    ((), groups.plan_some(now, topics, counted, &mut pass, PORTION))
-                });
+                let outcome = core.engine.plan(now, counted, &mut pass, PORTION);
                 self.pass_on_decisions(&mut core, before, outcome);
                 if pass.is_over() {
                     return core.engine.tasks_of_pass(pass);
@@ -85,17 +83,12 @@ impl EngineHost {
 
     /// What is to be counted for an exact look at a group.
     pub(crate) fn count_tasks_of(&self, group: &str) -> Vec<CountTask> {
-        let (core, now) = self.lock_for_groups();
-        core.engine.count_tasks_of(now, group)
+        self.lock_for_groups().0.engine.count_tasks_of(group)
     }
 
-    /// Returns the tasks of these counts, with the slots that the records have in a group.
-    pub(crate) fn count_tasks(
-        &self,
-        group: &str,
-        wanted: impl Iterator<Item = CountWanted>,
-    ) -> Vec<CountTask> {
-        self.lock().engine.count_tasks_for(group, wanted)
+    /// Returns the tasks of these counts.
+    pub(crate) fn count_tasks(&self, wanted: impl Iterator<Item = CountWanted>) -> Vec<CountTask> {
+        self.lock().engine.count_tasks(wanted)
     }
 
     /// Stops the planner for a group, or lets it go on, and the entry to wait for. `None`: there is no such group.

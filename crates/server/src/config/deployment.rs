@@ -1,6 +1,7 @@
 //! The settings of upstream mode.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anabranch_client::Address;
 
@@ -17,7 +18,7 @@ pub enum Auth {
     Service,
 }
 
-/// The Kafka cluster behind a node.
+/// The settings of a node, and of the Kafka cluster behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpstreamConfig {
     /// Its bootstrap servers. Without any, the broker uses its embedded log.
@@ -36,19 +37,14 @@ pub struct UpstreamConfig {
     pub disk_bytes: u64,
     /// Bytes that a shard reads from Kafka per second at most; 0 is no limit.
     pub bytes_per_second: u64,
-}
-
-/// Further settings of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeOptions {
     /// Whether the service account writes for relayed SCRAM clients, within their permissions in Kafka.
     pub writes_for_scram: bool,
     /// Whether the operator has set the node id. Otherwise the default id stands for one that the node derives.
     pub has_node_id: bool,
-    /// Whether the nodes share the work at one address. It has no effect with several [`UpstreamConfig::shards`].
+    /// Whether the nodes share the work at one address. It has no effect with several [`Self::shards`].
     pub spreads: bool,
     /// How long a node that cannot share the work may be away before the others begin without it.
-    pub spread_delay: std::time::Duration,
+    pub spread_delay: Duration,
     /// The names of the listeners, in their order. One without a name goes by its protocol.
     pub listener_names: Vec<Option<String>>,
     /// The rack from whose replicas the node reads; `None` leaves that to `client.rack` of the service account.
@@ -68,6 +64,13 @@ impl Default for UpstreamConfig {
             cache_bytes: 1 << 30,
             disk_bytes: 8 << 30,
             bytes_per_second: 0,
+            writes_for_scram: false,
+            has_node_id: false,
+            spreads: false,
+            spread_delay: Duration::ZERO,
+            listener_names: Vec::new(),
+            rack: None,
+            waits_for_kafka: false,
         }
     }
 }
@@ -76,6 +79,20 @@ impl UpstreamConfig {
     /// Returns whether a cluster is named.
     pub fn is_on(&self) -> bool {
         !self.bootstrap.is_empty()
+    }
+
+    /// Returns whether something is set that a broker on its embedded log must not ignore.
+    pub fn needs_cluster(&self) -> bool {
+        let harmless = Self {
+            has_node_id: self.has_node_id,
+            spreads: self.spreads,
+            spread_delay: self.spread_delay,
+            listener_names: self.listener_names.clone(),
+            rack: self.rack.clone(),
+            waits_for_kafka: self.waits_for_kafka,
+            ..Self::default()
+        };
+        *self != harmless
     }
 
     /// Returns the name of the topic that has the deployment's state.

@@ -50,6 +50,8 @@ pub struct Config {
     pub node_id: i32,
     /// Broker settings under Kafka's names (`num.partitions`, `log.retention.ms`, ...) that differ from the default.
     pub broker: BTreeMap<String, String>,
+    /// Whether members have no budget of revocations. Only tests set it.
+    pub lifts_budgets: bool,
     /// Bounds on what clients may cost.
     pub limits: Limits,
     /// Sizes of the store.
@@ -176,6 +178,7 @@ impl Default for Config {
             durability: Durability::Durable,
             node_id: 1,
             broker: BTreeMap::new(),
+            lifts_budgets: false,
             limits: Limits::default(),
             storage: Storage::default(),
             security: SecurityConfig::default(),

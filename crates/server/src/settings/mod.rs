@@ -127,8 +127,6 @@ pub struct Settings {
     pub http_tls: bool,
     /// The Kafka cluster to run in front of, if any.
     pub upstream: crate::config::deployment::UpstreamConfig,
-    /// Further settings of upstream mode.
-    pub node: crate::config::deployment::NodeOptions,
 }
 
 impl Settings {

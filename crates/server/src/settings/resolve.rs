@@ -80,7 +80,6 @@ impl<'a> Building<'a> {
         let variable = |name| environment::value(&sources.env, name);
         let settings = Settings {
             server: Config::default(),
-            node: Default::default(),
             listen: Vec::new(),
             advertise: Vec::new(),
             log_level: LogLevel::Info,
@@ -109,8 +108,8 @@ impl<'a> Building<'a> {
             }
         }
         // A default is not the operator's choice.
-        building.settings.node.has_node_id = false;
-        building.settings.node.spreads = true;
+        building.settings.upstream.has_node_id = false;
+        building.settings.upstream.spreads = true;
         if let Some(volume) = variable(environment::IMAGE_VOLUME) {
             let origin = Origin::Env(environment::IMAGE_VOLUME.to_owned());
             building
@@ -323,7 +322,7 @@ impl<'a> Building<'a> {
         if !report.errors.is_empty() {
             return Err(SettingErrors(report.errors));
         }
-        settings.node.listener_names = settings.listen.iter().map(|one| one.name.clone()).collect();
+        settings.upstream.listener_names = settings.listen.iter().map(|one| one.name.clone()).collect();
         Ok(Resolved {
             settings,
             warnings: report.warnings,

@@ -269,7 +269,7 @@ pub static ITEMS: &[Item] = &[
                   derives an id from its address.",
         set: |settings, item, texts| {
             settings.server.node_id = i32::try_from(item.count(texts)?).unwrap_or(i32::MAX);
-            settings.node.has_node_id = true;
+            settings.upstream.has_node_id = true;
             Ok(())
         },
         get: |settings| settings.server.node_id.to_string(),

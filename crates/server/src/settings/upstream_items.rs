@@ -104,9 +104,9 @@ pub(super) const SCRAM_WRITES: Item = Item {
               writes as the service account, which then needs Write. Kafka's audit log and user quotas see that account.",
     set: |settings, item, texts| {
         item.choose(texts, &[false, true], scram_writes_name)
-            .map(|is_on| settings.node.writes_for_scram = is_on)
+            .map(|is_on| settings.upstream.writes_for_scram = is_on)
     },
-    get: |settings| scram_writes_name(&settings.node.writes_for_scram).to_owned(),
+    get: |settings| scram_writes_name(&settings.upstream.writes_for_scram).to_owned(),
     ..NAME
 };
 
@@ -118,7 +118,7 @@ pub(super) const SHARDS: Item = Item {
     details: "Leave it unset: the nodes then share topics and groups at one address. If it is set, even to 1, shard N is every \
               Kafka and HTTP port plus N, and a group uses the shard of its bootstrap port. The state topic needs a partition for each.",
     set: |settings, item, texts| {
-        settings.node.spreads = false;
+        settings.upstream.spreads = false;
         item.count(texts)
             .map(|count| settings.upstream.shards = count as u16)
     },
@@ -131,10 +131,13 @@ pub(super) const SPREAD_DELAY: Item = Item {
     kind: Kind::DurationMs(0, 2_592_000_000),
     default: "10min",
     summary: "how long after an upgrade the nodes wait before they share the work",
-    details: "Until then one node serves everything, and a node of 0.2.0 or with upstream.shards can still return. The time counts \
+    details: "Until then one node serves everything, and a node with upstream.shards can still return. The time counts \
               from when the owner last saw such a node, or else from its start. A new deployment does not wait.",
-    set: |settings, item, texts| item.duration(texts).map(|time| settings.node.spread_delay = time),
-    get: |settings| format_duration_ms(settings.node.spread_delay.as_millis() as u64),
+    set: |settings, item, texts| {
+        item.duration(texts)
+            .map(|time| settings.upstream.spread_delay = time)
+    },
+    get: |settings| format_duration_ms(settings.upstream.spread_delay.as_millis() as u64),
     ..NAME
 };
 
@@ -185,10 +188,10 @@ pub(super) const RACK: Item = Item {
     details: "Without it, client.rack in upstream.config applies. Kafka needs broker.rack and replica.selector.class.",
     set: |settings, item, texts| {
         let rack = item.one(texts)?;
-        settings.node.rack = (rack != "none").then(|| rack.to_owned());
+        settings.upstream.rack = (rack != "none").then(|| rack.to_owned());
         Ok(())
     },
-    get: |settings| settings.node.rack.as_deref().unwrap_or("none").to_owned(),
+    get: |settings| settings.upstream.rack.as_deref().unwrap_or("none").to_owned(),
     ..NAME
 };
 
@@ -201,8 +204,8 @@ pub(super) const START_WAIT: Item = Item {
               that is too old still ends the start. The Helm chart sets it.",
     set: |settings, item, texts| {
         item.boolean(texts)
-            .map(|waits| settings.node.waits_for_kafka = waits)
+            .map(|waits| settings.upstream.waits_for_kafka = waits)
     },
-    get: |settings| settings.node.waits_for_kafka.to_string(),
+    get: |settings| settings.upstream.waits_for_kafka.to_string(),
     ..NAME
 };

@@ -119,7 +119,7 @@ impl Process {
     fn snapshot(&mut self, ctx: &mut Ctx<'_>, life: u64) {
         match self.snapshot.take() {
             None => {
-                self.snapshot = Some(self.engine.snapshot());
+                self.snapshot = Some(super::portions::snapshot(&mut self.engine));
                 let pause_ms = ctx.world.rng.between(0, 50);
                 ctx.world.after_ms(pause_ms, Event::Broker(life, Chore::Snapshot));
             }
@@ -184,7 +184,8 @@ impl Process {
             .for_each(|deleted| self.watch_retention(ctx, deleted));
         self.pass_on(outcome);
         if ctx.world.rng.below(EXPIRY_ROUNDS) == 0 {
-            let outcome = self.engine.expire_groups(now);
+            let ids = self.node().groups().groups().keys().cloned().collect();
+            let outcome = self.engine.expire_groups(now, ids);
             self.pass_on(outcome);
         }
         ctx.world

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anabranch_core::cursor::{Cursor, Fault};
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::group::{
     Answer as GroupAnswer, Caller, CommitAnswer, Connection, ConsumerHeartbeat, OffsetCommit, Token, TopicRef,
 };
@@ -101,7 +102,7 @@ impl Process {
             }
             Request::Leave(request) => {
                 let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
-                    groups.leave_from(now, topics, caller.connection, &request, None)
+                    groups.leave(now, topics, caller.connection, &request, None)
                 });
                 (Answer::Left(answer), outcome)
             }
@@ -128,14 +129,15 @@ impl Process {
             }
             Request::OffsetFetch(request) => {
                 let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
-                    groups.fetch(now, topics, &caller, &request)
+                    groups.fetch(now, topics, &caller, &request, &InheritedOffsets::new())
                 });
                 (answer.map_or_else(Answer::Refused, Answer::Offsets), outcome)
             }
             Request::StableOffsetFetch(request) => {
                 let is_heeded = self.fault != Some(Fault::PendingOffsetIgnored);
                 let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
-                    let (mut answer, effects) = groups.fetch(now, topics, &caller, &request);
+                    let (mut answer, effects) =
+                        groups.fetch(now, topics, &caller, &request, &InheritedOffsets::new());
                     if let (Ok(response), true) = (&mut answer, is_heeded) {
                         groups.require_stable(topics, &request.group_id, response);
                     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::group::{Caller, Connection, OffsetLookup};
 use anabranch_core::meta::Command;
 use anabranch_core::security::{
@@ -233,9 +234,11 @@ impl Process {
         let denied = Denied::find(guard, self.node(), &fetch)
             .filter(|_| guard.unguarded != Some(GroupUse::FetchSlice));
         let allowed = denied.as_ref().map_or(&fetch, |denied| &denied.rest);
-        let (mut look, screened) =
-            self.engine
-                .screen_fetch(now, guard.caller, allowed, (now.mono_ms, now.mono_ms));
+        let waits = (now.mono_ms, now.mono_ms);
+        let screened = self
+            .engine
+            .screen_fetch(now, now.mono_ms, guard.caller, allowed, waits);
+        let mut look = screened.look;
         if let Some(denied) = &denied {
             ctx.saw(Sight::IntruderDeniedSlice);
             denied.mark(&mut look);
@@ -250,7 +253,7 @@ impl Process {
                 self.engine.note_searches(now, &look, &reads);
                 self.engine.reserve(now, &look, &reads)
             });
-        screened.into_iter().chain(reserved).collect()
+        screened.outcome.into_iter().chain(reserved).collect()
     }
 
     /// Hands a request that was admitted to the coordinator.
@@ -270,7 +273,7 @@ impl Process {
                 }
                 engine
                     .group(now, |groups, topics, now| {
-                        groups.fetch(now, topics, caller, &fetch)
+                        groups.fetch(now, topics, caller, &fetch, &InheritedOffsets::new())
                     })
                     .1
             }
@@ -298,7 +301,9 @@ impl Process {
             }
             Request::Leave(leave) => {
                 engine
-                    .group(now, |groups, topics, now| groups.leave(now, topics, leave))
+                    .group(now, |groups, topics, now| {
+                        groups.leave(now, topics, caller.connection, leave, None)
+                    })
                     .1
             }
             Request::ConsumerHeartbeat(beat) => {

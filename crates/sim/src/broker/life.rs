@@ -41,6 +41,11 @@ pub fn node_options(settings: &Settings, started: anabranch_core::ids::Now) -> N
         cluster_id: "simulated".to_owned(),
         configs: configs.map(|(key, value)| (key.to_owned(), value)).collect(),
         started,
+        // A run that shortens the cooldown wants many moves.
+        lifts_budgets: settings
+            .elastic
+            .iter()
+            .any(|(key, _)| *key == "elastic.split.cooldown.ms"),
     }
 }
 
@@ -276,9 +281,9 @@ impl Broker {
         ctx.net.broker_gone(ctx.world);
         let store = process.store();
         while store.commit_once() == anabranch_store::Step::Committed {}
-        let (lsn, snapshot) = process.engine.snapshot();
+        let (lsn, draft) = process.engine.snapshot();
         if process.disk.ended().is_none() && store.committed() == lsn {
-            let _ = store.write_snapshot(lsn, &snapshot);
+            let _ = store.write_snapshot(lsn, &draft.finish());
         }
         process.engine.into_journal().close();
         self.after_end(ctx);

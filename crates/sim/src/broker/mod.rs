@@ -23,6 +23,7 @@ mod life;
 mod mimic;
 mod operating;
 mod planning;
+pub(crate) mod portions;
 mod queueing;
 mod rounds;
 mod shown;

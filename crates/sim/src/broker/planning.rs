@@ -132,7 +132,8 @@ impl Process {
     fn ask(&mut self, ctx: &mut Ctx<'_>, life: u64, thought: Thought) {
         self.update_group_time(ctx);
         let before = self.before_round(ctx);
-        let (wanted, outcome) = self.engine.plan(self.group_now(ctx), thought.counted());
+        let now = self.group_now(ctx);
+        let (wanted, outcome) = super::portions::plan(&mut self.engine, now, thought.counted());
         self.pass_on(outcome);
         self.after_round(ctx, before);
         let Some(tasks) = thought.to_count(wanted) else {

@@ -55,13 +55,13 @@ impl Process {
         let joins = watches_joins.then(|| Joins::observe(self.node())).flatten();
         let last_entry = joins
             .as_ref()
-            .and_then(|_| self.node().groups().decisions_of(JOINING_GROUP).next_back());
+            .and_then(|_| self.node().groups().stored_decisions(JOINING_GROUP).next_back());
         BeforeRound {
             pauses,
             targets: ctx.oracle.enabling.targets(self.node()),
             disabled_sharers,
             joins,
-            last_entry: last_entry.map(|entry| entry.0),
+            last_entry: last_entry.map(|(stored, _)| stored.number()),
         }
     }
 
@@ -95,9 +95,11 @@ impl Process {
     }
 
     fn check_joins(&self, ctx: &mut Ctx<'_>, joins: &Joins, last_entry: Option<u64>) {
-        let entries = self.node().groups().decisions_of(JOINING_GROUP).rev();
-        for (_, entry, _) in entries.take_while(|(id, ..)| Some(*id) > last_entry) {
-            let Entry::Decided(decision) = entry else { continue };
+        let entries = self.node().groups().stored_decisions(JOINING_GROUP).rev();
+        for (stored, _) in entries.take_while(|(stored, _)| Some(stored.number()) > last_entry) {
+            let Entry::Decided(decision) = &*stored.decode() else {
+                continue;
+            };
             for moved in &decision.change.moves {
                 ctx.oracle.judge(joins.check(self.node(), moved));
             }

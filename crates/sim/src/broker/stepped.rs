@@ -143,7 +143,7 @@ impl SteppedBroker {
         self.pass_on(outcome);
         let mut thought = Thought::default();
         loop {
-            let (wanted, outcome) = self.engine.plan(self.now, thought.counted());
+            let (wanted, outcome) = super::portions::plan(&mut self.engine, self.now, thought.counted());
             self.pass_on(outcome);
             let Some(tasks) = thought.to_count(wanted) else {
                 return Ok(());

@@ -238,6 +238,7 @@ mod tests {
             cluster_id: "c".to_owned(),
             configs: BTreeMap::new(),
             started: Now::default(),
+            lifts_budgets: false,
         };
         let node = Node::new(options).unwrap();
         let (mut ledger, mut oracle) = (Ledger::default(), Queues::default());

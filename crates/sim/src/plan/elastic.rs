@@ -11,7 +11,7 @@ const KEEPERS_PERCENT: u64 = 15;
 
 const MERGE_DELAY: &str = "elastic.merge.delay.ms";
 
-/// Any of these, once set, turns a rule of the planner off.
+/// Any of these, once set, turns a rule of the planner off. With the last, `node_options` lifts the budgets.
 const THRESHOLDS: [&str; 4] = [
     "elastic.split.min.remaining",
     "elastic.steal.min.remaining",

@@ -446,7 +446,8 @@ impl Broker {
         self.effort += self.round_effort;
         let mut thought = Thought::default();
         loop {
-            let (wanted, outcome) = self.engine.plan(clocks_at(self.now), thought.counted());
+            let (wanted, outcome) =
+                crate::broker::portions::plan(&mut self.engine, clocks_at(self.now), thought.counted());
             self.pass_on(outcome);
             let Some(tasks) = thought.to_count(wanted) else {
                 break;
@@ -465,11 +466,11 @@ impl Broker {
     /// Traces the planner's new refusals. Its decisions come as notices.
     fn trace_refusals(&mut self) {
         let mut sentences = Vec::new();
-        for (id, entry, _) in self.engine.node().groups().decisions_of(GROUP) {
-            if let Entry::Refused { refusal, .. } = entry
-                && Some(id) > self.last_traced_refusal
+        for (stored, _) in self.engine.node().groups().stored_decisions(GROUP) {
+            if Some(stored.number()) > self.last_traced_refusal
+                && let Entry::Refused { refusal, .. } = &*stored.decode()
             {
-                self.last_traced_refusal = Some(id);
+                self.last_traced_refusal = Some(stored.number());
                 sentences.push(refusal.sentence());
             }
         }

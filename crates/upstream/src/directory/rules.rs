@@ -132,7 +132,7 @@ pub(crate) fn place<'a>(
     changes
 }
 
-/// Of equals it returns the lowest, as nodes of 0.3.0 do: both versions must send a bundle to the same shard.
+/// Of equals it returns the lowest: all nodes must send a bundle to the same shard.
 fn most_frequent(receivers: &Live, shards: impl Iterator<Item = u16>) -> Option<u16> {
     let mut counts = BTreeMap::<u16, usize>::new();
     for shard in shards.filter(|shard| receivers.contains(shard)) {

@@ -80,3 +80,22 @@ fn a_shard_goes_only_to_a_node_that_is_configured_with_it() {
         [1, 2, 2]
     );
 }
+
+#[test]
+fn a_node_does_not_start_beside_one_that_reads_no_format_8() {
+    for (formats, is_refused) in [
+        (vec![(1, FORMAT), (2, FORMAT)], false),
+        (vec![(1, FORMAT), (2, 8)], false),
+        (vec![(1, FORMAT), (2, 7)], true),
+        (Vec::new(), true),
+    ] {
+        let assignment = Assignment {
+            placement: place(vec![member(1, 1, &[], -1), member(2, 1, &[0], 4)]),
+            formats,
+            ..Assignment::default()
+        };
+        let refusal = assignment.refusal(1);
+        assert_eq!(refusal.is_some(), is_refused);
+        assert!(refusal.is_none_or(|text| text.contains("node 2") && !text.contains("node 1")));
+    }
+}

@@ -26,7 +26,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the probes must succeed. It is longer than a request that an outage of Kafka has left without a response.
 const PROOF_TIME: Duration = TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// The pause after a report. A node of 0.6.0 ignores it, and each one is a rebalance.
+/// The pause after a report. Each one is a rebalance.
 const REPORT_PAUSE: Duration = Duration::from_secs(30);
 
 /// A node that does not write a journal which another node can write.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use anabranch_core::data_format::{AUTOMATIC, NEWEST, describe};
+use anabranch_core::data_format::{NEWEST, describe};
 use tokio::sync::watch;
 
 use super::{Host, Settings, Shard};
@@ -43,16 +43,6 @@ pub(super) async fn first_journal(settings: &Settings) -> Result<Follower, Error
 pub(super) fn adopt(shard: &Shard<impl Host>, format: u32) {
     if shard.host.with(|core| core.engine.raise_data_format(format)) {
         tracing::info!("the upgrade is finalized: {}", describe(format, NEWEST));
-    }
-}
-
-/// Returns the format that the nodes write. Until a first finalization, the oldest node decides it.
-pub fn in_use(shard: &Shard<impl Host>, view: &View) -> u32 {
-    match shard.read(anabranch_core::node::Node::data_format) {
-        AUTOMATIC if view.has_older_node => 4,
-        AUTOMATIC if view.lacks_format_6 => 5,
-        AUTOMATIC if view.lacks_format_7 => 6,
-        stored => stored,
     }
 }
 
@@ -109,10 +99,7 @@ fn older_nodes(view: &View) -> Vec<String> {
         .nodes
         .iter()
         .filter(|node| view.older_nodes.contains(&node.id));
-    Vec::from_iter(older.map(|node| match node.listeners.first() {
-        Some((host, port)) => format!("node {} at {host}:{port}", node.id),
-        None => format!("node {}", node.id),
-    }))
+    older.map(ToString::to_string).collect()
 }
 
 /// Raises every journal of the state topic. Their owners notice it with their next write.

@@ -150,14 +150,8 @@ pub(super) async fn write(
     let (watcher, mut views) = (shard.clone(), view.clone());
     views.mark_changed();
     shard.spawn(async move {
-        let mut known = None;
         while views.changed().await.is_ok() {
             watcher.lease.note_confirmation(views.borrow().confirmed_at);
-            let view = views.borrow().clone();
-            let formats = (view.has_older_node, view.lacks_format_6, view.lacks_format_7);
-            if known.replace(formats) != Some(formats) {
-                keep_formats(&watcher, &view);
-            }
         }
     });
     let mut snapshot_bytes = 0;
@@ -265,18 +259,6 @@ async fn append(
             WRITE_TIME_MAX.as_secs()
         )),
     }
-}
-
-/// Has a shard write only what all nodes can read.
-pub(super) fn keep_formats(shard: &Shard<impl Host>, view: &crate::nodes::View) {
-    let format = super::data_format::in_use(shard, view);
-    shard.host.with(|core| {
-        core.share(|shares| shares.keep_format_4(format < 5));
-        core.group(|groups, topics, now| {
-            groups.keep_format_5(format < 6);
-            groups.keep_format_6(now, topics, format < 7)
-        });
-    });
 }
 
 #[cfg(test)]

@@ -341,8 +341,6 @@ impl<D: Driver> Supervisor<'_, D> {
         let unknown_bounds = runtime
             .breaks(Mutant::UnknownEndIsZero)
             .then(ObservedBounds::default);
-        let view = self.view.borrow().clone();
-        super::lease::keep_formats(&shard, &view);
         shard.host.with(|core| {
             for log in logs.list(false) {
                 match logs.bounds(log).or(unknown_bounds) {

@@ -24,13 +24,8 @@ const GZIP_LEVEL: i32 = 2;
 const SHORT_RUN_BYTES: usize = 4 << 10;
 const ZSTD_SHORT_RUN_LEVEL: i32 = -1;
 
-/// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `codec`. Batches that would not
+/// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `encoding`. Batches that would not
 /// shrink or do not parse are returned as they are, so the result is never longer.
-pub fn merge_and_compress(batches: &[u8], codec: Compression) -> Vec<u8> {
-    merge_and_encode(batches, Encoding::Standard(codec))
-}
-
-/// Merges and compresses batches as [`merge_and_compress`] does, with a choice of the framing.
 pub fn merge_and_encode(batches: &[u8], encoding: Encoding) -> Vec<u8> {
     let mut encoder = Encoder { encoding, zstd: None };
     let mut out = Vec::new();

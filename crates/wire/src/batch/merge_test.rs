@@ -57,7 +57,7 @@ fn seen(batches: &[u8]) -> Vec<String> {
 fn the_batches_of_one_producer_become_one() {
     let batches = [0, 200, 70_000].map(|offset| batch(offset, |_| {})).concat();
     for codec in Compression::ALL {
-        let merged = merge_and_compress(&batches, codec);
+        let merged = merge_and_encode(&batches, Encoding::Standard(codec));
         let header = BatchHeader::parse(&merged).unwrap();
         assert_eq!((header.size(), header.compression()), (merged.len(), Ok(codec)));
         assert_eq!((header.last_offset(), header.max_timestamp), (70_002, 79_000));
@@ -79,7 +79,7 @@ fn batches_that_a_consumer_can_tell_apart_stay_apart() {
     ];
     for change in changes {
         let batches = [batch(0, |_| {}), batch(10, change), batch(20, change)].concat();
-        let merged = merge_and_compress(&batches, Compression::Zstd);
+        let merged = merge_and_encode(&batches, Encoding::Standard(Compression::Zstd));
         assert_eq!(BatchHeader::parse(&merged).unwrap().record_count, 3);
         assert!(merged.len() < batches.len() / 4);
         assert_eq!(seen(&merged), seen(&batches));
@@ -92,10 +92,10 @@ fn corrupt_batches_never_grow() {
     for at in 0..batches.len() {
         let mut corrupt = batches.clone();
         corrupt[at] ^= 0xff;
-        assert!(merge_and_compress(&corrupt, Compression::Lz4).len() <= batches.len());
+        assert!(merge_and_encode(&corrupt, Encoding::Standard(Compression::Lz4)).len() <= batches.len());
     }
     assert_eq!(
-        merge_and_compress(&batches[..700], Compression::Lz4),
+        merge_and_encode(&batches[..700], Encoding::Standard(Compression::Lz4)),
         batches[..700]
     );
 }

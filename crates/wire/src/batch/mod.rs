@@ -29,7 +29,7 @@
 //!   [`DecompressLimits`], and walked by [`RecordIter`] without an allocation per record. [`check_records`] adds the
 //!   rules that only the records show.
 //! - [`index_records`] opens a batch for many readers of a divided partition; each gets the records of its slice by
-//!   [`IndexedBatch::select`] and [`IndexedBatch::write`], and [`merge_and_compress`] makes them small again.
+//!   [`IndexedBatch::select`] and [`IndexedBatch::write`], and [`merge_and_encode`] makes them small again.
 //! - [`retain_records`] rebuilds a batch without the records that compaction removes.
 //! - [`BatchBuilder`] makes batches, [`commit_marker`] the filler that moves a client over a hole.
 //!
@@ -63,7 +63,7 @@ pub use encoding::Encoding;
 pub use error::BatchError;
 pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time, set_max_timestamp};
 pub use index::{IndexedBatch, index_records, index_records_by};
-pub use merge::{merge_and_compress, merge_and_encode};
+pub use merge::merge_and_encode;
 pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
 pub use regroup::join_records;

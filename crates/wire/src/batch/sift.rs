@@ -11,7 +11,7 @@
 //! before; count, max timestamp, length and checksum are made anew. Three things differ:
 //! - The base offset carries the slice's id in its upper bits, and the leader epoch is -1: a client that knew an
 //!   epoch would ask for that epoch's end, and take the plain answer for a truncation.
-//! - The records are uncompressed, until [`merge_and_compress`](super::merge_and_compress) gets them.
+//! - The records are uncompressed, until [`merge_and_encode`](super::merge_and_encode) gets them.
 //! - The last offset in the header is the batch's own, as after compaction, since most clients go on behind it; but it
 //!   stays below the end of the slice, and below the first record of the slice that was left for the next answer.
 //!

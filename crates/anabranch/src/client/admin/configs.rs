@@ -89,12 +89,11 @@ pub(crate) struct Instance {
     pub(crate) url: Option<String>,
     /// The URL of the listener that has the groups: at a standby, that of the shard's owner.
     pub(crate) owner_url: Option<String>,
-    /// `None` for releases up to 0.5.0.
-    pub(crate) data_format: Option<DataFormat>,
+    pub(crate) data_format: DataFormat,
 }
 
 impl Admin {
-    /// Asks the bootstrap broker for its id and HTTP listener. Returns `None` for Kafka and for releases up to 0.2.0.
+    /// Asks the bootstrap broker for its id and HTTP listener. Returns `None` for Kafka.
     pub(crate) fn instance(&self) -> Outcome<Option<Instance>> {
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
@@ -111,13 +110,10 @@ impl Admin {
         };
         let [id, url, owner_url] = discovery::KEYS.map(value);
         let [current, supported] = discovery::FORMAT_KEYS.map(|key| value(key)?.parse::<u32>().ok());
-        let data_format = current.zip(supported).map(|(current, supported)| {
-            let mut format = DataFormat::default();
-            format.current = current;
-            format.supported = supported;
-            format
-        });
-        Ok(id.map(|id| Instance {
+        let data_format = current
+            .zip(supported)
+            .map(|(current, supported)| DataFormat { current, supported });
+        Ok(id.zip(data_format).map(|(id, data_format)| Instance {
             id,
             url,
             owner_url,

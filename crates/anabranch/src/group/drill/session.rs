@@ -96,9 +96,11 @@ impl<'a> Session<'a> {
 
     /// Sends an action, and notes the failed commits in the response.
     pub(super) fn send(&mut self, action: &str) -> Outcome {
-        let mut request = DrillRequest::default();
-        request.id = self.id;
-        action.clone_into(&mut request.action);
+        let mut request = DrillRequest {
+            id: self.id,
+            action: action.to_owned(),
+            ..DrillRequest::default()
+        };
         match action {
             "begin" => {
                 request.order.clone_from(&self.args.order);

@@ -215,13 +215,7 @@ fn deliver_again(session: &mut Session<'_>) -> Outcome<Exercise> {
 }
 
 fn burst(session: &mut Session<'_>) -> Outcome<Exercise> {
-    match session.send("hold-all") {
-        Err(unknown) if unknown.message.contains("`action` is") => {
-            let text = "left out: the broker is of an older version".to_owned();
-            return Ok(Exercise { text, items: &[] });
-        }
-        result => result?,
-    }
+    session.send("hold-all")?;
     session.watch(session.args.step_time * HOLD_FACTOR / 2)?;
     session.wait(|session, _| {
         session

@@ -5,11 +5,11 @@ mod round;
 use std::collections::BTreeSet;
 
 use super::Coordinator;
-use super::custody::Uncounted;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::{self, Authority, Goal, Sources, Start, boundaries, stored_keepers};
 use crate::elastic::gate::Revocation;
+use crate::group::Uncounted;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::history::{Event, EventKind};
 use crate::group::model::{GroupEdit, TopicPartition};

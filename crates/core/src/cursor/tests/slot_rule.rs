@@ -38,7 +38,8 @@ fn reads_snapshots_and_recalls_have_the_rule_of_their_split() {
         bench.cursor.put(&mut e);
         let bytes = e.into_bytes();
         let restored = Cursor::get(&mut Decoder::new(&bytes)).unwrap();
-        assert_eq!((bytes[0], restored.slot_rule()), (kind, rule));
+        assert_eq!((bytes[0], &restored), (kind, &bench.cursor));
+        assert_eq!(bench.divided().slot_scheme().rule(), rule);
 
         let mut live = Live::default();
         live.recover(bench.divided(), 3, 0);
@@ -52,7 +53,6 @@ fn reads_snapshots_and_recalls_have_the_rule_of_their_split() {
 fn the_split_after_a_merge_has_the_current_rule() {
     let mut bench = of_format_1();
     bench.step(|step| step.collapse(Plain::default()));
-    assert_eq!(bench.cursor.slot_rule(), SlotRule::CURRENT);
     bench.divide().unwrap();
-    assert_eq!(bench.cursor.slot_rule(), SlotRule::CURRENT);
+    assert_eq!(bench.divided().slot_scheme().rule(), SlotRule::CURRENT);
 }

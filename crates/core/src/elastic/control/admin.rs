@@ -125,6 +125,7 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     topic.settings.steal_min_remaining = 1;
     topic.settings.steal_min_ms = 0;
     topic.settings.adaptive = Adaptive::default();
+    topic.settings.is_budgeted = false;
     topic.divided_ms = None;
     if let Order::Merge(_) = order
         && let Some(partition) = topic.partitions.get_mut(&tp.1)

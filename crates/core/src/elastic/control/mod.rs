@@ -19,7 +19,6 @@
 //! epoch may have to be raised between them.
 
 mod admin;
-mod deferred;
 mod gains;
 mod hot_keys;
 mod keepers;
@@ -32,19 +31,18 @@ mod slice_view;
 mod snapshot;
 mod split_check;
 mod standing;
+mod takeover_plan;
 mod throughput;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_wire::slot::SlotRule;
-
 pub use admin::{Order, Ordered};
-pub(crate) use deferred::DeferredPlan;
 pub(crate) use gains::{is_lone_member, may_gain};
 pub use keepers::{Separation, SeparationCause};
 pub(super) use slice_view::estimate;
-pub use snapshot::Counts;
+pub use snapshot::{Counts, Uncounted};
+pub(crate) use takeover_plan::TakeoverPlan;
 
 use super::enabled::SplitModes;
 use super::gate::{Gate, Permitted};
@@ -57,11 +55,12 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::{GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
+use crate::ordering::SlotScheme;
 use revocations::Revocations;
 use split_check::SplitCheck;
 
 /// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CountWanted {
     /// The topic.
     pub topic: TopicId,
@@ -69,8 +68,8 @@ pub struct CountWanted {
     pub partition: i32,
     /// The first offset to count.
     pub from: Offset,
-    /// The rule for the slots of records without a key: that of the group's cursor.
-    pub rule: SlotRule,
+    /// What gives the records their slots in the group.
+    pub scheme: SlotScheme,
 }
 
 /// The volatile state of planning for all groups. All times are monotonic milliseconds.
@@ -94,7 +93,7 @@ struct GroupPlanning {
     balanced_ms: Option<u64>,
     /// How often each refusal in the decision log was repeated, by its id.
     repeats: BTreeMap<u64, u64>,
-    deferred: Option<Box<DeferredPlan>>,
+    takeover_plan: Option<Box<TakeoverPlan>>,
     gate: Gate,
     moved_keys: hot_keys::MovedKeys,
     standing: standing::Standing,
@@ -241,13 +240,13 @@ impl Control {
     }
 
     /// Sets the plan that waits for a group's takeover, and returns the one before.
-    pub(crate) fn replace_deferred(
+    pub(crate) fn replace_takeover_plan(
         &mut self,
         group: &str,
-        plan: Option<DeferredPlan>,
-    ) -> Option<DeferredPlan> {
+        plan: Option<TakeoverPlan>,
+    ) -> Option<TakeoverPlan> {
         let state = self.groups.get_mut(group)?;
-        std::mem::replace(&mut state.deferred, plan.map(Box::new)).map(|plan| *plan)
+        std::mem::replace(&mut state.takeover_plan, plan.map(Box::new)).map(|plan| *plan)
     }
 
     /// Permits a decision that an operator has asked for, which is neither counted nor undone.
@@ -416,13 +415,13 @@ pub(crate) fn counts_wanted(
     let mut wanted = BTreeSet::new();
     let partitions = partitions.into_iter();
     for tp @ (topic, partition) in partitions.flat_map(|tp| ownership.siblings().of(group.id, tp)) {
-        let rule = slot_scheme(group, topics, tp).rule();
+        let scheme = slot_scheme(group, topics, tp);
         let mut want = |from| {
             wanted.insert(CountWanted {
                 topic,
                 partition,
                 from,
-                rule,
+                scheme: scheme.clone(),
             })
         };
         match group.cursor(tp) {

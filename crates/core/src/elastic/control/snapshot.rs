@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::Slot;
 
 use super::member_load::Load;
 use super::slice_view::{estimate, mean_log_records, slice_view};
@@ -30,28 +30,22 @@ use crate::slots::SlotSet;
 
 /// A source of record counts by slot.
 pub trait Counts {
-    /// The records of a partition by slot, from an offset to the end of its log; `None` if they were not counted.
-    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts>;
-
-    /// Returns the counts of [`Self::records_from`] if they were made under `rule`. The default suits a source whose
-    /// records all have keys.
-    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, _rule: SlotRule) -> Option<SlotCounts> {
-        self.records_from(tp.0, tp.1, from)
-    }
+    /// Returns the records of a partition by slot, from an offset to the end of its log; `None` if they were not counted.
+    fn records_from(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts>;
 
     /// Returns the first of the records that were counted of a partition, with the one before them.
-    fn first_records(&self, _tp: (TopicId, i32), _rule: SlotRule) -> Vec<Record> {
+    fn first_records(&self, _tp: (TopicId, i32), _scheme: &SlotScheme) -> Vec<Record> {
         Vec::new()
     }
+}
 
-    /// Does [`Self::records_by_rule`] under a scheme. The default suits a source without ordering keys.
-    fn records_by_scheme(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
-        self.records_by_rule(tp, from, scheme.rule())
-    }
+/// The [`Counts`] of a caller that has counted nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct Uncounted;
 
-    /// Does [`Self::first_records`] under a scheme. The default suits a source without ordering keys.
-    fn first_records_by_scheme(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Record> {
-        self.first_records(tp, scheme.rule())
+impl Counts for Uncounted {
+    fn records_from(&self, _: (TopicId, i32), _: Offset, _: &SlotScheme) -> Option<SlotCounts> {
+        None
     }
 }
 
@@ -310,7 +304,7 @@ impl Sources<'_> {
             remaining: self.topics.records_from(tp.0, tp.1, from),
             counts: self
                 .counts
-                .records_by_scheme(tp, from, &slot_scheme(self.group, self.topics, tp))
+                .records_from(tp, from, &slot_scheme(self.group, self.topics, tp))
                 .map(SlotCounts::smoothed),
             ..PlainView::default()
         }
@@ -381,7 +375,7 @@ impl Sources<'_> {
         let mut each = pieces.iter().map(|(from, slots)| {
             Some(
                 self.counts
-                    .records_by_scheme(tp, from, &scheme)?
+                    .records_from(tp, from, &scheme)?
                     .smoothed()
                     .only(slots),
             )

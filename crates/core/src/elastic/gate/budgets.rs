@@ -201,10 +201,7 @@ impl Budgets {
     pub(in crate::elastic) fn describe(&mut self, snapshot: &mut Snapshot, has_splits: bool) {
         let now_ms = snapshot.now.mono_ms;
         self.set_members(now_ms, snapshot.members.keys(), has_splits);
-        let is_gated = snapshot
-            .topics
-            .values()
-            .any(|topic| topic.settings.adaptive.cooldown);
+        let is_gated = snapshot.topics.values().any(|topic| topic.settings.is_budgeted);
         for (moves, (id, member)) in self.members.values().zip(&mut snapshot.members) {
             let recent = moves
                 .counted_ms
@@ -274,10 +271,10 @@ impl Budgets {
 
 /// Iterates over the members of an interruption in whose budgets it counts.
 ///
-/// It counts in none where the operator has set `elastic.split.cooldown.ms`. An idle member has nothing to revoke.
+/// An idle member has nothing to revoke.
 fn counted<'a>(snapshot: &Snapshot, interruption: Interruption<'a>) -> impl Iterator<Item = &'a MemberId> {
     let topic = snapshot.topics.get(&interruption.tp.0);
-    let is_bounded = topic.is_some_and(|topic| topic.settings.adaptive.cooldown);
+    let is_bounded = topic.is_some_and(|topic| topic.settings.is_budgeted);
     [interruption.from, interruption.to]
         .into_iter()
         .filter(move |id| {

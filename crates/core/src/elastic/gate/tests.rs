@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::budgets::CALM_MS;
 use super::*;
-use crate::elastic::planner::MAY_HAVE_PAUSED;
+use crate::elastic::planner::Unrevocable;
 use crate::elastic::{
     Commits, DivideInputs, ElasticSettings, Eligibility, Inputs, Kind, MemberState, MemberView, PartitionRef,
     PartitionView, PlainView, Progress, Reading, TopicView,
@@ -148,7 +148,7 @@ fn grants_releases_merges_and_topics_with_a_set_cooldown_do_not_wait_for_the_coo
     assert!(group.admits(Kind::Fold, How::Regrant));
     assert!(!group.admits(Kind::Steal, How::Regrant));
     let topic = group.snapshot.topics.get_mut(&TOPIC).unwrap();
-    topic.settings.adaptive.cooldown = false;
+    topic.settings.is_budgeted = false;
     assert!(group.admits(Kind::Steal, How::Regrant));
 }
 
@@ -227,7 +227,7 @@ fn every_purpose_is_held_against_every_rule() {
     }
     fn pause(group: &mut Group, id: &str, partition: i32) {
         let key = (id.to_owned(), TOPIC, partition);
-        group.snapshot.unrevocable.insert(key, MAY_HAVE_PAUSED.to_owned());
+        group.snapshot.unrevocable.insert(key, Unrevocable::MayHavePaused);
     }
     type Arrange = fn(&mut Group);
     let rows: [(&str, Arrange, &[Purpose]); 10] = [

@@ -15,7 +15,7 @@ pub(crate) use postponed::Postponed;
 
 use super::enabled::split_mode;
 use super::ownership::Ownership;
-use super::planner::{MAY_HAVE_PAUSED, PAUSED_OTHER, is_unresponsive};
+use super::planner::{Unrevocable, is_unresponsive};
 use super::slot_schemes::has_outdated_slots;
 use super::steering::{Signs, Steering};
 use super::{Elastic, Handover, MemberState, MemberView, Mode, Reading, Snapshot};
@@ -121,15 +121,15 @@ impl<'a> PauseGuard<'a> {
             };
             let reason = match () {
                 // A merge can wait, even if it is only work on another partition that keeps the member from fetching.
-                () if has_paused(signs) && is_quiet() => MAY_HAVE_PAUSED,
+                () if has_paused(signs) && is_quiet() => Unrevocable::MayHavePaused,
                 // It would be revoked together with a co-partitioned one that has a backlog.
-                () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
-                () if has_backlog && !self.is_consuming(*tp, signs) => MAY_HAVE_PAUSED,
-                () if revokes_paused => PAUSED_OTHER,
+                () if !has_backlog && is_paused_alone(signs) => Unrevocable::MayHavePaused,
+                () if has_backlog && !self.is_consuming(*tp, signs) => Unrevocable::MayHavePaused,
+                () if revokes_paused => Unrevocable::PausedOther,
                 () => continue,
             };
             let key = (member.member_id.clone(), tp.0, tp.1);
-            snapshot.unrevocable.insert(key, reason.to_owned());
+            snapshot.unrevocable.insert(key, reason);
         }
     }
 

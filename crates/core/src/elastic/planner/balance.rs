@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 
 use super::decision::{Change, How, Kind, Move, Outcome, ShareChange, Why, WhyNot};
-use super::inputs::{BalanceInputs, Item, ItemTopic, Load, PartitionRef};
+use super::inputs::{Aim, BalanceInputs, Item, ItemTopic, Load, PartitionRef};
 use crate::slots::SlotSet;
 
 /// Answers the question.
@@ -21,7 +21,7 @@ pub(super) fn decide(inputs: &BalanceInputs) -> Outcome {
         why: None,
     };
     world.give_out();
-    if inputs.is_for_keepers() {
+    if inputs.aim == Aim::Keepers {
         world.give_all();
     } else if !inputs.paused {
         while world.even_out_once() {}

@@ -2,15 +2,11 @@
 //!
 //! In a group that has separated, a *keeper* reads only quiet partitions, and a *helper* only backlogs.
 //! `control::keepers` decides that, and `gather::keepers` makes the moves.
-//!
-//! Stored decisions have no kind for those moves, and older releases must be able to read them. So they are a balance
-//! or a merge with inputs that no other step produces.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::Decision;
-use super::inputs::{BalanceInputs, FoldInputs, Inputs};
-use super::settings::Mode;
+use super::inputs::{Aim, Inputs};
 use super::snapshot::MemberId;
 use crate::group::model::TopicPartition;
 
@@ -59,27 +55,12 @@ pub(super) fn grouped<'t, K: Ord>(
     groups
 }
 
-impl BalanceInputs {
-    /// Returns whether all items go to a keeper, or back. `elastic.split.min.remaining` is never 0.
-    pub(super) fn is_for_keepers(&self) -> bool {
-        self.min_remaining == 0 && self.members.iter().any(|member| !member.takes)
-    }
-}
-
-impl FoldInputs {
-    /// Returns whether the slices leave members whose role is another. A merge at home has a delay, and a merge that
-    /// cannot wait has the mode off.
-    pub(super) fn is_for_keepers(&self) -> bool {
-        self.mode == Mode::Slices && self.merge_delay_ms == 0 && self.shares.iter().any(|slice| !slice.takes)
-    }
-}
-
 impl Decision {
     /// Returns whether it separates quiet partitions from a backlog, or undoes that.
     pub fn is_for_keepers(&self) -> bool {
         match &self.inputs {
-            Inputs::Balance(inputs) => inputs.is_for_keepers(),
-            Inputs::Fold(inputs) => inputs.is_for_keepers(),
+            Inputs::Balance(inputs) => inputs.aim == Aim::Keepers,
+            Inputs::Fold(inputs) => inputs.aim == Aim::Keepers,
             _ => false,
         }
     }

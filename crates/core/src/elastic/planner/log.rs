@@ -181,11 +181,6 @@ impl DecisionLog {
         recent.find(|stored| is_repeated(stored)).map(StoredEntry::number)
     }
 
-    /// The entries, oldest first, with their numbers. Each that is visited stays decoded, at about eight times its bytes.
-    pub fn entries(&self) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
-        self.stored().map(|stored| (stored.number(), stored.lend()))
-    }
-
     /// Iterates over the entries as they are kept, oldest first.
     pub(crate) fn stored(&self) -> impl DoubleEndedIterator<Item = &StoredEntry> {
         self.entries.iter()
@@ -194,11 +189,6 @@ impl DecisionLog {
     /// Returns the seconds that a record took the slowest holder of a partition, by the latest entry that has measured one.
     pub(in crate::elastic) fn record_s(&self, tp: TopicPartition) -> Option<f64> {
         Some(self.record_times.get(&tp)?.micros as f64 / 1e6)
-    }
-
-    /// The entry of this number, unless it is forgotten. It stays decoded.
-    pub fn entry(&self, number: u64) -> Option<&Entry> {
-        self.find(number).map(StoredEntry::lend)
     }
 
     /// Notes what became of a decision; nothing if it is forgotten already.

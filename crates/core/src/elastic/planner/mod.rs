@@ -80,10 +80,8 @@ pub use decision::{
 };
 pub(super) use gather::even::split_evenly;
 pub(super) use gather::is_unresponsive;
-/// The released name of [`IdleMember`].
-pub use inputs::IdleMember as Needy;
 pub use inputs::{
-    BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
+    Aim, BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
@@ -95,7 +93,7 @@ pub use load::{
     ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,
 };
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
-pub(super) use paused::{MAY_HAVE_PAUSED, PAUSED_OTHER};
+pub use paused::Unrevocable;
 pub use plan::{Plan, Uncounted, plan};
 pub use settings::{
     Adaptive, CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,

@@ -1,12 +1,33 @@
 //! The reasons in [`Snapshot::unrevocable`]. Each stands for a pause that a revocation would cancel.
 
+use std::fmt;
+
 use super::snapshot::{MemberId, Snapshot};
 use crate::ids::TopicId;
 
-pub(in crate::elastic) const MAY_HAVE_PAUSED: &str = "it is not fetching or committing, so it may have paused the \
-    partition to wait for a service, and a revocation would cancel the pause; `anabranch group split` splits all the same";
-pub(in crate::elastic) const PAUSED_OTHER: &str = "it has paused another partition, and its assignor revokes all \
-    partitions at once, which would cancel the pause; the cooperative-sticky assignor does not";
+/// Why a partition must not be revoked from a member now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unrevocable {
+    /// The member may have paused this partition.
+    MayHavePaused,
+    /// The member has paused another partition, and revokes all at once.
+    PausedOther,
+}
+
+impl fmt::Display for Unrevocable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::MayHavePaused => {
+                "it is not fetching or committing, so it may have paused the partition to wait for a service, and a \
+                 revocation would cancel the pause; `anabranch group split` splits all the same"
+            }
+            Self::PausedOther => {
+                "it has paused another partition, and its assignor revokes all partitions at once, which would cancel \
+                 the pause; the cooperative-sticky assignor does not"
+            }
+        })
+    }
+}
 
 impl Snapshot {
     /// Returns whether revoking a partition from a member could cancel a pause.

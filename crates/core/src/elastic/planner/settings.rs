@@ -86,6 +86,8 @@ pub struct ElasticSettings {
     pub watchdog_fetch_ms: u64,
     /// Which thresholds the operator has left to the planner.
     pub adaptive: Adaptive,
+    /// Whether each member has a cooldown and a budget of revocations. No setting turns that off.
+    pub is_budgeted: bool,
 }
 
 /// The thresholds that the planner may adapt to what it measures: those that are set in no scope.
@@ -97,8 +99,6 @@ pub struct Adaptive {
     pub steal_records: bool,
     /// `elastic.steal.min.ms`: more work is needed if a steal costs revocations.
     pub steal_ms: bool,
-    /// `elastic.split.cooldown.ms`: each member also has a cooldown, which doubles with its moves.
-    pub cooldown: bool,
 }
 
 /// What a group goes by as a whole.
@@ -230,8 +230,8 @@ impl<'a> ElasticKeys<'a> {
                 split_records: self.is_default("elastic.split.min.remaining"),
                 steal_records: self.is_default("elastic.steal.min.remaining"),
                 steal_ms: self.is_default("elastic.steal.min.ms"),
-                cooldown: self.is_default("elastic.split.cooldown.ms"),
             },
+            is_budgeted: true,
         }
     }
 }
@@ -330,6 +330,19 @@ mod tests {
             let adaptive = ElasticKeys::new(of(4), of(5), layers).all().adaptive;
             assert_eq!(adaptive.split_records, scope == 0, "scope {scope}");
             assert!(adaptive.steal_records && adaptive.steal_ms);
+        }
+    }
+
+    #[test]
+    fn the_cooldown_changes_nothing_but_its_own_time() {
+        let none = Values::new();
+        for split_cooldown_ms in [0, 1_000, 60_000] {
+            let set = values(&[("elastic.split.cooldown.ms", &split_cooldown_ms.to_string())]);
+            let expected = ElasticSettings {
+                split_cooldown_ms,
+                ..ElasticSettings::default()
+            };
+            assert_eq!(ElasticKeys::new(&set, &none, nothing_set(&none)).all(), expected);
         }
     }
 

@@ -10,6 +10,7 @@ use anabranch_wire::slot::Slot;
 use super::counts::SlotCounts;
 use super::keepers::Roles;
 use super::load::PartitionTraffic;
+use super::paused::Unrevocable;
 use super::settings::{ElasticSettings, GroupElasticSettings};
 use crate::ids::{Now, Offset, TopicId};
 use crate::slots::SlotSet;
@@ -34,8 +35,8 @@ pub struct Snapshot {
     pub handover_ms: Option<u64>,
     /// The working time that a move has recently cost a member, in milliseconds; none: there was no such move.
     pub move_price_ms: Option<u64>,
-    /// Partitions that must not be revoked from a member now, each with the reason, for people.
-    pub unrevocable: BTreeMap<(MemberId, TopicId, i32), String>,
+    /// Partitions that must not be revoked from a member now, each with the reason.
+    pub unrevocable: BTreeMap<(MemberId, TopicId, i32), Unrevocable>,
     /// What was measured of each partition.
     pub traffic: BTreeMap<(TopicId, i32), PartitionTraffic>,
     /// The number of members beyond which the group has not become faster, if more were tried.

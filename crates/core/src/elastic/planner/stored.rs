@@ -5,7 +5,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::OnceLock;
 
 use super::decision::{Decision, How, Refusal, WhyNot};
 use super::inputs::{DivideInputs, Inputs};
@@ -19,8 +18,8 @@ pub struct StoredEntry {
     /// The decision or refusal as a snapshot has it.
     encoded: Box<[u8]>,
     summary: Summary,
-    /// Set once the entry was lent out by reference, or if its bytes do not give it back.
-    decoded: OnceLock<Box<Entry>>,
+    /// `None` if its bytes give it back.
+    decoded: Option<Box<Entry>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ impl StoredEntry {
         let mut stored = Self::with_bytes(number, entry, encoded.into());
         // A caller outside the planner can build values that the decoder rejects.
         if stored.try_decode().as_ref() != Ok(entry) {
-            stored.decoded = Box::new(entry.clone()).into();
+            stored.decoded = Some(Box::new(entry.clone()));
         }
         stored
     }
@@ -83,7 +82,7 @@ impl StoredEntry {
             number,
             encoded,
             summary,
-            decoded: OnceLock::new(),
+            decoded: None,
         }
     }
 
@@ -94,20 +93,13 @@ impl StoredEntry {
 
     /// Decodes the entry, and keeps nothing.
     pub fn decode(&self) -> Cow<'_, Entry> {
-        match self.decoded.get() {
+        match &self.decoded {
             Some(entry) => Cow::Borrowed(&**entry),
-            None => Cow::Owned(self.decode_checked()),
+            None => Cow::Owned(
+                self.try_decode()
+                    .expect("the bytes were decoded when the entry was stored"),
+            ),
         }
-    }
-
-    /// Decodes the entry, and keeps the result uncounted for as long as the entry. Only released functions need that.
-    pub(crate) fn lend(&self) -> &Entry {
-        self.decoded.get_or_init(|| Box::new(self.decode_checked()))
-    }
-
-    fn decode_checked(&self) -> Entry {
-        self.try_decode()
-            .expect("the bytes were decoded when the entry was stored")
     }
 
     fn try_decode(&self) -> Result<Entry, CodecError> {
@@ -119,12 +111,6 @@ impl StoredEntry {
                 times,
             },
         })
-    }
-
-    /// Returns whether the entry is in memory in its decoded form, too.
-    #[cfg(test)]
-    pub(crate) fn is_decoded(&self) -> bool {
-        self.decoded.get().is_some()
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -6,10 +6,7 @@
 use super::inputs::Candidate;
 use super::settings::{ElasticSettings, Handover};
 use super::snapshot::{MemberView, Snapshot};
-use crate::limits::{
-    COMMIT_INTERVAL_ASSUMED_MS, HANDOVER_ASSUMED_MS, HANDOVER_COUNTED_MS_MAX, SPLIT_FIRST_WORK_MS,
-    SPLIT_WORK_MS,
-};
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDOVER_ASSUMED_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
 /// One record is in work, and two can be shared.
 pub(super) const RECORDS_MIN: u64 = 3;
@@ -120,7 +117,7 @@ pub(super) fn handover_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
     let measured_ms = snapshot.handover_ms.unwrap_or(HANDOVER_ASSUMED_MS);
     let record_ms = member.progress.record_us.unwrap_or(0) / 1_000;
     measured_ms
-        .min(HANDOVER_COUNTED_MS_MAX)
+        .min(COMMIT_INTERVAL_ASSUMED_MS)
         .max(record_ms)
         .max(member.progress.poll_ms / 2)
 }

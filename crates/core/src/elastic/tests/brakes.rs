@@ -129,7 +129,7 @@ fn latest_skips_nothing_and_no_offset_expires_after_a_month_without_members() {
     assert!(
         bench
             .coordinator
-            .expire(bench.now, &bench.topics)
+            .expire_all(bench.now, &bench.topics)
             .changes
             .is_empty()
     );

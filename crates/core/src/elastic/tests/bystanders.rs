@@ -3,6 +3,7 @@
 use super::sharers::{half, moves};
 use super::steering::{fetch_at, fetcher};
 use crate::elastic::How;
+use crate::group::InheritedOffsets;
 use crate::group::elastic::Screening;
 use crate::group::step::Step;
 use crate::group::tests::fixture::{Bench, fetch, t};
@@ -16,7 +17,13 @@ fn rejoin(bench: &mut Bench, member: &str) -> (JoinAnswer, [i64; 2]) {
         Bench::caller_of(&joined.member_id),
     );
     bench.heartbeat(&joined.member_id, joined.generation_id);
-    let (answer, effects) = bench.coordinator.fetch(bench.now, &bench.topics, &caller, &asked);
+    let (answer, effects) = bench.coordinator.fetch(
+        bench.now,
+        &bench.topics,
+        &caller,
+        &asked,
+        &InheritedOffsets::new(),
+    );
     bench.take(effects);
     let offsets = &answer.unwrap()[0].1;
     (joined, [offsets[0].offset, offsets[1].offset])

@@ -61,7 +61,11 @@ fn divide_inputs(decision: &Decision) -> &DivideInputs {
 
 /// Records of 20,000 that lie in these slots at or behind an offset.
 fn records(slots: &SlotSet, from: i64) -> u64 {
-    let counts = Log { end: 20_000 }.records_from(TopicId::default(), 0, from);
+    let counts = Log { end: 20_000 }.records_from(
+        (TopicId::default(), 0),
+        from,
+        &crate::ordering::SlotScheme::BY_KEY,
+    );
     counts.unwrap().total_of(slots)
 }
 

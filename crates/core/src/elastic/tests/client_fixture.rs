@@ -4,6 +4,7 @@ use anabranch_wire::ErrorCode;
 
 use crate::cursor::SliceId;
 use crate::group::Answer;
+use crate::group::InheritedOffsets;
 use crate::group::api::{Caller, Connection, Heartbeat, JoinGroup, OffsetFetch, SyncGroup, Token, TopicRef};
 use crate::group::elastic::*;
 use crate::group::state::Member;
@@ -144,9 +145,13 @@ impl Room {
             topics: Some(vec![(TopicRef::Name("t".to_owned()), partitions.to_vec())]),
         };
         let bench = &mut self.bench;
-        let (answer, effects) = bench
-            .coordinator
-            .fetch(bench.now, &bench.topics, caller, &request);
+        let (answer, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            caller,
+            &request,
+            &InheritedOffsets::new(),
+        );
         answer.unwrap();
         bench.take(effects);
     }

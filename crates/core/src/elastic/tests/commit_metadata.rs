@@ -2,6 +2,7 @@
 
 use super::moves::{World, moved};
 use crate::cursor::SliceOffset;
+use crate::group::InheritedOffsets;
 use crate::group::tests::fixture::{Bench, fetch, t};
 use crate::group::{CommitPartition, OffsetCommit};
 
@@ -28,9 +29,13 @@ fn metadata(world: &mut World, member: Option<&str>) -> String {
     let epoch = member.map_or(-1, |member| world.members[member].member_epoch);
     let request = fetch(member, epoch, Some(vec![(t(), vec![0])]));
     let (bench, caller) = (&mut world.bench, Bench::caller_of(member.unwrap_or("tool")));
-    let (response, effects) = bench
-        .coordinator
-        .fetch(bench.now, &bench.topics, &caller, &request);
+    let (response, effects) = bench.coordinator.fetch(
+        bench.now,
+        &bench.topics,
+        &caller,
+        &request,
+        &InheritedOffsets::new(),
+    );
     bench.take(effects);
     response.unwrap()[0].1[0].metadata.clone()
 }

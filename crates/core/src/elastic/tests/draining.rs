@@ -165,11 +165,17 @@ fn a_long_response_counts_before_the_next_fetch_shows_its_end() {
         room.bench
             .coordinator
             .log_delivered(&fetcher("a"), (room.t, 0), 100..end);
-        let coordinator = &room.bench.coordinator;
-        let group = coordinator.model().view("g");
-        let exceeds_limit = coordinator
-            .elastic()
-            .has_prefetched(group, 100, room.bench.now.mono_ms);
+        let bench = &room.bench;
+        let limit = crate::group::RateLimit {
+            records_per_second: 100,
+            ahead_ms: 0,
+        };
+        let group = bench.coordinator.model().view("g");
+        let exceeds_limit =
+            bench
+                .coordinator
+                .elastic()
+                .may_have_prefetched(group, &bench.topics, limit, bench.now.mono_ms);
         assert_eq!(exceeds_limit, is_too_long);
         share(&mut room, How::Divide, [&a, &b]);
         room.bench.now.mono_ms += 3_000;
@@ -225,7 +231,7 @@ fn a_member_is_given_the_time_for_a_large_response() {
             work(&mut room);
             let bench = &mut room.bench;
             let log = Log { end: 10_000 };
-            let (_, effects) = bench.coordinator.plan(bench.now, &bench.topics, &log);
+            let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &log);
             bench.take(effects);
         }
         share(&mut room, How::Regrant, [&a, &b]);

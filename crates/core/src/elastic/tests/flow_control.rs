@@ -178,7 +178,7 @@ fn a_member_that_never_commits_is_woken_for_more() {
     assert!(world.is_full(at));
     world.bench.pass(2_000);
     let (now, topics, key) = (world.bench.now, world.bench.topics.clone(), world.key());
-    let (_, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+    let (_, effects) = world.bench.coordinator.plan_all(now, &topics, &Uncounted);
     assert!(
         effects.moved.contains(&key),
         "whoever waits for records of it looks again"
@@ -206,7 +206,7 @@ fn a_member_that_had_taken_all_it_might_before_a_restart_is_woken_for_more() {
     for _ in 0..4 {
         world.bench.pass(2_000);
         let (now, topics) = (world.bench.now, world.bench.topics.clone());
-        let (_, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+        let (_, effects) = world.bench.coordinator.plan_all(now, &topics, &Uncounted);
         world.bench.take(effects);
     }
     assert!(!world.is_full(at));

@@ -4,6 +4,7 @@ use super::moves::World;
 use super::planning::Log;
 use super::steering::poll;
 use crate::cursor::SliceOffset;
+use crate::group::InheritedOffsets;
 use crate::group::tests::fixture::{Bench, fetch, t};
 use crate::ids::Offset;
 
@@ -67,9 +68,13 @@ fn members_that_commit_at_different_moments_keep_their_partitions() {
         Some(vec![(t(), owned(&world, "b"))]),
     );
     let bench = &mut world.bench;
-    let (_, effects) = bench
-        .coordinator
-        .fetch(bench.now, &bench.topics, &Bench::caller_of("b"), &asked);
+    let (_, effects) = bench.coordinator.fetch(
+        bench.now,
+        &bench.topics,
+        &Bench::caller_of("b"),
+        &asked,
+        &InheritedOffsets::new(),
+    );
     bench.take(effects);
     for second in 1..=60 {
         let end = 1_000 + second * 700;
@@ -88,7 +93,7 @@ fn members_that_commit_at_different_moments_keep_their_partitions() {
         }
         let bench = &mut world.bench;
         poll(bench, &[]);
-        let (_, effects) = bench.coordinator.plan(bench.now, &bench.topics, &Log { end });
+        let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Log { end });
         bench.take(effects);
     }
     assert_eq!((world.kinds(), owned(&world, "a")), (vec![], before));

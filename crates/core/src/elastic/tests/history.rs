@@ -167,7 +167,7 @@ fn the_longest_histories_are_shortened_to_the_common_bound() {
         join(&mut bench, &number.to_string());
         flood(&mut bench, &number.to_string());
     }
-    call(&mut bench, Coordinator::trim_histories);
+    call(&mut bench, Coordinator::trim_all_histories);
     let histories = bench.coordinator.histories();
     let bytes: usize = histories.values().map(History::bytes).sum();
     assert!(
@@ -185,8 +185,8 @@ fn the_histories_of_expired_groups_stay_within_a_number_and_a_time_or_until_they
         bench.pass(1);
     }
     bench.pass(3_600_000);
-    call(&mut bench, Coordinator::expire);
-    call(&mut bench, Coordinator::trim_histories);
+    call(&mut bench, Coordinator::expire_all);
+    call(&mut bench, Coordinator::trim_all_histories);
     bench.restart();
     assert!(bench.coordinator.groups().is_empty());
     assert_eq!(bench.coordinator.histories().len(), HISTORY_EXPIRED_GROUPS_MAX);
@@ -196,30 +196,6 @@ fn the_histories_of_expired_groups_stay_within_a_number_and_a_time_or_until_they
     });
     assert!(!bench.coordinator.histories().contains_key("7"));
     bench.pass(HISTORY_EXPIRED_MS);
-    call(&mut bench, Coordinator::trim_histories);
+    call(&mut bench, Coordinator::trim_all_histories);
     assert!(bench.coordinator.histories().is_empty());
-}
-
-#[test]
-fn no_history_is_written_until_the_last_older_node_has_left() {
-    let mut bench = Bench::new(&[("t", 1)]);
-    call(&mut bench, |groups, now, topics| {
-        groups.keep_format_6(now, topics, true)
-    });
-    let mut world = World::on(bench, &["a", "b"]);
-    world.commit("a", SliceOffset::new(None, 100).unwrap());
-    world.split("a", "b");
-    assert!(
-        !world
-            .bench
-            .journal
-            .iter()
-            .any(|change| matches!(change, GroupChange::History { .. }))
-    );
-    call(&mut world.bench, |groups, now, topics| {
-        groups.keep_format_6(now, topics, false)
-    });
-    let found = terms(&world, 3_000);
-    assert!(found[0].member == "b" && found[0].includes(world.bench.now.wall_ms));
-    assert_eq!(found[0].from, Some(100));
 }

@@ -4,6 +4,7 @@ use anabranch_wire::ErrorCode;
 
 use super::client_fixture::{Client, Room, range};
 use super::moves::World;
+use crate::group::InheritedOffsets;
 use crate::group::api::{Caller, Connection, JoinGroup, OffsetFetch, TopicRef};
 use crate::group::elastic::*;
 use crate::group::tests::fixture::{alive, at, classic};
@@ -355,9 +356,13 @@ fn that_a_member_asks_where_to_begin_is_written_once_and_only_for_its_own_partit
             ..OffsetFetch::default()
         };
         let bench = &mut room.bench;
-        let (_, effects) = bench
-            .coordinator
-            .fetch(bench.now, &bench.topics, caller, &request);
+        let (_, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            caller,
+            &request,
+            &InheritedOffsets::new(),
+        );
         let changes = effects.changes.clone();
         bench.take(effects);
         changes

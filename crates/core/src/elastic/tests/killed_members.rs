@@ -175,7 +175,7 @@ fn no_records_are_counted_for_a_group_without_a_connected_member() {
         world.bench.pass(1_000);
         world.poll();
         let (now, topics) = (world.bench.now, world.bench.topics.clone());
-        let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+        let (wanted, effects) = world.bench.coordinator.plan_all(now, &topics, &Uncounted);
         world.bench.take(effects);
         !wanted.is_empty()
     };

@@ -59,7 +59,7 @@ impl Consumers {
         }
         let (_, effects) = bench
             .coordinator
-            .plan(bench.now, &bench.topics, &Log { end: BACKLOG });
+            .plan_all(bench.now, &bench.topics, &Log { end: BACKLOG });
         bench.take(effects);
     }
 

@@ -176,8 +176,8 @@ fn slices_stay_between_bursts_once_ids_are_short_except_in_a_queue() {
     world.bench.topics.elastic.merge_delay_ms = 1_000;
     // Under `revoke` the ids of an enabled group return.
     world.bench.topics.elastic.handover = crate::elastic::Handover::Seamless;
-    // Only a cooldown that is set allows a split every few seconds.
-    world.bench.topics.elastic.adaptive.cooldown = false;
+    // Only a node without budgets allows a split every few seconds.
+    world.bench.topics.elastic.is_budgeted = false;
     for round in 0..60 {
         world.append(2_000);
         world.wait(3);

@@ -5,10 +5,12 @@ use super::planning::Log;
 use super::steering::{fetch_at, fetcher, poll};
 use crate::cursor::SliceOffset;
 use crate::elastic::{Change, Entry, Mode, SlotCounts};
+use crate::group::InheritedOffsets;
 use crate::group::elastic::Counts;
 use crate::group::tests::fixture::{Bench, alive, fetch, t};
 use crate::group::{ConsumerHeartbeat, Observed, PartitionRequest};
 use crate::ids::{Offset, TopicId};
+use crate::ordering::SlotScheme;
 
 fn first_change(bench: &Bench) -> Option<Change> {
     bench
@@ -17,7 +19,7 @@ fn first_change(bench: &Bench) -> Option<Change> {
         .find_map(|(_, entry, _)| match entry {
             Entry::Decided(decision) => {
                 assert_eq!(
-                    *decision,
+                    decision,
                     crate::elastic::Decision::decode(&decision.encode()).unwrap()
                 );
                 Some(decision.change.clone())
@@ -78,9 +80,13 @@ fn beside_a_hot_partition(light: Offset) -> Option<Change> {
         Some(vec![(t(), vec![1])]),
     );
     let bench = &mut world.bench;
-    let (_, effects) = bench
-        .coordinator
-        .fetch(bench.now, &bench.topics, &Bench::caller_of("b"), &asked);
+    let (_, effects) = bench.coordinator.fetch(
+        bench.now,
+        &bench.topics,
+        &Bench::caller_of("b"),
+        &asked,
+        &InheritedOffsets::new(),
+    );
     bench.take(effects);
     for second in 1..=40 {
         world.beat();
@@ -98,7 +104,7 @@ fn beside_a_hot_partition(light: Offset) -> Option<Change> {
             }
         }
         poll(bench, &[]);
-        let (_, effects) = bench.coordinator.plan(
+        let (_, effects) = bench.coordinator.plan_all(
             bench.now,
             &bench.topics,
             &Log {
@@ -169,7 +175,7 @@ fn a_first_response_is_short_directly_after_an_assignment_by_kafka() {
     for (member, epoch, partitions) in [("a", 0, vec![]), ("b", 0, vec![]), ("a", 1, vec![0])] {
         let (_, effects) = bench
             .coordinator
-            .plan(bench.now, &bench.topics, &Log { end: 2_400 });
+            .plan_all(bench.now, &bench.topics, &Log { end: 2_400 });
         bench.take(effects);
         let observed = Observed::ConsumerHeartbeat {
             caller: &Bench::caller_of(member),
@@ -193,7 +199,7 @@ fn a_first_response_is_short_directly_after_an_assignment_by_kafka() {
 struct HotKey;
 
 impl Counts for HotKey {
-    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
+    fn records_from(&self, _: (TopicId, i32), _: Offset, _: &SlotScheme) -> Option<SlotCounts> {
         Some(SlotCounts::exact(
             [(1, 9_000), (2, 1_000)].map(|(number, records)| (super::moves::slot(number), records)),
         ))

@@ -7,6 +7,7 @@ use anabranch_wire::slot::Slot;
 use super::sharers::{half, moves};
 use crate::cursor::{ChainState, Cursor, CursorChange, Edit, Record, SliceOffset};
 use crate::elastic::{Change, Handover, How};
+use crate::group::InheritedOffsets;
 use crate::group::elastic::{ClientSoftware, SliceFetch, SliceRead};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
@@ -68,7 +69,13 @@ impl World {
         let asked = fetch(Some(names[0]), epoch, Some(vec![(t(), vec![0])]));
         let bench = &mut world.bench;
         let caller = Bench::caller_of(names[0]);
-        let (answer, effects) = bench.coordinator.fetch(bench.now, &bench.topics, &caller, &asked);
+        let (answer, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &caller,
+            &asked,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         assert_eq!(answer.unwrap()[0].1[0].offset, -1);
         world
@@ -155,10 +162,13 @@ impl World {
         let epoch = self.members[member].member_epoch;
         let asked = fetch(Some(member), epoch, Some(vec![(t(), vec![0])]));
         let bench = &mut self.bench;
-        let (answer, effects) =
-            bench
-                .coordinator
-                .fetch(bench.now, &bench.topics, &Bench::caller_of(member), &asked);
+        let (answer, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &Bench::caller_of(member),
+            &asked,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         let answer = answer.unwrap();
         let one = &answer[0].1[0];

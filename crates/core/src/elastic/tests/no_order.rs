@@ -8,7 +8,7 @@ fn rule(world: &World) -> Option<SlotRule> {
     let group = world.bench.coordinator.model().view("g");
     group
         .split_cursor(world.key())
-        .map(crate::cursor::Divided::slot_rule)
+        .map(|split| split.slot_scheme().rule())
 }
 
 fn declared(needs_no_order: bool) -> World {

@@ -43,7 +43,7 @@ impl World {
             self.bench.pass(1_000);
             self.poll();
             let (now, topics) = (self.bench.now, self.bench.topics.clone());
-            let (_, effects) = self.bench.coordinator.plan(now, &topics, &Uncounted);
+            let (_, effects) = self.bench.coordinator.plan_all(now, &topics, &Uncounted);
             self.bench.take(effects);
             let effects = self.bench.coordinator.recheck_queues(now, &topics);
             self.bench.take(effects);

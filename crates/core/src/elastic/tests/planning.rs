@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use anabranch_wire::slot::{SLOTS, SlotRule};
+use anabranch_wire::slot::SLOTS;
 
 use super::moves::{World, moved, slot};
 use crate::config::ConsumerGroupSettings;
 use crate::cursor::{Record, SliceId, SliceIdsChange};
 use crate::elastic::{Entry, MemberState, Mode, SlotCounts};
+pub(super) use crate::group::Uncounted;
 use crate::group::elastic::{Counts, SliceFetch};
 use crate::group::model::change::GroupChange;
 use crate::group::tests::fixture::{Bench, alive};
 use crate::ids::{Offset, TopicId};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 /// A log in which the record of each offset has the slot `7 * offset`.
@@ -24,27 +26,18 @@ pub(super) fn slot_of(offset: Offset) -> u16 {
 }
 
 impl Counts for Log {
-    fn records_from(&self, _: TopicId, _: i32, from: Offset) -> Option<SlotCounts> {
+    fn records_from(&self, _: (TopicId, i32), from: Offset, _: &SlotScheme) -> Option<SlotCounts> {
         let records = (from..self.end).map(|offset| (slot(slot_of(offset)), 1));
         Some(SlotCounts::exact(records))
     }
 
-    fn first_records(&self, _: (TopicId, i32), _: SlotRule) -> Vec<Record> {
+    fn first_records(&self, _: (TopicId, i32), _: &SlotScheme) -> Vec<Record> {
         (0..self.end)
             .map(|offset| Record {
                 offset,
                 slot: slot(slot_of(offset)),
             })
             .collect()
-    }
-}
-
-/// Nobody has counted anything.
-pub(super) struct Uncounted;
-
-impl Counts for Uncounted {
-    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
-        None
     }
 }
 
@@ -72,7 +65,7 @@ impl World {
     pub(super) fn plan(&mut self) {
         self.poll();
         let (now, topics, log) = (self.bench.now, self.bench.topics.clone(), Log { end: self.end() });
-        let (wanted, effects) = self.bench.coordinator.plan(now, &topics, &log);
+        let (wanted, effects) = self.bench.coordinator.plan_all(now, &topics, &log);
         assert_eq!(wanted, BTreeSet::new(), "everything is counted");
         self.bench.take(effects);
     }
@@ -149,7 +142,7 @@ fn an_idle_member_gets_half_of_the_backlog() {
     let (a, b) = (world.slots("a"), world.slots("b"));
     assert!(a.is_disjoint(&b) && a.union(&b).is_all());
     let counted = Log { end: 20_000 }
-        .records_from(TopicId::default(), 0, 100)
+        .records_from((TopicId::default(), 0), 100, &SlotScheme::BY_KEY)
         .unwrap();
     let (left, right) = (counted.total_of(&a), counted.total_of(&b));
     assert!(left.abs_diff(right) <= 20_000 / 50, "{left} and {right}");
@@ -178,7 +171,7 @@ fn a_small_backlog_is_left_alone_and_only_a_dry_run_says_why() {
 fn nothing_is_decided_before_records_were_counted() {
     let mut world = World::with_backlog(&["a", "b"], 20_000);
     let (now, topics) = (world.bench.now, world.bench.topics.clone());
-    let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+    let (wanted, effects) = world.bench.coordinator.plan_all(now, &topics, &Uncounted);
     world.bench.take(effects);
     assert!(wanted.iter().any(|one| one.from == 100), "{wanted:?}");
     assert_eq!(world.kinds(), Vec::<&str>::new());
@@ -397,7 +390,7 @@ struct FewKeys {
 }
 
 impl Counts for FewKeys {
-    fn records_from(&self, _: TopicId, _: i32, from: Offset) -> Option<SlotCounts> {
+    fn records_from(&self, _: (TopicId, i32), from: Offset, _: &SlotScheme) -> Option<SlotCounts> {
         let records = (from..self.end).map(|offset| (slot(offset as u16 % 8), 1));
         Some(SlotCounts::exact(records))
     }
@@ -414,9 +407,9 @@ fn plan_for_few_keys(end: Offset) -> (bool, Vec<&'static str>) {
     world.commit("b", moved(at, end));
     world.bench.pass(2_000);
     let (now, topics) = (world.bench.now, world.bench.topics.clone());
-    let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+    let (wanted, effects) = world.bench.coordinator.plan_all(now, &topics, &Uncounted);
     world.bench.take(effects);
-    let (_, effects) = world.bench.coordinator.plan(now, &topics, &FewKeys { end });
+    let (_, effects) = world.bench.coordinator.plan_all(now, &topics, &FewKeys { end });
     world.bench.take(effects);
     (!wanted.is_empty(), world.kinds())
 }

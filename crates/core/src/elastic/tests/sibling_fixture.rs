@@ -6,6 +6,7 @@ use super::moves::slot;
 use super::planning::slot_of;
 use crate::cursor::SliceOffset;
 use crate::elastic::{Entry, SlotCounts};
+use crate::group::InheritedOffsets;
 use crate::group::elastic::{Counts, SliceFetch};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::tests::fixture::{Bench, alive, fetch, modern};
@@ -13,6 +14,7 @@ use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatAnswer, Coordinator, GroupSettings, Order, Ordered, TopicRef,
 };
 use crate::ids::{Offset, TopicId};
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 
 pub(super) const BOTH: [&str; 2] = ["t", "u"];
@@ -21,8 +23,8 @@ pub(super) const BOTH: [&str; 2] = ["t", "u"];
 struct Logs(BTreeMap<TopicPartition, Offset>);
 
 impl Counts for Logs {
-    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts> {
-        let end = self.0.get(&(topic, partition)).copied().unwrap_or(0);
+    fn records_from(&self, tp: (TopicId, i32), from: Offset, _: &SlotScheme) -> Option<SlotCounts> {
+        let end = self.0.get(&tp).copied().unwrap_or(0);
         Some(SlotCounts::exact(
             (from..end).map(|offset| (slot(slot_of(offset)), 1)),
         ))
@@ -124,10 +126,13 @@ impl Join {
         let topics = Some(vec![(TopicRef::Name(topic.to_owned()), vec![0, 1])]);
         let asked = fetch(Some(member), self.members[member].member_epoch, topics);
         let bench = &mut self.bench;
-        let (answer, effects) =
-            bench
-                .coordinator
-                .fetch(bench.now, &bench.topics, &Bench::caller_of(member), &asked);
+        let (answer, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &Bench::caller_of(member),
+            &asked,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         answer.unwrap()[0].1[0].offset
     }
@@ -171,7 +176,7 @@ impl Join {
     pub(super) fn plan_without_fetches(&mut self) {
         let (bench, logs) = (&self.bench, Logs(self.bench.topics.ends.clone()));
         let (now, topics) = (bench.now, bench.topics.clone());
-        let (wanted, effects) = self.bench.coordinator.plan(now, &topics, &logs);
+        let (wanted, effects) = self.bench.coordinator.plan_all(now, &topics, &logs);
         assert!(wanted.is_empty(), "everything is counted");
         self.bench.take(effects);
     }

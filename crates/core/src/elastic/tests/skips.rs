@@ -16,7 +16,7 @@ fn skip(bench: &mut Bench, offset: Offset) -> Result<(), NotSkipped> {
     let key = (bench.topics.id("t"), 0);
     let (result, effects) = bench
         .coordinator
-        .skip_record(bench.now, &bench.topics, "g", key, offset);
+        .skip_record(bench.now, &bench.topics, "g", key, offset, None);
     bench.take(effects);
     result
 }

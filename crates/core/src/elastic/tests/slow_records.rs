@@ -278,9 +278,10 @@ fn a_record_that_is_set_aside_can_be_skipped_and_no_other_with_it() {
     let mut crew = Crew::with_slot_set_aside();
     let (key, bench) = (crew.world.key(), &mut crew.world.bench);
     for (offset, is_skipped) in [(END, false), (SLOW, true), (SLOW, true)] {
-        let (skipped, effects) = bench
-            .coordinator
-            .skip_record(bench.now, &bench.topics, "g", key, offset);
+        let (skipped, effects) =
+            bench
+                .coordinator
+                .skip_record(bench.now, &bench.topics, "g", key, offset, None);
         bench.take(effects);
         assert_eq!(skipped.is_ok(), is_skipped, "{offset}");
     }

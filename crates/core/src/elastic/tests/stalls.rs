@@ -68,7 +68,7 @@ fn an_owner_that_commits_nothing_is_not_stalled_while_a_quota_delays_its_fetches
         world
             .bench
             .coordinator
-            .fetch_throttled(world.bench.now, &Bench::caller());
+            .fetch_delayed(world.bench.now, &Bench::caller(), 0);
         world.live(1);
         assert!(!is_stalled(&mut world));
     }

@@ -2,8 +2,9 @@
 
 use super::moves::World;
 use super::steering::fetcher;
+use crate::group::InheritedOffsets;
 use crate::group::tests::fixture::{Bench, modern};
-use crate::group::{Caller, GroupChange, OffsetLookup};
+use crate::group::{Caller, OffsetLookup};
 use crate::ids::Offset;
 use crate::limits::START_LOOKUP_MS;
 
@@ -25,10 +26,13 @@ impl World {
             Some(vec![(t(), vec![0])]),
         );
         let bench = &mut self.bench;
-        let (_, effects) =
-            bench
-                .coordinator
-                .fetch(bench.now, &bench.topics, &Bench::caller_of(member), &asked);
+        let (_, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &Bench::caller_of(member),
+            &asked,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         bench.check_fold();
     }
@@ -191,25 +195,6 @@ fn a_committed_offset_that_is_deleted_is_no_start() {
     world.bench.topics.start = 500;
     world.revoke_all();
     assert_eq!(world.list_end(&fetcher("a")), 1_000);
-}
-
-#[test]
-fn no_start_is_stored_beside_an_older_node() {
-    let mut bench = Bench::new(&[("t", 2)]);
-    bench.coordinator.keep_format_5(true);
-    let mut world = quiet_on(bench);
-    world.revoke_all();
-    assert!(
-        !world
-            .bench
-            .journal
-            .iter()
-            .any(|change| matches!(change, GroupChange::Starts { .. }))
-    );
-    world.bench.coordinator.keep_format_5(false);
-    world.revoke_all();
-    world.bench.topics.ends.insert(world.key(), 1_009);
-    assert_eq!(world.list_end(&fetcher("a")), 1_005);
 }
 
 #[test]

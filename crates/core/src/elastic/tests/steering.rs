@@ -358,7 +358,7 @@ fn a_seek_keeps_the_slot_rule_of_the_split() {
     let mut world = at_work();
     let rule = |world: &World| {
         let group = world.bench.coordinator.model().view("g");
-        group.split_cursor(world.key()).unwrap().slot_rule()
+        group.split_cursor(world.key()).unwrap().slot_scheme().rule()
     };
     let (before, below) = (rule(&world), moved(world.position("a"), 50));
     world.commit("a", below);

@@ -289,9 +289,10 @@ fn a_skip_of_the_members_record_ends_the_wait_or_prevents_it() {
         let offset = split.in_hand(live, name).next().unwrap().offset;
         let key = world.key();
         let bench = &mut world.bench;
-        let (result, effects) = bench
-            .coordinator
-            .skip_record(bench.now, &bench.topics, "g", key, offset);
+        let (result, effects) =
+            bench
+                .coordinator
+                .skip_record(bench.now, &bench.topics, "g", key, offset, None);
         bench.take(effects);
         result.unwrap();
         bench.pass(0);

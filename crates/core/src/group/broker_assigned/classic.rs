@@ -329,7 +329,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn leave_as_classic(
         &mut self,
         step: &mut Step<'_>,
-        sender: Option<LeaveSender<'_>>,
+        LeaveSender { connection, reason }: LeaveSender<'_>,
         request: &LeaveGroup,
     ) -> LeaveAnswer {
         let group = request.group_id.as_str();
@@ -351,12 +351,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             };
             members.push((leaver.clone(), error));
         }
-        if let Some(LeaveSender { connection, reason }) = sender {
-            leaving.retain(|id| {
-                let is_own = self.hooks.uses_connection(group, id, connection);
-                !(is_own && self.outlives_leave(step, group, id, reason))
-            });
-        }
+        leaving.retain(|id| {
+            let is_own = self.hooks.uses_connection(group, id, connection);
+            !(is_own && self.outlives_leave(step, group, id, reason))
+        });
         self.remove_members(step, group, &leaving);
         LeaveAnswer {
             error: ErrorCode::None,

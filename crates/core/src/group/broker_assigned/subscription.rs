@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::{Regex, RegexBuilder};
 
 use crate::Refused;
-use crate::group::re2;
 use crate::group::settings::GroupSettings;
 use crate::group::state::Member;
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
 use crate::limits::reached;
+use crate::re2;
 use crate::security::Operation;
 use anabranch_wire::ErrorCode;
 
@@ -124,7 +124,7 @@ impl GroupSettings {
 
 /// Kafka matches the whole name. The bare pattern must be valid, too, so that it cannot break out of the frame.
 fn compile(pattern: &str, settings: &GroupSettings) -> Result<Regex, regex::Error> {
-    let pattern = re2::translate(pattern);
+    let pattern = re2::translate(pattern, re2::Subject::TopicNames);
     build(&pattern, settings)?;
     build(&format!("^(?:{pattern})$"), settings)
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::Slot;
 
 use super::{Event, EventKind, Extent, History};
 use crate::cursor::Pieces;
@@ -90,21 +90,8 @@ pub struct OwnerTrace {
 
 impl History {
     /// Finds the owners of a record or a key. `present` is from [`crate::group::Coordinator::present_owners`], at the same
-    /// moment as the history. `slot_of` returns the slot under a rule, or `None` if it is not known.
+    /// moment as the history. `slot_of` returns the slot under a scheme, or `None` if it is not known.
     pub fn trace(
-        &self,
-        tp: (TopicId, i32),
-        present: &[Event],
-        slot_of: &dyn Fn(SlotRule) -> Option<Slot>,
-    ) -> OwnerTrace {
-        self.trace_by_scheme(tp, present, &|scheme| match scheme {
-            SlotScheme::Rule(rule) => slot_of(*rule),
-            SlotScheme::Ordered(_) | SlotScheme::Deferred(_) => None,
-        })
-    }
-
-    /// Does [`Self::trace`], also through splits by an ordering key.
-    pub fn trace_by_scheme(
         &self,
         tp: (TopicId, i32),
         present: &[Event],

@@ -367,10 +367,10 @@ impl GroupEdit<'_, '_> {
         }
     }
 
-    /// Adds an event to the history. No history begins for a group that does not exist, or beside a node that cannot read it.
+    /// Adds an event to the history. No history begins for a group that does not exist.
     pub(crate) fn note(&mut self, mut event: Event) {
         let history = self.model().histories.get(self.id);
-        if history.is_none() && (self.view().state.is_none() || self.model().reach.keeps_format_6) {
+        if history.is_none() && self.view().state.is_none() {
             return;
         }
         event.at_ms = self.now().wall_ms.max(history.map_or(i64::MIN, History::ends_ms));

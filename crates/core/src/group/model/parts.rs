@@ -12,10 +12,6 @@ pub(crate) struct Reach {
     pub(crate) led_topics: Option<BTreeSet<String>>,
     /// The groups that are leaving or arriving. They are neither planned nor assigned.
     pub(crate) suspended: BTreeSet<String>,
-    /// Whether a node of the deployment cannot read the entries of data format 6.
-    pub(crate) keeps_format_5: bool,
-    /// Whether a node of the deployment cannot read the entries of data format 7.
-    pub(crate) keeps_format_6: bool,
 }
 
 impl Reach {

@@ -229,9 +229,6 @@ pub struct GenerationMember {
     pub assignment: Bytes,
 }
 
-/// The released name of [`GenerationMember`].
-pub use GenerationMember as Seat;
-
 impl Group {
     /// Whether nobody is a member, according to the durable state.
     pub fn is_empty(&self) -> bool {

@@ -26,19 +26,9 @@ use crate::group::topics::{TopicView, Topics};
 use crate::ids::{Now, TopicId};
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Handles one group of an OffsetFetch. A group that does not exist has committed nothing, which is no error.
+    /// Handles one group of an OffsetFetch, in which a partition without a cursor has its offset from `inherited`. A group
+    /// that does not exist has committed nothing, which is no error.
     pub(crate) fn fetch(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: &OffsetFetch,
-    ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
-        self.fetch_inheriting(now, topics, caller, request, &InheritedOffsets::new())
-    }
-
-    /// Handles an OffsetFetch in which a partition without a cursor has its offset from `inherited`.
-    pub(crate) fn fetch_inheriting(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -280,15 +270,8 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .is_some_and(|consumer| !consumer.members.is_empty())
     }
 
-    /// Drops cursors that nobody needs any more, and groups that have neither members nor cursors. Call it every
-    /// few minutes.
-    pub(crate) fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
-        let ids: Vec<String> = self.model.groups().keys().cloned().collect();
-        self.expire_some(now, topics, ids)
-    }
-
-    /// Does [`Self::expire`] for the groups with these ids.
-    pub(crate) fn expire_some(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
+    /// Drops the cursors of these groups that nobody needs any more, and the groups that have neither members nor cursors.
+    pub(crate) fn expire(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
         let mut step = Step::new(now, topics);
         for id in ids {
             if self.model.view(&id).brakes().is_suspended {

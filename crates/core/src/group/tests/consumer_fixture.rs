@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
 use super::fixture::{Bench, classic, fetch, read_assignment, subscription, t};
+use crate::group::InheritedOffsets;
 use crate::group::elastic::ClientSoftware;
 use crate::group::protocol::{Subscription, encode_assignment};
 use crate::group::*;
@@ -195,10 +196,13 @@ impl Consumers {
         consumer.must_join = !before.is_subset(&consumer.owned);
         let request = fetch(None, -1, Some(vec![(t(), assigned.clone())]));
         let bench = &mut self.bench;
-        let (offsets, effects) =
-            bench
-                .coordinator
-                .fetch(bench.now, &bench.topics, &consumer.caller, &request);
+        let (offsets, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &consumer.caller,
+            &request,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         let had_it = consumer.assignments.last().is_some_and(|last| last.contains(&0));
         if assigned.first() == Some(&0) && !(had_it && consumer.keeps_position) {

@@ -7,6 +7,8 @@ use anabranch_wire::ErrorCode;
 pub(crate) use super::requests::*;
 pub(crate) use super::topics_fixture::TestTopics;
 use crate::Refused;
+use crate::group::Connection;
+use crate::group::InheritedOffsets;
 use crate::group::*;
 use crate::ids::Now;
 
@@ -287,7 +289,9 @@ impl Bench {
             group_id: "g".to_owned(),
             members: vec![leaver],
         };
-        let (answer, effects) = self.coordinator.leave(self.now, &self.topics, &request);
+        let (answer, effects) =
+            self.coordinator
+                .leave(self.now, &self.topics, Connection(u64::MAX), &request, None);
         self.take(effects);
         answer
     }
@@ -362,7 +366,9 @@ impl Bench {
             connection: Connection(u64::MAX),
             ..Caller::default()
         };
-        let (answer, effects) = self.coordinator.fetch(self.now, &self.topics, &nobody, request);
+        let (answer, effects) =
+            self.coordinator
+                .fetch(self.now, &self.topics, &nobody, request, &InheritedOffsets::new());
         self.take(effects);
         answer
     }

@@ -2,6 +2,8 @@
 
 use super::fixture::{Bench, TestTopics, alive, at, classic, fetch, modern, simple, t};
 use crate::elastic::{Elastic, Mode};
+use crate::group::Connection;
+use crate::group::InheritedOffsets;
 use crate::group::hooks::{Event, Hooks};
 use crate::group::model::GroupEdit;
 use crate::group::*;
@@ -34,7 +36,13 @@ fn run<H: Hooks + Default>() -> Vec<String> {
     };
     let (response, effects) = coordinator.commit(now, &topics, &Bench::caller_of("b"), &commit);
     log.push(format!("{response:?} {:?}", effects.changes));
-    let (response, effects) = coordinator.fetch(now, &topics, &Caller::default(), &fetch(None, -1, None));
+    let (response, effects) = coordinator.fetch(
+        now,
+        &topics,
+        &Caller::default(),
+        &fetch(None, -1, None),
+        &InheritedOffsets::new(),
+    );
     log.push(format!("{response:?} {:?}", effects.changes));
     assert_eq!(response.unwrap()[0].1[0].offset, 42);
 
@@ -95,7 +103,7 @@ fn a_member_that_leaves_a_client_led_group_is_not_reported_as_expired() {
                     instance_id: None,
                 }],
             };
-            let _ = coordinator.leave(at(4_000), &topics, &request);
+            let _ = coordinator.leave(at(4_000), &topics, Connection(u64::MAX), &request, None);
         }
         let _ = coordinator.handle_timeouts(at(600_000), &topics);
         assert_eq!(coordinator.hooks.0, [!leaves]);

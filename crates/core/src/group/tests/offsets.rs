@@ -166,7 +166,7 @@ fn deleting_groups() {
 }
 
 fn expire(bench: &mut Bench) {
-    let effects = bench.coordinator.expire(bench.now, &bench.topics);
+    let effects = bench.coordinator.expire_all(bench.now, &bench.topics);
     bench.take(effects);
 }
 

@@ -5,10 +5,9 @@ use super::*;
 const BACKOFF: (&str, &str) = ("elastic.share.retry.backoff.ms", "10000");
 
 /// Returns a group whose records, all of one slot, have these keys. The first has failed.
-fn with_first_waiting(keys: &[u16], keeps_format_4: bool) -> World {
+fn with_first_waiting(keys: &[u16]) -> World {
     let mut world = World::new(&[ORDERED, BACKOFF], keys.iter().map(|_| 7));
     world.tags = keys.to_vec();
-    world.node.shares_mut(world.now).keep_format_4(keeps_format_4);
     assert_eq!(world.fetch(0), [(0, 1)]);
     world.acknowledge(0, 0, 2).unwrap();
     world
@@ -35,7 +34,7 @@ impl World {
 #[test]
 fn the_other_keys_of_its_slot_go_on_and_its_own_records_wait_through_a_restart() {
     for restarts in [false, true] {
-        let mut world = with_first_waiting(&[1, 2, 1, 3, 1, 2], false);
+        let mut world = with_first_waiting(&[1, 2, 1, 3, 1, 2]);
         assert_eq!(world.accept_all(), [1, 3, 5]);
         if restarts {
             world.restart();
@@ -51,7 +50,7 @@ fn the_other_keys_of_its_slot_go_on_and_its_own_records_wait_through_a_restart()
 
 #[test]
 fn a_key_that_has_overtaken_its_slot_keeps_its_position_through_a_restart() {
-    let mut world = with_first_waiting(&[1, 2, 1], false);
+    let mut world = with_first_waiting(&[1, 2, 1]);
     assert_eq!(world.fetch(1), [(1, 1)]);
     world.wait(10_000);
     assert_eq!(world.accept_all(), [0, 2]);
@@ -64,7 +63,7 @@ fn a_key_that_has_overtaken_its_slot_keeps_its_position_through_a_restart() {
 
 #[test]
 fn a_key_does_not_return_behind_a_record_of_its_slot_that_was_locked_before_a_restart() {
-    let mut world = with_first_waiting(&[1, 1, 2], false);
+    let mut world = with_first_waiting(&[1, 1, 2]);
     assert_eq!(world.fetch(1), [(2, 1)]);
     world.restart();
     // Retention ends the waiting record before the log is scanned again.
@@ -72,13 +71,6 @@ fn a_key_does_not_return_behind_a_record_of_its_slot_that_was_locked_before_a_re
     assert_eq!(world.accept_all(), [1]);
     world.acknowledge(1, 2, 1).unwrap();
     assert_eq!(world.start_and_lag(), (3, 0));
-    assert!(!world.has_keys());
-}
-
-#[test]
-fn beside_an_older_node_it_stays_in_its_slot() {
-    let mut world = with_first_waiting(&[1, 2], true);
-    assert_eq!(world.accept_all(), []);
     assert!(!world.has_keys());
 }
 

@@ -251,7 +251,8 @@ impl Rig {
     /// Writes snapshots, and frees and packs segments, as far as the disk works.
     pub(super) fn maintain(&mut self) {
         for _ in 0..2 {
-            let (lsn, snapshot) = self.engine.snapshot_pair();
+            let lsn = self.engine.begin_snapshot(true);
+            let snapshot = self.engine.continue_snapshot(usize::MAX).unwrap().finish();
             self.commit();
             let _ = self.store().write_snapshot(lsn, &snapshot);
         }

@@ -32,7 +32,8 @@ fn start(configs: &[(&str, &str)]) -> (Arc<SimDisk>, Tested, Vec<LogId>) {
 /// Commits, perhaps writes a snapshot, and starts again after a power cut. The state must be the same.
 fn restart(disk: &mut Arc<SimDisk>, mut engine: Tested, from_snapshot: bool) -> Tested {
     commit(&mut engine);
-    let (lsn, before) = engine.snapshot();
+    let (lsn, draft) = engine.snapshot();
+    let before = draft.finish();
     if from_snapshot {
         engine.store().write_snapshot(lsn, &before).unwrap();
     }

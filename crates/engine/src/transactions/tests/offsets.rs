@@ -1,5 +1,6 @@
 //! Offsets in transactions, and that a transaction ends whole or not at all.
 
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::group::{Caller, OffsetFetch};
 use anabranch_core::txn::Protocol::{V1, V2};
 use anabranch_core::txn::TxnState;
@@ -16,7 +17,13 @@ fn stable(engine: &mut Tested) -> (Offset, ErrorCode) {
         ..OffsetFetch::default()
     };
     let (answer, _) = engine.group(at(4), |groups, topics, now| {
-        let (answer, effects) = groups.fetch(now, topics, &Caller::default(), &request);
+        let (answer, effects) = groups.fetch(
+            now,
+            topics,
+            &Caller::default(),
+            &request,
+            &InheritedOffsets::new(),
+        );
         let mut answer = answer.unwrap();
         groups.require_stable(topics, "g", &mut answer);
         (answer, effects)
@@ -33,7 +40,7 @@ fn staged_offsets_count_only_when_their_transaction_commits() {
             [3, 7].map(|offset| producer.stage(&mut engine, offset)),
             [ErrorCode::None; 2]
         );
-        let _ = engine.expire_groups(at(30 * 86_400_000));
+        let _ = engine.expire_groups(at(30 * 86_400_000), vec!["g".to_owned()]);
         let mut engine = restart(&mut disk, engine, protocol == V1);
         assert_eq!(
             (committed(&engine), stable(&mut engine)),

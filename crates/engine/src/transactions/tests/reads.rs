@@ -8,7 +8,6 @@ use anabranch_core::slots::SlotSet;
 use anabranch_core::txn::Protocol::{V1, V2};
 use anabranch_store::sim_disk::Rng;
 use anabranch_wire::batch::{BatchIter, DecompressLimits, records};
-use anabranch_wire::slot::SlotRule;
 
 use super::*;
 use crate::counting::Counting;
@@ -172,7 +171,8 @@ fn from_every_offset_readers_get_the_committed_records_and_no_others() {
         let effects = commit(&mut engine);
         tell_store(engine.store(), &effects);
         for _ in 0..2 {
-            let (lsn, snapshot) = engine.snapshot_pair();
+            let lsn = engine.begin_snapshot(true);
+            let snapshot = engine.continue_snapshot(usize::MAX).unwrap().finish();
             commit(&mut engine);
             engine.store().write_snapshot(lsn, &snapshot).unwrap();
         }
@@ -197,14 +197,14 @@ fn from_every_offset_readers_get_the_committed_records_and_no_others() {
             topic: found.topic(),
             partition: 0,
             from: 21,
-            rule: SlotRule::CURRENT,
+            scheme: anabranch_core::ordering::SlotScheme::BY_KEY,
         }]);
         let mut counting = Counting::default();
         counting.leave_out(engine.aborted_of(&tasks));
         let counted = counting
             .count(engine.store(), &ScanCache::new(1 << 20), &tasks)
             .unwrap();
-        let counts = anabranch_core::group::Counts::records_from(&counted, found.topic(), 0, 21).unwrap();
+        let counts = tasks[0].result(&counted).unwrap();
         assert_eq!(counts.total(), expected.range(21..end).count() as u64);
     }
 }
@@ -220,10 +220,11 @@ fn a_draft_of_a_snapshot_does_not_see_later_aborts() {
         }
     };
     abort_many(&mut engine);
-    let (before, (lsn, draft)) = (engine.snapshot(), engine.snapshot_draft());
+    let before = engine.node().snapshot();
+    let (_, draft) = engine.snapshot();
     abort_many(&mut engine);
     commit(&mut engine);
     let _ = delete_upto(&mut engine, logs[0], 100);
     commit(&mut engine);
-    assert_eq!((lsn, draft.finish()), before);
+    assert_eq!(draft.finish(), before);
 }

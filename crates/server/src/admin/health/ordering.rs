@@ -7,7 +7,6 @@ use std::sync::Arc;
 use anabranch_core::group::{CountWanted, Topics};
 use anabranch_core::node::Node;
 use anabranch_core::ordering::{SETTING, slot_of, unfit_for_compaction};
-use anabranch_wire::slot::SlotRule;
 
 use super::diagnosis::{key_words, plural};
 use crate::admin::model::{Health, HotKey, Ordering};
@@ -104,11 +103,14 @@ fn backlogs(node: &Node, health: &Health, state: &Ordering) -> Vec<(String, Coun
     });
     rows.sort_by_key(|(lag, ..)| Reverse(*lag));
     let counts = rows.into_iter().filter_map(|(_, name, partition, from)| {
+        let topic = node.topic_by_name(name)?.id;
         let wanted = CountWanted {
-            topic: node.topic_by_name(name)?.id,
+            topic,
             partition,
             from,
-            rule: SlotRule::CURRENT,
+            scheme: node
+                .groups()
+                .slot_scheme(&node.partitions(), &health.group, (topic, partition)),
         };
         Some((name.clone(), wanted))
     });
@@ -121,7 +123,7 @@ async fn add_missing(health: &mut Health, broker: &Arc<Broker>, state: &Ordering
         by_topic.entry(topic).or_default().push(wanted);
     }
     for (topic, wanted) in by_topic {
-        let tasks = broker.count_tasks(&health.group, wanted.into_iter());
+        let tasks = broker.count_tasks(wanted.into_iter());
         let Some(counted) = groups::count(broker, tasks.clone()).await else {
             continue;
         };

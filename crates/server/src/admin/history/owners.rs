@@ -202,7 +202,7 @@ async fn look_up(
         let of_record = match offset.filter(|offset| *offset >= reader.start) {
             Some(offset) => reader
                 .visit(broker, offset, 1, |record| {
-                    let trace = || history.trace_by_scheme(tp, &present, &|scheme| Some(record.slot(scheme)));
+                    let trace = || history.trace(tp, &present, &|scheme| Some(record.slot(scheme)));
                     ControlFlow::Break((record.offset == offset).then(trace))
                 })?
                 .break_value()
@@ -218,7 +218,7 @@ async fn look_up(
             None => key.map(slot_of_key),
         };
         let lookup = Lookup {
-            trace: of_record.unwrap_or_else(|| history.trace_by_scheme(tp, &present, &slot_by_question)),
+            trace: of_record.unwrap_or_else(|| history.trace(tp, &present, &slot_by_question)),
             history,
             subject,
             offset,

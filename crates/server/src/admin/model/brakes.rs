@@ -34,12 +34,7 @@ impl GroupBrakes {
     pub fn why_not_stopped(&self) -> String {
         match self.obstacle.as_ref().or(self.waits_for.as_ref()) {
             Some(why) => why.clone(),
-            None if self.stopping_members.is_empty() => "the node has yet to lock it in Kafka".to_owned(),
-            // A broker of an older release sends only the ids.
-            None => format!(
-                "these members have yet to revoke: {}",
-                self.stopping_members.join(", ")
-            ),
+            None => "the node has yet to lock it in Kafka".to_owned(),
         }
     }
 }

@@ -83,7 +83,7 @@ fn apply_retention(broker: &Embedded, splitter: &mut RunSplitter) -> u64 {
     let mut budget = HoldBudget::of(broker.store.spare_bytes());
     // Also without a log: the first portion notes the retention clock.
     for portion in std::iter::once(&[][..]).chain(stats.chunks(CHANGES_PORTION)) {
-        broker.chore(|engine, now| engine.retain_logs_within(now, portion, &mut budget));
+        broker.chore(|engine, now| engine.retain_logs(now, portion, &mut budget));
         broker.let_others_pass();
     }
     broker.chore(Engine::retain_transactional_ids);

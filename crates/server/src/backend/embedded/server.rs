@@ -186,6 +186,7 @@ async fn open(
         node_id: config.node_id,
         configs,
         started,
+        lifts_budgets: config.lifts_budgets,
         ..NodeOptions::default()
     })?;
     let options = store_options(config);
@@ -379,7 +380,7 @@ async fn close(broker: Arc<Embedded>) -> Result<(), Failure> {
             let why = "the last changes could not be written: the disk is full or has failed".to_owned();
             return Err(Failure { why });
         }
-        let (lsn, draft) = broker.with(|core| core.engine.snapshot_draft());
+        let (lsn, draft) = broker.with(|core| core.engine.snapshot());
         if let Err(error) = broker.store.write_snapshot(lsn, &draft.finish()) {
             tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
         }

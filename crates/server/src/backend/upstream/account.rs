@@ -75,7 +75,7 @@ impl Account {
             .map(|files| Watched::new("token-endpoint".to_owned(), files));
         self.tls_files.extend(watched.clone());
         let failures = Arc::clone(&self.failures);
-        ServiceLogin::with_reasons(first, move |reason| {
+        ServiceLogin::new(first, move |reason| {
             failures.note(reason);
             let changed = file.changed_login();
             if let Some(endpoint) = &endpoint

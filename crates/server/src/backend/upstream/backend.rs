@@ -142,8 +142,7 @@ impl Backend for Shard {
     }
 
     fn data_format(&self) -> u32 {
-        let view = self.node.view.borrow().clone();
-        data_format::in_use(self, &view)
+        self.host.0.with(|core| core.node().data_format())
     }
 
     fn finalize(self: Arc<Self>) -> Later<'static, ()> {

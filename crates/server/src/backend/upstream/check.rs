@@ -18,7 +18,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{HeartbeatRequest, MetadataRequest, MetadataResponse};
 
 use super::commands::Commands;
-use super::{Auth, NodeOptions, UpstreamConfig};
+use super::{Auth, UpstreamConfig};
 use crate::Config;
 use crate::security::SaslMechanism;
 use crate::security::certificates::Expiry;
@@ -51,12 +51,7 @@ fn allows(operations: i32, needed: &[Operation]) -> bool {
 
 /// Checks the settings, each broker's reachability and version, and the rights of the service account.
 pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
-    check_with(server, upstream, &NodeOptions::default()).await
-}
-
-/// Checks as [`check`] does, for a node with further options.
-pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &NodeOptions) -> Vec<Checked> {
-    let account = match upstream.account(server, options) {
+    let account = match upstream.account(server) {
         Ok(account) => account,
         Err(why) => return vec![Checked::Error(why, "see docs/upstream.md")],
     };
@@ -67,14 +62,13 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
             found.push(Checked::Warning(text, "a new certificate needs no restart"));
         }
     }
-    found.extend(check_cluster(server, upstream, options, account.client).await);
+    found.extend(check_cluster(server, upstream, account.client).await);
     found
 }
 
 async fn check_cluster(
     server: &Config,
     upstream: &UpstreamConfig,
-    options: &NodeOptions,
     account: anabranch_client::Config,
 ) -> Vec<Checked> {
     let cluster = Cluster::new(&upstream.bootstrap, account.clone(), 4);
@@ -101,7 +95,7 @@ async fn check_cluster(
     let state = TopicSpec::exact(&upstream.state_topic(), upstream.shards);
     let state = inspector.topic(&state, Checked::Error).await;
     let mut shards = None;
-    if options.spreads && upstream.shards == 1 {
+    if upstream.spreads && upstream.shards == 1 {
         let warning =
             |why, remedy| Checked::Warning(format!("several nodes cannot share the work: {why}"), remedy);
         shards = inspector
@@ -127,7 +121,7 @@ async fn check_cluster(
         .flat_map(|listener| &listener.sasl)
         .flat_map(|sasl| &sasl.mechanisms);
     if upstream.auth == Auth::Relay && mechanisms.any(|one| matches!(one, SaslMechanism::Scram(_))) {
-        found.push(scram_writes(options, &described));
+        found.push(scram_writes(upstream, &described));
     }
     found.extend(committed_offsets(&cluster).await);
     if !commands.lines.is_empty() {
@@ -259,8 +253,8 @@ async fn committed_offsets(cluster: &Cluster) -> Vec<Checked> {
     found
 }
 
-fn scram_writes(options: &NodeOptions, described: &MetadataResponse) -> Checked {
-    if !options.writes_for_scram {
+fn scram_writes(upstream: &UpstreamConfig, described: &MetadataResponse) -> Checked {
+    if !upstream.writes_for_scram {
         return Checked::Warning(
             "clients that log in by SCRAM cannot produce through the node, not even retries or dead letters"
                 .to_owned(),

@@ -1,7 +1,7 @@
 //! The rules across the settings of upstream mode.
 
 use super::account::Account;
-use super::{Auth, NodeOptions, UpstreamConfig};
+use super::{Auth, UpstreamConfig};
 use crate::Config;
 use crate::settings::client_properties;
 
@@ -12,8 +12,8 @@ impl UpstreamConfig {
     ///
     /// # Errors
     /// The first reason why a node would not start.
-    pub fn validate(&self, server: &Config, options: &NodeOptions) -> Result<(), String> {
-        self.account(server, options).map(drop)
+    pub fn validate(&self, server: &Config) -> Result<(), String> {
+        self.account(server).map(drop)
     }
 
     /// Returns the client of the service account, for a caller that has no listeners and reloads nothing.
@@ -33,7 +33,7 @@ impl UpstreamConfig {
     }
 
     /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
-    pub(super) fn account(&self, server: &Config, options: &NodeOptions) -> Result<Account, String> {
+    pub(super) fn account(&self, server: &Config) -> Result<Account, String> {
         let account = self.read_account()?;
         if server
             .broker
@@ -42,7 +42,7 @@ impl UpstreamConfig {
         {
             return Err(super::api::NO_QUEUES.to_owned());
         }
-        self.check_listeners(server, options, &account.client)?;
+        self.check_listeners(server, &account.client)?;
         Ok(account)
     }
 
@@ -59,12 +59,7 @@ impl UpstreamConfig {
             .filter(|rack| !rack.is_empty()))
     }
 
-    fn check_listeners(
-        &self,
-        server: &Config,
-        options: &NodeOptions,
-        client: &anabranch_client::Config,
-    ) -> Result<(), String> {
+    fn check_listeners(&self, server: &Config, client: &anabranch_client::Config) -> Result<(), String> {
         let security = &server.security;
         if self.auth == Auth::Service {
             return match security.authorizer {
@@ -95,7 +90,7 @@ impl UpstreamConfig {
                 ));
             }
             // The default listener has no name, so a name is the operator's decision.
-            let is_named = options.listener_names.get(index).is_some_and(Option::is_some);
+            let is_named = self.listener_names.get(index).is_some_and(Option::is_some);
             if has_sasl || !has_identity(client) || (listener.is_loopback() && is_named) {
                 continue;
             }
@@ -161,11 +156,11 @@ mod tests {
             (&open, sasl.clone(), None, Some("cannot be relayed")),
             (&service, sasl, None, Some("needs ACLs")),
         ] {
-            let options = NodeOptions {
+            let upstream = UpstreamConfig {
                 listener_names: vec![name.map(str::to_owned)],
-                ..NodeOptions::default()
+                ..upstream.clone()
             };
-            match (upstream.validate(&server, &options), error) {
+            match (upstream.validate(&server), error) {
                 (Ok(()), None) => {}
                 (Err(text), Some(error)) => assert!(text.contains(error), "{text}"),
                 (found, _) => panic!("{found:?}, expected {error:?}"),

@@ -63,7 +63,7 @@ pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: 
                 spread::Peers {
                     view,
                     spreading,
-                    return_time: node.options.spread_delay,
+                    return_time: node.config.spread_delay,
                 },
                 stop,
                 node.layout.clone(),
@@ -112,6 +112,7 @@ impl Brokers<'_> {
             node_id: self.node.id,
             configs: self.sockets.config.broker.clone(),
             started: self.clock().now(),
+            lifts_budgets: self.sockets.config.lifts_budgets,
             ..Options::default()
         };
         let sizes = Sizes {

@@ -52,16 +52,15 @@ use anabranch_upstream::nodes::View;
 use anabranch_upstream::shard::spread::{Layout, Location};
 use tokio::sync::{Semaphore, watch};
 
-pub use check::{Checked, check, check_with};
+pub use check::{Checked, check};
 pub use node::{Node, NodeError, remove_deployment};
 pub(crate) use relay::Relay;
 
-use crate::config::deployment::{Auth, NodeOptions, RESERVED_PREFIX, UpstreamConfig};
+use crate::config::deployment::{Auth, RESERVED_PREFIX, UpstreamConfig};
 
 /// What the shards of a node share.
 pub(crate) struct Context {
     pub(crate) config: UpstreamConfig,
-    options: NodeOptions,
     profile: Profile,
     /// Whether the service account has a login or a certificate.
     has_identity: bool,

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use super::liveness::Liveness;
 use super::relay_http::HttpLogins;
-use super::{Auth, Context, NodeOptions, UpstreamConfig};
+use super::{Auth, Context, UpstreamConfig};
 use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
 use crate::support::BoxFuture;
@@ -61,36 +61,16 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; nothing runs then.
     pub async fn start(config: Config, upstream: UpstreamConfig) -> Result<Self, NodeError> {
-        Self::start_with(config, upstream, NodeOptions::default()).await
-    }
-
-    /// Starts a node as [`Self::start`] does, with further options.
-    ///
-    /// # Errors
-    /// [`NodeError`]; nothing runs then.
-    pub async fn start_with(
-        config: Config,
-        upstream: UpstreamConfig,
-        options: NodeOptions,
-    ) -> Result<Self, NodeError> {
-        Self::boxed_launch(config, upstream, options).await
+        Self::boxed_launch(config, upstream).await
     }
 
     #[inline(never)]
-    fn boxed_launch(
-        config: Config,
-        upstream: UpstreamConfig,
-        options: NodeOptions,
-    ) -> BoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::launch(config, upstream, options))
+    fn boxed_launch(config: Config, upstream: UpstreamConfig) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::launch(config, upstream))
     }
 
-    async fn launch(
-        mut config: Config,
-        upstream: UpstreamConfig,
-        options: NodeOptions,
-    ) -> Result<Self, NodeError> {
-        if options.writes_for_scram && upstream.auth == Auth::Service {
+    async fn launch(mut config: Config, upstream: UpstreamConfig) -> Result<Self, NodeError> {
+        if upstream.writes_for_scram && upstream.auth == Auth::Service {
             tracing::warn!("upstream.scram.writes has no effect with upstream.auth=service");
         }
         if config.limits.in_flight_requests_max == REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX {
@@ -102,7 +82,7 @@ impl Node {
         if !upstream.is_on() {
             return Err(NodeError::Upstream("no Kafka cluster is named".to_owned()));
         }
-        let account = upstream.account(&config, &options).map_err(NodeError::Upstream)?;
+        let account = upstream.account(&config).map_err(NodeError::Upstream)?;
         let has_identity = super::config::has_identity(&account.client);
         config.security.has_service_account = has_identity;
         let certificates = account.certificates();
@@ -114,7 +94,7 @@ impl Node {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
             sockets.push(bind(shifted).await?.0);
         }
-        let rack = options
+        let rack = upstream
             .rack
             .clone()
             .or(upstream.client_rack().map_err(NodeError::Upstream)?);
@@ -122,19 +102,19 @@ impl Node {
         let probes = Vec::from_iter(
             sockets
                 .iter()
-                .filter(|_| options.waits_for_kafka)
+                .filter(|_| upstream.waits_for_kafka)
                 .filter_map(Sockets::serve_unready),
         );
-        let waits = options.waits_for_kafka;
+        let waits = upstream.waits_for_kafka;
         let described =
             super::first_contact::describe(&cluster, &upstream, waits, &sockets[0].certificates).await?;
         let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
         // Nodes that share a settings file with the default id get ids of their own.
         if config.node_id == Config::default().node_id
-            && (!options.has_node_id || is_taken(&cluster, &upstream.nodes_group(), &instance, &node).await)
+            && (!upstream.has_node_id || is_taken(&cluster, &upstream.nodes_group(), &instance, &node).await)
         {
             (instance, node) = announcement(&config, &sockets[0], upstream.shards, false);
-            if options.has_node_id {
+            if upstream.has_node_id {
                 tracing::warn!(
                     "another node may have node.id={}; this one takes {}",
                     config.node_id,
@@ -148,14 +128,13 @@ impl Node {
             &instance,
             node.clone(),
         );
-        let spreads = options.spreads && upstream.shards == 1;
+        let spreads = upstream.spreads && upstream.shards == 1;
         let context = Arc::new(Context {
             spreading: spreads.then(|| membership.offer_spreading()),
             layout: watch::Sender::new(if spreads { Layout::Undecided } else { Layout::Fixed }),
-            profile: super::profile::of(&config, upstream.auth, &options, &node),
+            profile: super::profile::of(&config, &upstream, &node),
             http_logins: HttpLogins::new(&config, account.client.credentials.as_ref()),
             config: upstream,
-            options,
             has_identity,
             account,
             shared_logins: Default::default(),
@@ -225,7 +204,7 @@ impl Node {
                     let routes = directory.routes();
                     *self.owned[0].borrow() && routes.is_running(self.context.id) && routes.is_settled()
                 }
-                _ => false,
+                Layout::Undecided => false,
             }
         };
         while !is_ready() {

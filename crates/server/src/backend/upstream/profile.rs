@@ -6,7 +6,7 @@ use anabranch_core::config::{Scope, lookup, stored_value};
 use anabranch_upstream::directory::{AGREED_SETTINGS, Listener, Profile};
 use anabranch_upstream::nodes::Node;
 
-use super::{Auth, NodeOptions};
+use super::{Auth, UpstreamConfig};
 use crate::Config;
 
 fn is_loopback(host: &str) -> bool {
@@ -17,26 +17,24 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// Describes a node that announces itself as `node`.
-pub(super) fn of(config: &Config, auth: Auth, options: &NodeOptions, node: &Node) -> Profile {
+pub(super) fn of(config: &Config, upstream: &UpstreamConfig, node: &Node) -> Profile {
     let mut profile = Profile::default();
     for (index, (host, _)) in node.listeners.iter().enumerate() {
         let security = config.security.listeners.get(&index).cloned().unwrap_or_default();
-        let mut listener = Listener::default();
-        listener.protocol = security.protocol().to_owned();
-        let name = options.listener_names.get(index).cloned().flatten();
-        listener.name = name.unwrap_or_else(|| listener.protocol.clone());
-        if profile
-            .listeners
-            .iter()
-            .any(|earlier| earlier.name == listener.name)
-        {
-            listener.name = format!("{} (number {})", listener.name, index + 1);
+        let protocol = security.protocol().to_owned();
+        let given = upstream.listener_names.get(index).cloned().flatten();
+        let mut name = given.unwrap_or_else(|| protocol.clone());
+        if profile.listeners.iter().any(|earlier| earlier.name == name) {
+            name = format!("{name} (number {})", index + 1);
         }
         let mechanisms = security.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
-        listener.mechanisms = mechanisms.map(|one| one.name().to_owned()).collect();
-        listener.relays_logins = security.sasl.is_some() && auth == Auth::Relay;
-        listener.is_loopback = is_loopback(host);
-        profile.listeners.push(listener);
+        profile.listeners.push(Listener {
+            name,
+            protocol,
+            mechanisms: mechanisms.map(|one| one.name().to_owned()).collect(),
+            relays_logins: security.sasl.is_some() && upstream.auth == Auth::Relay,
+            is_loopback: is_loopback(host),
+        });
     }
     for (name, _) in AGREED_SETTINGS {
         let own = config.broker.get(name).map(|value| value.trim());

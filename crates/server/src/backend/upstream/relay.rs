@@ -362,7 +362,7 @@ async fn log_in(
     let relay = Relay {
         connection,
         own_connection: Slot::default(),
-        is_written_for: credentials.is_none() && node.options.writes_for_scram,
+        is_written_for: credentials.is_none() && node.config.writes_for_scram,
         as_client: credentials.map(|credentials| node.cluster.as_user(credentials, FORWARDS_MAX)),
         rights: Mutex::default(),
     };

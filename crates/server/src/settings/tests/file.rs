@@ -76,8 +76,13 @@ fn the_last_of_two_lines_counts() {
 
     let resolved = accepted(&sources("node.id=2\nbroker.id=0\nlog.dirs=/a\nlog.dir=/b", &[]));
     assert_eq!(resolved.settings.server.node_id, 2);
-    assert!(resolved.settings.node.has_node_id);
-    assert!(!accepted(&sources("log.dirs=/a", &[])).settings.node.has_node_id);
+    assert!(resolved.settings.upstream.has_node_id);
+    assert!(
+        !accepted(&sources("log.dirs=/a", &[]))
+            .settings
+            .upstream
+            .has_node_id
+    );
     assert_eq!(resolved.settings.server.data_dir.to_str(), Some("/a"));
     assert_warns(&resolved, "log.dir has no effect");
 }

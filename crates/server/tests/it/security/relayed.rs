@@ -9,7 +9,7 @@ use anabranch_core::security::Operation::{self, Describe, Read};
 use anabranch_core::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
 use anabranch_server::security::{ListenerSecurity, SaslConfig, SaslMechanism};
-use anabranch_server::upstream::{Auth, Checked, Node, NodeOptions, UpstreamConfig, check_with};
+use anabranch_server::upstream::{Auth, Checked, Node, UpstreamConfig, check};
 use anabranch_wire::msg::*;
 
 use super::login::log_in;
@@ -39,7 +39,7 @@ pub(super) fn with_sasl() -> ListenerSecurity {
 
 /// Returns a cluster with the topic `t`, and a node whose second listener relays logins to it.
 async fn relaying() -> (TestServer, Node) {
-    relaying_with(NodeOptions::default(), with_sasl()).await
+    relaying_with(false, with_sasl()).await
 }
 
 /// Returns a cluster with the topic `t`, the settings of a node in front of it, and the file that those name.
@@ -69,23 +69,16 @@ async fn secured_kafka(of_kafka: ListenerSecurity) -> (TestServer, UpstreamConfi
     (kafka, upstream, account)
 }
 
-/// Names the first listener, as an operator does who lends the service account to this machine.
-pub(super) fn lending(mut options: NodeOptions) -> NodeOptions {
-    options.listener_names = vec![Some("PLAINTEXT".to_owned())];
-    options
-}
-
-async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (TestServer, Node) {
-    let (kafka, upstream, _account) = secured_kafka(of_kafka).await;
-    let options = lending(options);
+async fn relaying_with(writes_for_scram: bool, of_kafka: ListenerSecurity) -> (TestServer, Node) {
+    let (kafka, mut upstream, _account) = secured_kafka(of_kafka).await;
+    upstream.writes_for_scram = writes_for_scram;
+    // An operator who names the listener lends the service account to this machine.
+    upstream.listener_names = vec![Some("PLAINTEXT".to_owned())];
     let config = node_config().listen_secured("127.0.0.1:0", with_sasl());
     let names_setting = |one: &Checked| matches!(one, Checked::Warning(_, remedy) if remedy.contains("upstream.scram.writes"));
-    let doctor_warns = check_with(&config, &upstream, &options)
-        .await
-        .iter()
-        .any(names_setting);
-    assert_eq!(doctor_warns, !options.writes_for_scram);
-    let node = Node::start_with(config, upstream, options).await;
+    let doctor_warns = check(&config, &upstream).await.iter().any(names_setting);
+    assert_eq!(doctor_warns, !writes_for_scram);
+    let node = Node::start(config, upstream).await;
     (kafka, node.unwrap())
 }
 
@@ -279,9 +272,7 @@ async fn change_errors(client: &mut Client) -> [i16; 11] {
 #[tokio::test]
 async fn writes_and_admin_requests_have_the_clients_permissions_and_not_the_service_accounts() {
     use Operation::{Alter, Create, DescribeConfigs, Write};
-    let mut options = NodeOptions::default();
-    options.writes_for_scram = true;
-    let (kafka, node) = relaying_with(options, with_sasl()).await;
+    let (kafka, node) = relaying_with(true, with_sasl()).await;
     let single = [
         (Topic, Read),
         (Topic, Write),
@@ -314,7 +305,7 @@ async fn writes_go_on_when_the_session_at_kafka_is_renewed() {
     for lifetime in anabranch_testkit::lengthening(std::time::Duration::from_secs(3)) {
         let mut of_kafka = with_sasl();
         of_kafka.sasl.as_mut().unwrap().session_lifetime = lifetime;
-        let (_kafka, node) = relaying_with(NodeOptions::default(), of_kafka).await;
+        let (_kafka, node) = relaying_with(false, of_kafka).await;
         let mut client = Client::connect(node.addresses()[0]).await;
         let before = client.produce("t", 0, batch(&["a"])).await;
         tokio::time::sleep(lifetime).await;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anabranch_server::security::{ClientAuth, ListenerSecurity, TlsConfig};
-use anabranch_server::upstream::{Checked, Node, NodeOptions, UpstreamConfig, check_with};
+use anabranch_server::upstream::{Checked, Node, UpstreamConfig, check};
 use anabranch_testkit::Wait;
 use tempfile::TempDir;
 
@@ -14,10 +14,6 @@ use super::relayed::{file, with_sasl};
 use super::secured::{PASSWORD, ann_at};
 use crate::common::*;
 use crate::upstream::{in_front_of, node_config};
-
-fn options() -> NodeOptions {
-    super::relayed::lending(NodeOptions::default())
-}
 
 const EXPIRY: &str = "anabranch_tls_certificate_expiry_timestamp_seconds";
 const RELOAD_FAILED: &str = r#"anabranch_tls_reload_failed{listener="upstream"}"#;
@@ -96,6 +92,7 @@ impl Site {
         secret.write("account", &format!("{protocol}\n{FILES}\n{more_properties}"));
         let upstream = UpstreamConfig {
             properties: Some(secret.0.path().join("account")),
+            listener_names: vec![Some("PLAINTEXT".to_owned())],
             ..in_front_of(kafka.running.addresses()[1])
         };
         Self {
@@ -107,9 +104,7 @@ impl Site {
     }
 
     async fn node(&self) -> Node {
-        Node::start_with(node_config(), self.upstream.clone(), options())
-            .await
-            .unwrap()
+        Node::start(node_config(), self.upstream.clone()).await.unwrap()
     }
 
     /// Makes Kafka accept only the client certificates of `ca`.
@@ -198,9 +193,7 @@ async fn a_rejected_certificate_is_read_again_at_once() {
 async fn relayed_clients_follow_a_replaced_ca() {
     let site = Site::start(true, "").await;
     let config = node_config().listen_secured("127.0.0.1:0", with_sasl());
-    let node = Node::start_with(config, site.upstream.clone(), options())
-        .await
-        .unwrap();
+    let node = Node::start(config, site.upstream.clone()).await.unwrap();
     let mut earlier = ann_at(node.addresses()[1]).await;
     let next_ca = Ca::new();
     site.secret.update(&next_ca, &next_ca.issue_until(2101));
@@ -246,10 +239,10 @@ async fn a_node_is_unready_while_kafka_rejects_its_certificate_in_depth() {
 async fn an_expired_certificate_ends_the_start_and_doctor_names_it() {
     let site = Site::start(false, "").await;
     site.secret.update(&site.ca, &site.ca.issue_until(2001));
-    let started = soon(Node::start_with(node_config(), site.upstream.clone(), options())).await;
+    let started = soon(Node::start(node_config(), site.upstream.clone())).await;
     let error = started.err().unwrap().to_string();
     assert!(error.contains("rejects the client's certificate"), "{error}");
-    let found = check_with(&node_config(), &site.upstream, &options()).await;
+    let found = check(&node_config(), &site.upstream).await;
     assert!(
         matches!(&found[..], [Checked::Warning(expiry, _), Checked::Error(rejection, _)]
             if expiry.contains("has expired") && rejection.contains("rejects the client's certificate")),

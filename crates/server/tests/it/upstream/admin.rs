@@ -1,6 +1,5 @@
 //! Admin requests through a node.
 
-use anabranch_server::upstream::NodeOptions;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use anabranch_wire::msg::*;
@@ -118,9 +117,12 @@ async fn pages_of_partitions_are_kafkas_with_the_node_as_leader() {
 
 #[tokio::test]
 async fn the_first_node_with_node_id_1_gets_it() {
-    let (kafka, mut options) = (kafka().await, NodeOptions::default());
-    options.has_node_id = true;
-    let start = || Node::start_with(node_config(), in_front_of(kafka.address()), options.clone());
+    let kafka = kafka().await;
+    let upstream = UpstreamConfig {
+        has_node_id: true,
+        ..in_front_of(kafka.address())
+    };
+    let start = || Node::start(node_config(), upstream.clone());
     let (_first, second) = (start().await.unwrap(), start().await.unwrap());
     let seen = client(&second).await.call(12, &request::metadata(&[])).await;
     assert_eq!((seen.controller_id, seen.brokers.len()), (1, 2));

@@ -45,7 +45,7 @@ async fn a_new_deployment_starts_at_the_newest_format_and_keeps_it_when_it_grows
 #[tokio::test]
 async fn finalizing_at_one_node_reaches_those_that_share_the_work() {
     let kafka = upgraded().await;
-    let start = || Node::start_with(node_config(), in_front_of(kafka.address()), with_delay(0));
+    let start = || Node::start(node_config(), with_delay(in_front_of(kafka.address()), 0));
     let nodes = [start().await.unwrap(), start().await.unwrap()];
     until_both_serve(nodes.each_ref()).await;
     assert_eq!(format(&nodes[1]).await, 7);

@@ -14,7 +14,7 @@ async fn post(node: &Node, route: &str, body: &str) -> String {
 #[tokio::test]
 async fn any_node_plans_a_deferral_once_the_format_allows_it_and_a_plan_takes_no_group() {
     let kafka = upgraded().await;
-    let start = || Node::start_with(node_config(), in_front_of(kafka.address()), with_delay(0));
+    let start = || Node::start(node_config(), with_delay(in_front_of(kafka.address()), 0));
     let nodes = [start().await.unwrap(), start().await.unwrap()];
     until_both_serve(nodes.each_ref()).await;
     kafka

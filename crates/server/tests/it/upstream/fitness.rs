@@ -101,14 +101,13 @@ async fn a_node_that_stops_sends_its_clients_to_the_others_on_their_open_connect
 }
 
 async fn with_listeners(kafka: &TestServer, names: &[&str]) -> Node {
-    let (mut config, mut options) = (node_config(), with_delay(0));
+    let mut config = node_config();
+    let mut upstream = with_delay(in_front_of(kafka.address()), 0);
     for _ in 1..names.len() {
         config = config.listen_secured("127.0.0.1:0", Default::default());
     }
-    options.listener_names = names.iter().map(|name| Some((*name).to_owned())).collect();
-    Node::start_with(config, in_front_of(kafka.address()), options)
-        .await
-        .unwrap()
+    upstream.listener_names = names.iter().map(|name| Some((*name).to_owned())).collect();
+    Node::start(config, upstream).await.unwrap()
 }
 
 #[tokio::test]

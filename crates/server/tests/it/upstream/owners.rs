@@ -1,11 +1,10 @@
 //! Several nodes: the standby, the hand-over, and shards.
 
-use anabranch_server::upstream::NodeOptions;
 use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower, RebalanceInProgress};
 
 use super::groups::committed;
 use super::link::Link;
-use super::spread::{coordinator, leaders, port, with_delay};
+use super::spread::{coordinator, leaders, port};
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -146,10 +145,18 @@ async fn a_split_of_a_deleted_topic_neither_holds_up_a_takeover_nor_removes_memb
 }
 
 /// Has Kafka reject the writes of a node that owns the only topic, and checks that its clients find the other node.
-async fn hand_over_unwritable(options: NodeOptions) {
+async fn hand_over_unwritable(spreads: bool) {
     let link = Link::start().await;
     link.kafka.client().await.create_topic("t", 1, &[]).await;
-    let start = |kafka| Node::start_with(node_config(), in_front_of(kafka), options.clone());
+    let start = |kafka| {
+        Node::start(
+            node_config(),
+            UpstreamConfig {
+                spreads,
+                ..in_front_of(kafka)
+            },
+        )
+    };
     let first = start(link.address).await.unwrap();
     assert_eq!(leaders(&first, &["t"]).await, [port(&first)]);
     let second = start(link.bypass()).await.unwrap();
@@ -174,8 +181,5 @@ async fn hand_over_unwritable(options: NodeOptions) {
 
 #[tokio::test]
 async fn a_node_that_cannot_write_its_journal_sends_its_clients_to_one_that_can() {
-    tokio::join!(
-        hand_over_unwritable(NodeOptions::default()),
-        hand_over_unwritable(with_delay(0))
-    );
+    tokio::join!(hand_over_unwritable(false), hand_over_unwritable(true));
 }

@@ -1,6 +1,5 @@
 //! What reading through a node costs: racks and quotas.
 
-use anabranch_server::upstream::NodeOptions;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::fetch::PartitionData;
 
@@ -12,11 +11,11 @@ use crate::divided::listed;
 /// Reads a backlog and a new record through a node with a rack. Returns the bytes of records that the follower sent.
 async fn read_with_follower(follower: fn(&mut PartitionData)) -> usize {
     let link = Link::start().await;
-    let mut options = NodeOptions::default();
-    options.rack = Some("b".to_owned());
-    let node = Node::start_with(node_config(), in_front_of(link.address), options)
-        .await
-        .unwrap();
+    let upstream = UpstreamConfig {
+        rack: Some("b".to_owned()),
+        ..in_front_of(link.address)
+    };
+    let node = Node::start(node_config(), upstream).await.unwrap();
     link.add_follower(follower).await;
     let mut direct = link.kafka.client().await;
     let mut through = client(&node).await;

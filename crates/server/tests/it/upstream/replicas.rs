@@ -1,6 +1,6 @@
 //! The replicas of the state topic, when some of Kafka's brokers are down.
 
-use anabranch_server::upstream::{Checked, NodeOptions};
+use anabranch_server::upstream::Checked;
 use anabranch_upstream::journal::{Inspection, StateTopic, TopicSpec};
 use anabranch_wire::msg::{CreateTopicsRequest, create_topics};
 
@@ -44,9 +44,11 @@ async fn a_node_exits_or_waits_while_kafka_cannot_place_its_default_replicas() {
             .is_none()
     );
 
-    let mut options = NodeOptions::default();
-    options.waits_for_kafka = true;
-    let waiting = Node::start_with(node_config(), in_front_of(kafka.address()), options);
+    let upstream = UpstreamConfig {
+        waits_for_kafka: true,
+        ..in_front_of(kafka.address())
+    };
+    let waiting = Node::start(node_config(), upstream);
     let create = async { kafka.client().await.call(5, &single_replica()).await };
     let (started, created) = tokio::join!(waiting, create);
     assert_eq!(created.topics[0].error_code, 0);

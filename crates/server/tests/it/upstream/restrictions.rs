@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anabranch_server::upstream::{Checked, NodeOptions, check_with};
+use anabranch_server::upstream::{Checked, check};
 use anabranch_upstream::cluster::Cluster;
 use anabranch_upstream::journal::{Follower, StateTopic};
 use anabranch_wire::api::ApiKey;
@@ -28,9 +28,11 @@ fn strict_policy(topic: &CreatableTopic) -> bool {
 
 /// Returns the findings of `doctor` that are not good.
 pub(super) async fn faults(kafka: SocketAddr) -> Vec<Checked> {
-    let mut options = NodeOptions::default();
-    options.spreads = true;
-    let mut found = check_with(&node_config(), &in_front_of(kafka), &options).await;
+    let upstream = UpstreamConfig {
+        spreads: true,
+        ..in_front_of(kafka)
+    };
+    let mut found = check(&node_config(), &upstream).await;
     found.retain(|one| !matches!(one, Checked::Good(_)));
     found
 }

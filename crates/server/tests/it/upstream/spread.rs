@@ -1,6 +1,6 @@
 //! Nodes that share the work at one address.
 
-use anabranch_server::upstream::{NodeError, NodeOptions};
+use anabranch_server::upstream::NodeError;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
@@ -11,13 +11,15 @@ use crate::divided::divided;
 use crate::share::consumer::{self, ACCEPT, Consumer};
 
 pub(crate) async fn start_spreading(config: Config, upstream: UpstreamConfig) -> Result<Node, NodeError> {
-    Node::start_with(config, upstream, with_delay(3_600)).await
+    Node::start(config, with_delay(upstream, 3_600)).await
 }
 
-pub(super) fn with_delay(seconds: u64) -> NodeOptions {
-    let mut options = NodeOptions::default();
-    (options.spreads, options.spread_delay) = (true, std::time::Duration::from_secs(seconds));
-    options
+pub(super) fn with_delay(upstream: UpstreamConfig, seconds: u64) -> UpstreamConfig {
+    UpstreamConfig {
+        spreads: true,
+        spread_delay: std::time::Duration::from_secs(seconds),
+        ..upstream
+    }
 }
 
 pub(crate) async fn spreading(kafka: &TestServer) -> Node {
@@ -477,7 +479,7 @@ async fn a_node_with_fixed_shards_can_return_during_the_delay_although_no_runnin
 async fn spreading_begins_a_while_after_the_last_node_with_fixed_shards_and_then_excludes_those() {
     let kafka = kafka().await;
     let fixed = node(&kafka).await;
-    let start = || Node::start_with(node_config(), in_front_of(kafka.address()), with_delay(1));
+    let start = || Node::start(node_config(), with_delay(in_front_of(kafka.address()), 1));
     let (first, second) = (Box::pin(start()).await.unwrap(), Box::pin(start()).await.unwrap());
     assert_eq!((fixed.owned_shards(), first.owned_shards()), (vec![0], vec![]));
     fixed.shutdown().await;

@@ -1,15 +1,15 @@
 //! A node that starts while Kafka is down.
 
-use anabranch_server::upstream::NodeOptions;
 use anabranch_wire::api::ApiKey;
 
 use super::link::Link;
 use super::*;
 
-fn waiting() -> NodeOptions {
-    let mut options = NodeOptions::default();
-    options.waits_for_kafka = true;
-    options
+fn waiting(link: &Link) -> UpstreamConfig {
+    UpstreamConfig {
+        waits_for_kafka: true,
+        ..in_front_of(link.address)
+    }
 }
 
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn a_waiting_node_is_alive_and_unready_until_kafka_is_up() {
         http: Some(http.to_string()),
         ..node_config()
     };
-    let starting = tokio::spawn(Node::start_with(config, in_front_of(link.address), waiting()));
+    let starting = tokio::spawn(Node::start(config, waiting(&link)));
     let impatient = Node::start(node_config(), in_front_of(link.address)).await;
     let error = impatient.err().unwrap().to_string();
     assert!(error.contains("upstream.start.wait=true"), "{error}");
@@ -45,12 +45,7 @@ async fn a_waiting_node_is_alive_and_unready_until_kafka_is_up() {
 async fn a_node_does_not_wait_for_a_kafka_that_is_too_old() {
     let link = Link::start().await;
     link.set(|faults| faults.newest = Some((ApiKey::Metadata, 9)));
-    let started = soon(Node::start_with(
-        node_config(),
-        in_front_of(link.address),
-        waiting(),
-    ))
-    .await;
+    let started = soon(Node::start(node_config(), waiting(&link))).await;
     let error = started.err().unwrap().to_string();
     assert!(error.contains("Metadata"), "{error}");
 }

@@ -410,7 +410,7 @@ fn complete(
         (Prepared::Inherit(_entered, stored), Request::OffsetFetch(request)) => {
             let (caller, now) = (process.caller(ctx, lane, call), process.group_now(ctx));
             let (found, outcome) = process.engine.group(now, |groups, topics, now| {
-                groups.fetch_inheriting(now, topics, &caller, &request, &stored)
+                groups.fetch(now, topics, &caller, &request, &stored)
             });
             (
                 found.map_or_else(Answer::Refused, Answer::Offsets),

@@ -7,6 +7,7 @@ use anabranch_advice::{
     Assessment, FETCH_BYTES, Fetched, GroupHistory, GroupLoad, History, Member, Partition, Samples, Schedule,
 };
 use anabranch_core::ids::Offset;
+use anabranch_core::ordering::OrderBy;
 use anabranch_wire::batch::BatchBuilder;
 
 use crate::twins::application::Application;
@@ -189,7 +190,7 @@ impl<'a> Cluster<'a> {
         }
         let watched_s = history.seconds();
         let loads = [GroupLoad::of(&history, &group, None, &Samples::default())];
-        let samples = Samples::take(&loads, SAMPLE_BYTES, |places, _| {
+        let samples = Samples::take(&loads, &OrderBy::default(), SAMPLE_BYTES, |places, _| {
             let fetch = |(at, from): &(Partition, u64)| self.fetch(at, *from, asked_s + watched_s);
             Some(places.iter().map(fetch).collect())
         });

@@ -180,7 +180,7 @@ impl Membership {
                 }],
             };
             broker.request(|groups, topics, now| {
-                groups.leave_from(now, topics, self.caller.connection, &request, reason)
+                groups.leave(now, topics, self.caller.connection, &request, reason)
             });
         }
     }

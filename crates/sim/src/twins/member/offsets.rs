@@ -1,5 +1,6 @@
 //! A member's OffsetCommit and OffsetFetch requests, and their timers.
 
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::group::{CommitPartition, OffsetCommit, OffsetFetch, TopicRef};
 use anabranch_core::ids::Offset;
 
@@ -97,9 +98,15 @@ impl Member {
             member_epoch: if names_itself { membership.epoch } else { -1 },
             topics: Some(topics.map(|(topic, all)| (TopicRef::Id(topic.id), all)).collect()),
         };
-        let response = world
-            .broker
-            .request(|groups, topics, now| groups.fetch(now, topics, &membership.caller, &request));
+        let response = world.broker.request(|groups, topics, now| {
+            groups.fetch(
+                now,
+                topics,
+                &membership.caller,
+                &request,
+                &InheritedOffsets::new(),
+            )
+        });
         let partitions = response.into_iter().flatten();
         let found = Vec::from_iter(partitions.flat_map(|(_, partitions)| partitions));
         // Both libraries repeat the whole request if one partition has a retriable error.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::group::elastic::ClientSoftware;
 use anabranch_core::group::protocol::{decode_assignment, encode_assignment, encode_subscription};
 use anabranch_core::group::{
@@ -249,8 +250,15 @@ impl Member {
                 member_epoch: -1,
                 topics: Some(vec![(TopicRef::Id(TOPIC), lacking)]),
             };
-            let response = broker
-                .group(|groups, topics, now| groups.fetch(now, topics, &caller(self.connection), &request));
+            let response = broker.group(|groups, topics, now| {
+                groups.fetch(
+                    now,
+                    topics,
+                    &caller(self.connection),
+                    &request,
+                    &InheritedOffsets::new(),
+                )
+            });
             let found = response
                 .into_iter()
                 .flatten()
@@ -295,7 +303,9 @@ impl Member {
                     instance_id: None,
                 }],
             };
-            broker.group(|groups, topics, now| groups.leave(now, topics, &request));
+            broker.group(|groups, topics, now| {
+                groups.leave(now, topics, Connection(self.connection), &request, None)
+            });
         }
     }
 

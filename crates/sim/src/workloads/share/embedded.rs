@@ -62,7 +62,7 @@ impl Backend for SteppedBroker {
 
     /// Cuts the power.
     fn fail(&mut self, rng: &mut Rng, is_committed: bool) -> Result<()> {
-        let before = is_committed.then(|| self.engine.snapshot());
+        let before = is_committed.then(|| crate::broker::portions::snapshot(&mut self.engine));
         if let Some((lsn, snapshot)) = before.as_ref().filter(|_| rng.percent(50)) {
             self.engine.store().write_snapshot(*lsn, snapshot)?;
         }

@@ -216,9 +216,7 @@ pub fn note_offset_fetch(
     };
     shard.host.with(|core| {
         if core.node().groups().has_members(&request.group_id) {
-            core.group(|groups, topics, now| {
-                groups.fetch_inheriting(now, topics, caller, request, offsets).1
-            });
+            core.group(|groups, topics, now| groups.fetch(now, topics, caller, request, offsets).1);
         }
     });
 }

@@ -66,7 +66,7 @@ impl Departures {
             };
         }
         let mut moves = rules::gather(&table, &receivers, own);
-        // A node of 0.3.0 balances by other rules, and would undo these moves.
+        // A node that has not announced itself yet may be unable to take work.
         let is_agreed = is_willing && receivers.iter().all(|shard| table.announced(*shard).is_some());
         if moves.is_empty() && is_agreed && now >= self.balanced_at + BALANCE_INTERVAL {
             self.balanced_at = now;

@@ -253,7 +253,7 @@ async fn await_spreading(
         let is_due = could_spread && time_left.is_zero();
         if !std::mem::replace(&mut is_announced, could_spread) && could_spread && !is_due {
             tracing::info!(
-                "the nodes begin to share the work within {} s (upstream.spread.delay.ms); after that no node of 0.2.0 or with upstream.shards can return",
+                "the nodes begin to share the work within {} s (upstream.spread.delay.ms); after that no node with upstream.shards can return",
                 time_left.as_secs()
             );
         }

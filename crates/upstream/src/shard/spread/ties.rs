@@ -6,9 +6,8 @@
 //! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
 //! needs the topics in which it has a partition without a commit, whose next owner looks up where to begin.
 
-use anabranch_core::elastic::{self, MemberState, SlotCounts};
-use anabranch_core::group::{Counts, Effects};
-use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::elastic::{self, MemberState};
+use anabranch_core::group::{Effects, Uncounted};
 use anabranch_core::node::Node;
 use anabranch_engine::journal::Appender;
 
@@ -18,15 +17,6 @@ use crate::directory::rules::Wish;
 use crate::directory::table::Names;
 use crate::lock;
 use crate::shard::{Host, Locked, Shard};
-
-/// Without counts the planner only names the partitions that it would split.
-struct Uncounted;
-
-impl Counts for Uncounted {
-    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
-        None
-    }
-}
 
 /// Returns the topics in which the planner would consider a split if they were here, and it saw the members fetch.
 fn worth_splitting(core: &mut Locked<'_, impl Appender>, tenure: &Tenure, id: &str, is_held: bool) -> Names {

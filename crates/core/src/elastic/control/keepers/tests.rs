@@ -12,7 +12,7 @@ use super::phase::Phase;
 use super::review::{Keepers, Review};
 use super::round::{Circumstances, Round};
 use super::separation::SeparationCause::{self, Delay, RareCommits, Retention, Setting};
-use crate::elastic::planner::MAY_HAVE_PAUSED;
+use crate::elastic::planner::Unrevocable;
 use crate::elastic::{
     Commits, DividedView, ElasticSettings, Eligibility, MemberId, MemberState, MemberView, PartitionView,
     PlainView, Progress, Reading, ShareView, Snapshot, TopicView,
@@ -362,7 +362,7 @@ fn one_long_silence_of_a_helper_is_forgiven_and_an_old_quiet_record_is_not() {
                 group
                     .snapshot
                     .unrevocable
-                    .insert(paused, MAY_HAVE_PAUSED.to_owned());
+                    .insert(paused, Unrevocable::MayHavePaused);
             },
             &[1; 16],
             None,
@@ -403,7 +403,7 @@ fn the_first_long_call_that_was_committed_in_advance_is_a_cause_unless_the_membe
         group.snapshot.memory.in_long_call.insert("b".into());
         let found = (1..30).find(|second| {
             group.tick(&["b"]);
-            let pause = (("b".to_owned(), TOPIC, 0), MAY_HAVE_PAUSED.to_owned());
+            let pause = (("b".to_owned(), TOPIC, 0), Unrevocable::MayHavePaused);
             group.snapshot.unrevocable = BTreeMap::from_iter((paused_s == Some(*second)).then_some(pause));
             group.round(&mut backlogs, |round| harm.observe(round)) == Some(RareCommits)
         });

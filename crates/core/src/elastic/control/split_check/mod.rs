@@ -117,8 +117,8 @@ fn backlogs(snapshot: &Snapshot) -> u64 {
 /// Returns whether a trial would overrule the operator, or measure a pace that the broker sets.
 fn is_ruled_out(snapshot: &Snapshot) -> bool {
     let has_own_thresholds = |tp: TopicPartition| {
-        let adaptive = snapshot.topics.get(&tp.0).map(|topic| topic.settings.adaptive);
-        adaptive.is_none_or(|adaptive| !adaptive.split_records || !adaptive.cooldown)
+        let settings = snapshot.topics.get(&tp.0).map(|topic| &topic.settings);
+        settings.is_none_or(|settings| !settings.adaptive.split_records || !settings.is_budgeted)
     };
     snapshot.paused
         || !snapshot.memory.held_back.is_empty()

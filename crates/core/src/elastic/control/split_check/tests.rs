@@ -38,7 +38,6 @@ impl Group {
         let settings = &mut snapshot.topics.get_mut(&TOPIC).unwrap().settings;
         settings.mode = Mode::Slices;
         settings.adaptive.split_records = true;
-        settings.adaptive.cooldown = true;
         for id in MEMBERS {
             let member = MemberView {
                 state: MemberState::Busy,

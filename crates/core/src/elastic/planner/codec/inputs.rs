@@ -6,7 +6,7 @@ use super::parts::{
 };
 use super::{Read, Reader, Writer};
 use crate::elastic::planner::inputs::{
-    BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
+    Aim, BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
     IdleMember, Inputs, Item, ItemTopic, Load, PlainInputs, Receiver, ReturnInputs, SlowInputs,
 };
 use crate::elastic::planner::settings::{CommitEvidence, Handover, Mode};
@@ -398,8 +398,10 @@ fn put_balance(w: &mut Writer, inputs: &BalanceInputs) {
     w.e.uvar(inputs.min_remaining);
 }
 
+/// The format has no field for the aim. Only a move for keepers has no least number of records.
 fn get_balance(r: &mut Reader<'_>) -> Read<BalanceInputs> {
-    Ok(BalanceInputs {
+    let mut inputs = BalanceInputs {
+        aim: Aim::Load,
         paused: r.d.bool()?,
         members: r.list(|r| {
             Ok(Load {
@@ -429,7 +431,11 @@ fn get_balance(r: &mut Reader<'_>) -> Read<BalanceInputs> {
         cooldown_ms: r.d.uvar()?,
         cut_gives: r.d.uvar()?,
         min_remaining: r.d.uvar()?,
-    })
+    };
+    if inputs.min_remaining == 0 && inputs.members.iter().any(|member| !member.takes) {
+        inputs.aim = Aim::Keepers;
+    }
+    Ok(inputs)
 }
 
 fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
@@ -443,6 +449,7 @@ fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
     put_quiet(w, inputs.quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
 }
 
+/// The format has no field for the aim. A move for keepers has no delay, and slices that only give.
 fn get_fold(r: &mut Reader<'_>) -> Read<FoldInputs> {
     let of = get_partition(r)?;
     let shares = r.list(|r| {
@@ -454,7 +461,10 @@ fn get_fold(r: &mut Reader<'_>) -> Read<FoldInputs> {
         })
     })?;
     let (quiet_for_ms, merge_delay_ms, mode) = get_quiet(r)?;
+    let is_immediate = mode == Mode::Slices && quiet_for_ms == Some(0) && merge_delay_ms == 0;
+    let is_for_keepers = is_immediate && shares.iter().any(|slice| !slice.takes);
     Ok(FoldInputs {
+        aim: if is_for_keepers { Aim::Keepers } else { Aim::Load },
         of,
         shares,
         quiet_for_ms,

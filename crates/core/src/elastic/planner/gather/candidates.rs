@@ -9,7 +9,7 @@ use super::{
 use crate::elastic::planner::counts::{Precision, SlotCounts};
 use crate::elastic::planner::cut::{Hottest, weigh};
 use crate::elastic::planner::decision::How;
-use crate::elastic::planner::inputs::{DivideInputs, DivideRules, Facts};
+use crate::elastic::planner::inputs::{Aim, DivideInputs, DivideRules, Facts};
 use crate::elastic::planner::plan::Uncounted;
 use crate::elastic::planner::settings::{ElasticSettings, Mode};
 use crate::elastic::planner::snapshot::{
@@ -182,10 +182,13 @@ impl<'a> Gather<'a> {
             ),
         };
         let key = (holding.owner.clone(), holding.topic, holding.partition);
-        if let Some(text) = self.snapshot.unrevocable.get(&key)
+        if let Some(reason) = self.snapshot.unrevocable.get(&key)
             && how(&candidate, needy.len().max(1)) != How::Release
         {
-            candidate.facts.ineligible.get_or_insert((key.0, text.clone()));
+            candidate
+                .facts
+                .ineligible
+                .get_or_insert((key.0, reason.to_string()));
         }
         self.apply_cooldowns(&mut candidate, needy, settings);
         candidate
@@ -314,6 +317,7 @@ impl<'a> Gather<'a> {
             .map(|topic| topic.settings.split_min_remaining)
             .min();
         Some(BalanceInputs {
+            aim: Aim::Load,
             paused: snapshot.paused,
             members,
             topics,

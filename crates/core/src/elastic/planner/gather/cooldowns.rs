@@ -24,7 +24,7 @@ impl Gather<'_> {
     pub(super) fn cooldown_ms(&self, member_id: &str, settings: &ElasticSettings) -> u64 {
         let member = self.snapshot.members.get(member_id);
         member
-            .filter(|_| settings.adaptive.cooldown)
+            .filter(|_| settings.is_budgeted)
             .map_or(0, |member| member.progress.cooldown_ms)
     }
 

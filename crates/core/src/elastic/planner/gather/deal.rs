@@ -267,8 +267,8 @@ impl<'g, 'a> Deal<'g, 'a> {
             return false;
         };
         let settings = &holding.view.settings;
-        // Revocations are independent of each other, but a cooldown that is set lies between any two splits.
-        let takes_turns = settings.handover == Handover::Seamless || !settings.adaptive.cooldown;
+        // Revocations are independent of each other, but without budgets the cooldown lies between any two splits.
+        let takes_turns = settings.handover == Handover::Seamless || !settings.is_budgeted;
         let is_early = takers.iter().any(|(id, _)| self.gather.takes_in_ms(id) > 0);
         if owner.waits || is_early || (takes_turns && self.planned.contains_key(&holding.place())) {
             self.shift(holding.owner, &takers);

@@ -170,9 +170,10 @@ impl<'a> Gather<'a> {
     /// it outgrows any rebalance callback.
     fn is_grant_recent(&self, place: Place, loose: &Loose, receiver: &MemberView) -> bool {
         // Slots without an owner pass no gate, so each further receiver is a revocation that nothing bounds.
-        let is_gated = self.snapshot.topics.get(&place.0).is_some_and(|topic| {
-            topic.settings.adaptive.cooldown && topic.settings.handover == Handover::Revoke
-        });
+        let is_gated =
+            self.snapshot.topics.get(&place.0).is_some_and(|topic| {
+                topic.settings.is_budgeted && topic.settings.handover == Handover::Revoke
+            });
         let usual_ms = patience_ms(self.snapshot, receiver);
         let least_ms = match receiver.state {
             MemberState::Stuck | MemberState::Leaving | MemberState::Away => return false,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Gather, Place, is_unresponsive, of, sharing};
 use crate::elastic::planner::decision::{Decision, How, Kind};
 use crate::elastic::planner::inputs::{
-    BALANCE_ITEMS_MAX, BalanceInputs, FoldInputs, FoldShare, Inputs, Item, ItemTopic, Load,
+    Aim, BALANCE_ITEMS_MAX, BalanceInputs, FoldInputs, FoldShare, Inputs, Item, ItemTopic, Load,
 };
 use crate::elastic::planner::interruptions::{Interruption, Purpose};
 use crate::elastic::planner::keepers::{Transfer, grouped};
@@ -250,6 +250,7 @@ impl<'a> Gather<'a> {
             });
         }
         Inputs::Balance(Box::new(BalanceInputs {
+            aim: Aim::Keepers,
             paused: false,
             members: vec![load(from), load(to)],
             topics,
@@ -278,6 +279,7 @@ fn give_slices(
         takes: true,
     });
     Inputs::Fold(Box::new(FoldInputs {
+        aim: Aim::Keepers,
         of: of(place.0, view, place.1),
         shares: slices,
         quiet_for_ms: Some(0),

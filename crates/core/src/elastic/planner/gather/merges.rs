@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{Gather, Place, of};
-use crate::elastic::planner::inputs::{FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
+use crate::elastic::planner::inputs::{Aim, FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
 use crate::elastic::planner::settings::{Handover, Mode};
 use crate::elastic::planner::snapshot::{DividedView, MemberId, MemberView, Reading, ShareView, TopicView};
 use crate::ids::TopicId;
@@ -13,6 +13,7 @@ use crate::slots::SlotSet;
 fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
     (shares.len() > 1).then(|| {
         Inputs::Fold(Box::new(FoldInputs {
+            aim: Aim::Load,
             of,
             shares,
             quiet_for_ms: None,
@@ -192,7 +193,7 @@ impl Gather<'_> {
         let quiet_for_ms = quiet_since.map(|since| self.age(since));
         let merge_delay_ms = view.settings.merge_delay_ms;
         let may_wait = mode == Mode::Slices
-            && view.settings.adaptive.cooldown
+            && view.settings.is_budgeted
             && quiet_for_ms < Some(merge_delay_ms.saturating_mul(2));
         if may_wait && quiet_for_ms >= Some(merge_delay_ms) && self.has_merge_ahead() {
             return None;
@@ -229,6 +230,7 @@ impl Gather<'_> {
             };
             return (!away).then(|| {
                 Inputs::Fold(Box::new(FoldInputs {
+                    aim: Aim::Load,
                     of,
                     shares,
                     quiet_for_ms,

@@ -262,11 +262,12 @@ impl<'a> Gather<'a> {
             .filter(|member| member.takes() && !is_unresponsive(snapshot, id));
         let member = member.ok_or_else(|| Wait::Open(format!("member {id} is away, paused or stalled")))?;
         let left_ms = self.takes_in_ms(id);
-        if let Some(((member, ..), text)) = snapshot.unrevocable.iter().find(|((holder, ..), _)| holder == id)
+        if let Some(((member, ..), reason)) =
+            snapshot.unrevocable.iter().find(|((holder, ..), _)| holder == id)
         {
             Err(WhyNot::Ineligible {
                 member: member.clone(),
-                text: text.clone(),
+                text: reason.to_string(),
             }
             .into())
         } else if self.is_in_a_move(member) || self.is_moved(id) {

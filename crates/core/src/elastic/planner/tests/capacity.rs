@@ -1,6 +1,7 @@
 //! Backlogs that are dealt by the members' speeds.
 
 use super::fixture::{TOPIC, World, even, kinds};
+use crate::elastic::planner::Unrevocable;
 use crate::elastic::planner::*;
 
 /// The first members have a partition each, with so many records of 100 ms.
@@ -31,10 +32,7 @@ fn two_hundred_members_get_even_parts_of_twelve_partitions_in_one_plan() {
 fn an_owner_that_cannot_revoke_yet_keeps_its_part_of_the_idle_members() {
     let mut world = backlogs(&[10_000; 2], 10);
     let key = ("m000".to_owned(), TOPIC, 0);
-    world
-        .snapshot
-        .unrevocable
-        .insert(key, "it may have paused".to_owned());
+    world.snapshot.unrevocable.insert(key, Unrevocable::MayHavePaused);
     world.step();
     assert_eq!((world.shares(0), world.shares(1)), (1, 5));
 }
@@ -43,10 +41,7 @@ fn an_owner_that_cannot_revoke_yet_keeps_its_part_of_the_idle_members() {
 fn an_owner_that_has_paused_for_long_keeps_none() {
     let mut world = backlogs(&[10_000; 2], 10);
     let key = ("m000".to_owned(), TOPIC, 0);
-    world
-        .snapshot
-        .unrevocable
-        .insert(key, "it may have paused".to_owned());
+    world.snapshot.unrevocable.insert(key, Unrevocable::MayHavePaused);
     world.wait(60_000);
     world.step();
     assert_eq!((world.shares(0), world.shares(1)), (1, 9));
@@ -127,7 +122,7 @@ fn a_cooldown_of_the_owner_or_of_all_receivers_is_the_reason_of_the_refusal() {
         let plan = world.plan();
         assert_eq!(kinds(&plan), []);
         assert_eq!(plan.refusals[0].why_not, WhyNot::Cooldown { left_ms: 40_000 });
-        world.settings().adaptive.cooldown = false;
+        world.settings().is_budgeted = false;
         assert_eq!(kinds(&world.plan()), [Kind::Steal]);
     }
 }

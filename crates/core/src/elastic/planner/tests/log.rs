@@ -44,8 +44,10 @@ fn what_became_of_a_decision_stands_beside_it_and_the_decision_stays_as_it_was()
     log.settle(99, settled);
     assert_eq!((log.settled(first), log.settled(second)), (Some(settled), None));
     assert_eq!(again(&log, 100, 1 << 20), log);
-    for (_, entry) in log.entries() {
-        let Entry::Decided(decision) = entry else { panic!() };
+    for stored in log.stored() {
+        let Entry::Decided(decision) = &*stored.decode() else {
+            panic!()
+        };
         assert_eq!(decision.replay(), Outcome::Change(decision.change.clone()));
     }
     // What is forgotten takes it along.
@@ -64,7 +66,7 @@ fn a_refusal_that_repeats_is_counted() {
         world.process("a", 0);
         assert_eq!(log.refuse(refusal(&mut world)), Noted::Repeated(0));
     }
-    let (_, entry) = log.entries().next().unwrap();
+    let entry = &*log.stored().next().unwrap().decode();
     let Entry::Refused {
         refusal,
         first_ms,
@@ -75,7 +77,7 @@ fn a_refusal_that_repeats_is_counted() {
     };
     assert_eq!((*first_ms, *times), (first.at_ms, 1001));
     assert_eq!(refusal.at_ms, first.at_ms + 1_000_000, "the newest numbers");
-    assert_eq!(log.entries().count(), 1);
+    assert_eq!(log.stored().count(), 1);
     assert_eq!(again(&log, 100, 1 << 20), log);
 }
 
@@ -104,7 +106,7 @@ fn the_oldest_go_when_number_or_bytes_are_used_up() {
         assert_eq!(few.decide(decision()), number);
         small.decide(decision());
     }
-    let numbers = |log: &DecisionLog| log.entries().map(|(number, _)| number).collect::<Vec<_>>();
+    let numbers = |log: &DecisionLog| log.stored().map(StoredEntry::number).collect::<Vec<_>>();
     assert_eq!(numbers(&few), [7, 8, 9]);
     assert_eq!(numbers(&small), [8, 9]);
     assert_eq!(small.bytes(), 2 * size);
@@ -168,25 +170,6 @@ fn the_time_of_a_record_is_that_of_the_latest_entry_that_has_one() {
         log.decide(decision);
         assert_eq!(log.record_s(tp), expected);
         assert_eq!(again(&log, 2, 1 << 20), log);
-    }
-}
-
-#[test]
-fn an_entry_is_kept_decoded_only_once_it_is_lent_out() {
-    let mut world = refusing();
-    let mut log = DecisionLog::new(100, 1 << 20);
-    let decided = log.decide(decision());
-    log.refuse(refusal(&mut world));
-    log.refuse(refusal(&mut world));
-    for log in [again(&log, 100, 1 << 20), log] {
-        assert_eq!(log.repeated(&refusal(&mut world)), Some(decided + 1));
-        assert_eq!(*log.find(decided).unwrap().decode(), Entry::Decided(decision()));
-        assert!(!log.stored().any(StoredEntry::is_decoded));
-        assert_eq!(log.entry(decided), Some(&Entry::Decided(decision())));
-        assert_eq!(
-            Vec::from_iter(log.stored().map(StoredEntry::is_decoded)),
-            [true, false]
-        );
     }
 }
 

@@ -1,6 +1,7 @@
 //! Slots without a holder, whole partitions, and what flows together again.
 
 use super::fixture::{Held, TOPIC, World, divided, even, kinds, refusals, shared_by};
+use crate::elastic::planner::Unrevocable;
 use crate::elastic::planner::*;
 use anabranch_wire::slot::SLOTS;
 
@@ -101,7 +102,7 @@ fn a_merge_waits_for_a_member_that_has_paused_the_partition_unless_the_split_has
         assert_eq!(kinds(&plan(&snapshot)), [Kind::Fold]);
         snapshot
             .unrevocable
-            .insert(("m1".into(), TOPIC, 0), "paused".to_owned());
+            .insert(("m1".into(), TOPIC, 0), Unrevocable::MayHavePaused);
         assert_eq!(kinds(&plan(&snapshot)), expected);
     }
 }

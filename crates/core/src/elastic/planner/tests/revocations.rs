@@ -127,10 +127,10 @@ fn an_overdue_revocation_does_not_hold_up_the_slots_of_a_leaver() {
 }
 
 /// Returns whether stalled m0 keeps a grant of `age_ms`, for slots that had no owner for `unowned_ms` before it.
-/// The operator has set a cooldown.
+/// The members have no budgets.
 fn keeps_grant(state: MemberState, unowned_ms: u64, age_ms: u64) -> bool {
     let mut world = revoking(3);
-    world.settings().adaptive.cooldown = false;
+    world.settings().is_budgeted = false;
     keeps_grant_in(world, state, unowned_ms, age_ms)
 }
 

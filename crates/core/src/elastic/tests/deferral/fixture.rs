@@ -7,6 +7,7 @@ use super::super::planning::{Uncounted, slot_of};
 use super::super::steering::poll;
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::Handover;
+use crate::group::InheritedOffsets;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::elastic::SliceFetch;
 use crate::group::history::EventKind;
@@ -193,10 +194,13 @@ impl Incident {
         let epoch = self.view().member(name)?.current.epoch;
         let asked = fetch(Some(name), epoch, Some(vec![(TopicRef::Name(topic), vec![tp.1])]));
         let bench = &mut self.bench;
-        let (answer, effects) =
-            bench
-                .coordinator
-                .fetch(bench.now, &bench.topics, &Bench::caller_of(name), &asked);
+        let (answer, effects) = bench.coordinator.fetch(
+            bench.now,
+            &bench.topics,
+            &Bench::caller_of(name),
+            &asked,
+            &InheritedOffsets::new(),
+        );
         bench.take(effects);
         SliceOffset::from_wire(answer.unwrap()[0].1[0].offset)
     }
@@ -283,7 +287,7 @@ impl Incident {
     pub(super) fn round(&mut self) {
         poll(&mut self.bench, &[self.paused.as_slice(), &self.frozen].concat());
         let bench = &mut self.bench;
-        let (_, effects) = bench.coordinator.plan(bench.now, &bench.topics, &Uncounted);
+        let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Uncounted);
         bench.take(effects);
     }
 

@@ -105,7 +105,7 @@ impl Classic {
         let (answer, effects) =
             bench
                 .coordinator
-                .leave_from(bench.now, &bench.topics, connection, &request, reason);
+                .leave(bench.now, &bench.topics, connection, &request, reason);
         bench.take(effects);
         assert!(answer.members[0].1.is_ok());
     }

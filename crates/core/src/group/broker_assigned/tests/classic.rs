@@ -3,6 +3,7 @@
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
+use crate::group::Connection;
 use crate::group::tests::fixture::{Bench, classic, read_assignment, subscription};
 use crate::group::{GroupSettings, JoinGroup, LeaveGroup, Leaver, SyncGroup};
 
@@ -400,7 +401,10 @@ fn many_leave_with_one_request() {
         ],
     };
     let epoch = bench.coordinator.groups()["g"].consumer().unwrap().epoch;
-    let (answer, effects) = bench.coordinator.leave(bench.now, &bench.topics, &request);
+    let (answer, effects) =
+        bench
+            .coordinator
+            .leave(bench.now, &bench.topics, Connection(u64::MAX), &request, None);
     bench.take(effects);
     let errors: Vec<_> = answer.members.iter().map(|(_, error)| *error).collect();
     use ErrorCode::{FencedInstanceId, None as Fine, UnknownMemberId};
@@ -418,7 +422,7 @@ fn many_leave_with_one_request() {
     assert_eq!(
         bench
             .coordinator
-            .leave(bench.now, &bench.topics, &nowhere)
+            .leave(bench.now, &bench.topics, Connection(u64::MAX), &nowhere, None)
             .0
             .error,
         UnknownMemberId

@@ -54,7 +54,7 @@ pub(super) fn scram_denial(key: ApiKey) -> String {
 /// Returns the login under which a request goes to a broker of the node's choice.
 pub(super) fn account(shard: &Shard, call: &OwnedCall) -> Result<Arc<Cluster>, Close> {
     let key = call.header.api_key;
-    let is_checked = shard.node.options.writes_for_scram && is_write(key) && call.access.is_some();
+    let is_checked = shard.node.config.writes_for_scram && is_write(key) && call.access.is_some();
     match call.relay.as_ref().map(|relay| &Relay::of(relay).as_client) {
         Some(Some(as_client)) => Ok(Arc::clone(as_client)),
         Some(None) if !is_checked => Err(Close::Upstream(scram_denial(key))),
@@ -98,7 +98,7 @@ pub(super) fn to_any<R: Rule<Response: Response> + 'static>(
 /// client's permissions in Kafka, and sent as the service account.
 pub(super) fn written<R: Write>(mut routed: Routed<'_, '_>, handle: Handler<R>) -> Handled {
     if is_scram(&routed.1) {
-        if routed.0.node.options.writes_for_scram {
+        if routed.0.node.config.writes_for_scram {
             return served(routed, R::resources, handle);
         }
         routed.1.amend(R::explain_denial);

@@ -11,7 +11,7 @@ use crate::group::model::TopicPartition;
 
 /// The latest plan that would have moved work in a group that Kafka coordinates.
 #[derive(Debug)]
-pub(crate) struct DeferredPlan {
+pub(crate) struct TakeoverPlan {
     pub(crate) snapshot: Snapshot,
     pub(crate) decisions: Vec<Decision>,
     /// The records that the owners of its partitions may commit before they revoke.

@@ -1,15 +1,23 @@
-//! Rewrites a subscription pattern from RE2's syntax, which Kafka uses, to that of the `regex` crate.
+//! Rewrites a pattern from RE2's syntax, which Kafka and Go use, to that of the `regex` crate.
 //!
 //! | RE2 | differs because `regex` |
 //! |---|---|
 //! | `\Q..\E`, `\101` | has no quoting, and no octal codes by default |
 //! | `\pL`, `\p{^Lu}` | is built without Unicode's tables |
-//! | `\w`, `\d` | takes them for large Unicode classes |
+//! | `\w`, `\d`, `\b` | gives them Unicode's meaning |
 //! | `[\w-.]`, `[a[b]`, `[a&&b]` | nests classes and has operators in them |
 //! | `a{`, `a{,2}` | rejects a brace that begins no repetition |
 //!
-//! Topic names are ASCII, so a class needs only those of its members that a name can have. What is not understood
-//! here is copied, and rejected when it is compiled.
+//! What is not understood here is copied, and rejected when it is compiled.
+
+/// What a pattern is matched against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// They are ASCII, so a Unicode class needs only those of its members that a name can have.
+    TopicNames,
+    /// They can have any character, so Unicode's classes are left to `regex`.
+    GroupIds,
+}
 
 /// A class member that no topic name has: a class cannot be empty.
 const NOTHING: &str = r"\x00";
@@ -24,8 +32,8 @@ enum Item {
     Class(String),
 }
 
-/// Returns a pattern for the `regex` crate that matches the same topic names.
-pub(super) fn translate(pattern: &str) -> String {
+/// Returns a pattern for the `regex` crate that matches the same subjects.
+pub(crate) fn translate(pattern: &str, subject: Subject) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
     while let Some(next) = rest.chars().next() {
         if let Some(quoted) = rest.strip_prefix(r"\Q") {
@@ -36,11 +44,13 @@ pub(super) fn translate(pattern: &str) -> String {
         }
         rest = &rest[next.len_utf8()..];
         match next {
+            '\\' if eat(&mut rest, 'b') => out.push_str(r"(?-u:\b)"),
+            '\\' if eat(&mut rest, 'B') => out.push_str(r"(?-u:\B)"),
             '\\' => {
-                let (Item::Char(text) | Item::Class(text)) = escape(&mut rest);
+                let (Item::Char(text) | Item::Class(text)) = escape(&mut rest, subject);
                 out.push_str(&text);
             }
-            '[' => class(&mut rest, &mut out),
+            '[' => class(&mut rest, subject, &mut out),
             '{' if !is_repetition(rest) => out.push_str(r"\{"),
             _ => out.push(next),
         }
@@ -76,7 +86,7 @@ fn argument<'a>(rest: &mut &'a str, count: usize) -> &'a str {
 }
 
 /// Translates what follows a backslash.
-fn escape(rest: &mut &str) -> Item {
+fn escape(rest: &mut &str, subject: Subject) -> Item {
     let text = *rest;
     let octal = text
         .bytes()
@@ -100,11 +110,11 @@ fn escape(rest: &mut &str) -> Item {
     match letter {
         'd' | 'D' => set(letter == 'D', "0-9"),
         'w' | 'W' => set(letter == 'W', "0-9A-Za-z_"),
-        's' | 'S' => set(letter == 'S', r"\x20"),
+        's' | 'S' => set(letter == 'S', r"\t\n\f\r\x20"),
         'p' | 'P' => {
             let mut name = argument(rest, 1);
             let is_negated = (letter == 'P') != eat(&mut name, '^');
-            match members_of(name) {
+            match members_of(name).filter(|_| subject == Subject::TopicNames) {
                 Some(members) => set(is_negated, members),
                 None => Item::Class(format!(r"\{}", &text[..text.len() - rest.len()])),
             }
@@ -138,14 +148,14 @@ fn members_of(class: &str) -> Option<&'static str> {
 }
 
 /// Translates a class from after its `[` to its `]`.
-fn class(rest: &mut &str, out: &mut String) {
+fn class(rest: &mut &str, subject: Subject, out: &mut String) {
     out.push_str(if eat(rest, '^') { "[^" } else { "[" });
     // A `]` in first place is a member.
-    while let Some(item) = member(rest) {
+    while let Some(item) = member(rest, subject) {
         let (Item::Char(text) | Item::Class(text)) = &item;
         out.push_str(text);
         if matches!(item, Item::Char(_)) && !rest.starts_with("-]") && eat(rest, '-') {
-            match member(rest) {
+            match member(rest, subject) {
                 Some(Item::Char(last)) => out.push_str(&format!("-{last}")),
                 // No range ends with a class, here or in `regex`.
                 Some(Item::Class(_)) | None => out.push_str(r"-\d"),
@@ -158,7 +168,7 @@ fn class(rest: &mut &str, out: &mut String) {
     }
 }
 
-fn member(rest: &mut &str) -> Option<Item> {
+fn member(rest: &mut &str, subject: Subject) -> Option<Item> {
     let text = *rest;
     if let Some((name, after)) = text.strip_prefix("[:").and_then(|inner| inner.split_once(":]")) {
         *rest = after;
@@ -166,14 +176,18 @@ fn member(rest: &mut &str) -> Option<Item> {
     }
     let next = text.chars().next()?;
     *rest = &text[next.len_utf8()..];
-    Some(if next == '\\' { escape(rest) } else { literal(next) })
+    Some(if next == '\\' {
+        escape(rest, subject)
+    } else {
+        literal(next)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use regex::Regex;
 
-    use super::translate;
+    use super::{Subject, translate};
 
     #[test]
     fn patterns_match_what_they_match_in_re2() {
@@ -199,9 +213,15 @@ mod tests {
             (r"\101\x42\x{43}\_\.", "ABC_.", "ABC_x"),
             (r"\A(?P<env>dev|prod)\b.*\z", "dev.a", "device"),
         ] {
-            let regex = Regex::new(&format!("^(?:{})$", translate(pattern))).expect(pattern);
+            let regex =
+                Regex::new(&format!("^(?:{})$", translate(pattern, Subject::TopicNames))).expect(pattern);
             assert!(regex.is_match(matching) && !regex.is_match(other), "{pattern}");
         }
+    }
+
+    #[test]
+    fn a_unicode_class_is_not_narrowed_for_group_ids() {
+        assert_eq!(translate(r"\pL", Subject::GroupIds), r"\pL");
     }
 
     #[test]
@@ -220,7 +240,10 @@ mod tests {
             r"a\",
             r"(a)\1",
         ] {
-            assert!(Regex::new(&translate(pattern)).is_err(), "{pattern}");
+            assert!(
+                Regex::new(&translate(pattern, Subject::TopicNames)).is_err(),
+                "{pattern}"
+            );
         }
     }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::SlotRule;
-
 use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Record;
-use crate::elastic::control::DeferredPlan;
+use crate::elastic::control::TakeoverPlan;
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::{Decision, Move, SlotCounts, Snapshot};
 use crate::group::model::TopicPartition;
@@ -15,6 +13,7 @@ use crate::group::step::Step;
 use crate::group::{Counts, Topics};
 use crate::ids::{Offset, TopicId};
 use crate::limits::LOAD_HORIZON_MS;
+use crate::ordering::SlotScheme;
 
 fn moves(decisions: &[Decision]) -> impl Iterator<Item = &Move> {
     decisions.iter().flat_map(|decision| &decision.change.moves)
@@ -24,11 +23,11 @@ fn moves(decisions: &[Decision]) -> impl Iterator<Item = &Move> {
 struct FirstRecords(BTreeMap<TopicPartition, Vec<Record>>);
 
 impl Counts for FirstRecords {
-    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
+    fn records_from(&self, _: (TopicId, i32), _: Offset, _: &SlotScheme) -> Option<SlotCounts> {
         None
     }
 
-    fn first_records(&self, tp: TopicPartition, _: SlotRule) -> Vec<Record> {
+    fn first_records(&self, tp: TopicPartition, _: &SlotScheme) -> Vec<Record> {
         self.0.get(&tp).cloned().unwrap_or_default()
     }
 }
@@ -47,24 +46,28 @@ impl Coordinator {
         let siblings = self.elastic().ownership.siblings();
         let moved = || moves(&decisions).map(|one| siblings.of(group, (one.of.topic, one.of.partition)));
         let is_carried = view.members().all(|state| !state.member.is_classic());
-        let first_records = |tp| {
-            (
-                tp,
-                counts.first_records_by_scheme(tp, &slot_scheme(view, topics, tp)),
-            )
-        };
+        let first_records = |tp| (tp, counts.first_records(tp, &slot_scheme(view, topics, tp)));
         let first_records = is_carried.then(|| moved().flatten().map(first_records).collect());
-        let plan = first_records.map(|first_records| DeferredPlan {
+        let plan = first_records.map(|first_records| TakeoverPlan {
             snapshot: snapshot.clone(),
             decisions,
             first_records,
         });
-        self.inner.parts_mut().1.control.replace_deferred(group, plan);
+        self.inner
+            .parts_mut()
+            .1
+            .control
+            .replace_takeover_plan(group, plan);
     }
 
     /// Applies the plan for which a group has just been taken, unless the group has changed since.
     pub(super) fn resume_plan(&mut self, step: &mut Step<'_>, group: &str) {
-        let plan = self.inner.parts_mut().1.control.replace_deferred(group, None);
+        let plan = self
+            .inner
+            .parts_mut()
+            .1
+            .control
+            .replace_takeover_plan(group, None);
         let Some(mut plan) = plan.filter(|plan| self.is_still_valid(step, group, plan)) else {
             return;
         };
@@ -91,7 +94,7 @@ impl Coordinator {
         }
     }
 
-    fn is_still_valid(&mut self, step: &Step<'_>, group: &str, plan: &DeferredPlan) -> bool {
+    fn is_still_valid(&mut self, step: &Step<'_>, group: &str, plan: &TakeoverPlan) -> bool {
         let subscriptions = self.inner.subscriptions(step.topics, group);
         let view = self.model().view(group);
         let planned = plan
