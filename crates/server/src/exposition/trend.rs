@@ -68,6 +68,8 @@ struct OfPlace {
 struct Speed {
     before: Option<Sample>,
     arrivals_per_s: f64,
+    /// The lower of that and the rate of the sample before; `None` until a rate is known. A burst is only backlog.
+    steady_per_s: Option<f64>,
     /// Records a second for each member, used only while the core's estimator has no speed: for a lone member or a
     /// group with an assignor of its own, which the planner does not watch. `None` until a backlog was seen.
     member_per_s: Option<f64>,
@@ -406,9 +408,12 @@ impl Speed {
             let measured = worked as f64 / took_s / working as f64;
             member_per_s = Some(member_per_s.map_or(measured, |old| (old + measured) / 2.0));
         }
+        let arrivals_per_s = came as f64 / took_s;
+        let earlier_per_s = self.steady_per_s.map_or(arrivals_per_s, |_| self.arrivals_per_s);
         Self {
             before: Some(now),
-            arrivals_per_s: came as f64 / took_s,
+            arrivals_per_s,
+            steady_per_s: Some(arrivals_per_s.min(earlier_per_s)),
             member_per_s,
             confirmed_backlog: if worked > 0 { before.lag.unsigned_abs() } else { 0 },
         }
@@ -462,9 +467,13 @@ impl Speed {
                     arrivals_per_s: (self.arrivals_per_s - demand.stalled_per_s).max(0.0),
                     member_per_s,
                 };
+                let steady = Workload {
+                    arrivals_per_s: self.steady_per_s.unwrap_or(0.0),
+                    ..all
+                };
                 let useful = movable
                     .members_needed()
-                    .min((all.members_needed() as f64 * confirmed_fraction).ceil() as u64)
+                    .min((steady.members_needed() as f64 * confirmed_fraction).ceil() as u64)
                     .saturating_add(group.stalled_members as u64 + group.keepers);
                 all.members_needed()
                     .saturating_add(group.keepers)

@@ -400,3 +400,16 @@ fn a_lone_member_gets_company_only_while_it_commits() {
         assert_eq!(world.desired(), Some(desired), "{come} come, {done} are done");
     }
 }
+
+#[test]
+fn a_burst_asks_for_members_as_a_backlog_and_not_also_as_a_stream() {
+    let mut world = World::new(4);
+    world.group.room = 64;
+    world.group.member_per_s = Some(100.0);
+    world.look();
+    for (come, desired) in [(0, 0), (36_000, 6), (36_000, 30)] {
+        world.pass(20);
+        world.work(come, 0);
+        assert_eq!(world.desired(), Some(desired));
+    }
+}
