@@ -129,14 +129,17 @@ test("a user is told of groups that are hidden, and copies commands with the bro
   await page.getByText(/committed offsets of any group that reads it and that you may not see/).waitFor();
 });
 
-/** Returns the texts of cells and headings that are cut or in a sliver, and the page's width if it is wider than the window. */
+/** Returns the texts of cells and headings that are cut, in a sliver or beyond their panel, and the page's width if it is wider than the window. */
 function unreadable(page) {
   return page.evaluate(() => {
     const isCut = (element) => element.scrollWidth > element.clientWidth + 1;
     const names = [...document.querySelectorAll("main :is(td:not(.preview), h1:not(.hidden-label), h3, .head)")].filter(isCut);
     const slivers = [...document.querySelectorAll("td:is(.name, .preview:not(.key))")].filter((cell) => cell.checkVisibility() && cell.clientWidth < 120);
+    // On a laptop only columns without names may need scrolling.
+    const cells = [...document.querySelectorAll(innerWidth < 700 ? "td[data-title]" : "td.name")];
+    const beyond = cells.filter((cell) => cell.getBoundingClientRect().right > cell.closest(".panel").getBoundingClientRect().right);
     const { scrollWidth } = document.documentElement;
-    return [...[...names, ...slivers].map((element) => element.textContent), ...(scrollWidth > innerWidth ? [`a page of ${scrollWidth} px`] : [])];
+    return [...[...names, ...slivers, ...beyond].map((element) => element.textContent), ...(scrollWidth > innerWidth ? [`a page of ${scrollWidth} px`] : [])];
   });
 }
 
@@ -159,6 +162,10 @@ test("names of 60 characters are whole on a phone and on a laptop", OPTIONS, asy
   ]) {
     await page.goto(`${broker.url}/#/${hash}`);
     await page.getByText(words).first().waitFor();
+    if (name === "group") {
+      await page.getByRole("button", { name: "Look up" }).click();
+      await page.getByRole("group", { name: "Events" }).waitFor();
+    }
     for (const size of [SIZES.narrow, SIZES.wide]) {
       await page.setViewportSize(size);
       assert.deepEqual(await unreadable(page), [], `${name} at ${size.width} px`);

@@ -58,6 +58,19 @@ export function table({ caption, columns, key, sort = null, empty = "Nothing yet
   };
 }
 
+/**
+ * Returns a table that is neither sorted nor changed. A column is its title and the class of its cells.
+ * @param {string} caption
+ * @param {Record<string, string | null>} columns
+ * @param {(string | Node)[][]} rows
+ */
+export function fixedTable(caption, columns, rows) {
+  const titles = Object.keys(columns);
+  const heads = titles.map((title) => h("th", { scope: "col", class: columns[title] }, title));
+  const lines = rows.map((cells) => h("tr", {}, titles.map((title, at) => h("td", { class: columns[title], "data-title": title }, cells[at]))));
+  return h("table", {}, h("caption", { class: "hidden-label" }, caption), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, lines));
+}
+
 function head(column, click) {
   const label = column.value
     ? h("button", { type: "button", on: { click } }, column.title)
@@ -67,7 +80,7 @@ function head(column, click) {
 
 function line(columns, row) {
   const cells = columns.map((column) => {
-    const cell = h("td", { class: [column.number ? "number" : "", column.className ?? ""].join(" ").trim() || null });
+    const cell = h("td", { class: [column.number ? "number" : "", column.className ?? ""].join(" ").trim() || null, "data-title": column.title || null });
     const inner = column.href ? h("a", { href: column.href(row) }) : cell;
     if (inner !== cell) cell.append(inner);
     return { cell, inner };

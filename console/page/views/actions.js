@@ -8,6 +8,7 @@ import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { say } from "../lib/names.js";
 import { button, field, select, toast } from "../lib/parts.js";
+import { fixedTable } from "../lib/table.js";
 
 /** Tells the planner to leave a group alone, or to go on. */
 export async function setPaused(app, group, paused) {
@@ -153,9 +154,8 @@ function target(kind, value) {
 function steps(all) {
   const rows = all.map((step) => {
     const counts = [step.skipped_records, step.repeated_records].map((records) => (step.is_estimate && records > 0 ? "about " : "") + text.count(records));
-    const cells = [step.partition, step.current == null ? "–" : text.count(step.current), text.count(step.new_offset), ...counts, text.count(step.log_end - step.new_offset)];
-    return h("tr", {}, cells.map((cell) => h("td", { class: "number" }, String(cell))));
+    return [String(step.partition), step.current == null ? "–" : text.count(step.current), text.count(step.new_offset), ...counts, text.count(step.log_end - step.new_offset)];
   });
-  const heads = ["Partition", "Current offset", "New offset", "Skipped", "Repeated", "New lag"].map((one) => h("th", { scope: "col", class: "number" }, one));
-  return h("table", {}, h("caption", { class: "hidden-label" }, "Dry run of the reset"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));
+  const titles = ["Partition", "Current offset", "New offset", "Skipped", "Repeated", "New lag"];
+  return fixedTable("Dry run of the reset", Object.fromEntries(titles.map((title) => [title, "number"])), rows);
 }

@@ -7,6 +7,7 @@ import { askToken, dryRun, formDialog, whilePending } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
+import { fixedTable } from "../lib/table.js";
 import { putWithCode } from "./health.js";
 
 /** @import { Deferral } from "../lib/deferral.js" */
@@ -104,11 +105,9 @@ function withCode(sentences, tone = "") {
 function boundaries({ partitions }) {
   const rows = partitions.map(({ topic, partition, boundary, backlog, new_records: added, lag_max: most }) => {
     const lag = most == null ? text.count(added) : `up to ${text.count(most)}`;
-    const cells = [boundary == null ? "none: whole to a keeper" : text.count(boundary), text.count(backlog), lag];
-    return h("tr", {}, h("td", { class: "name" }, `${topic}-${partition}`), cells.map((cell) => h("td", { class: "number" }, cell)));
+    return [`${topic}-${partition}`, boundary == null ? "none: whole to a keeper" : text.count(boundary), text.count(backlog), lag];
   });
-  const heads = ["Partition", "Boundary", "Backlog", "New records"].map((title, column) => h("th", { scope: "col", class: column > 0 ? "number" : null }, title));
-  return h("table", {}, h("caption", { class: "hidden-label" }, "Plan of the deferral"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));
+  return fixedTable("Plan of the deferral", { Partition: "name", Boundary: "number", Backlog: "number", "New records": "number" }, rows);
 }
 
 /** @param {string} group */

@@ -5,6 +5,7 @@ import { cli } from "../lib/cli.js";
 import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { field, panel, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
+import { fixedTable } from "../lib/table.js";
 
 /**
  * @typedef {{ at_ms: number | null, topic?: string, partition?: number | null, offset?: string, key?: string }} Question
@@ -97,9 +98,9 @@ function beginning({ begins_ms }) {
 
 /** @param {{ begins_ms: number | null, entries: Entry[], has_earlier: boolean }} history */
 function events(history) {
-  const rows = history.entries.toReversed().map((entry) => [text.stamp(entry.time_ms), entry.kind, h("span", { class: "sentence" }, entry.text)]);
+  const rows = history.entries.toReversed().map((entry) => [text.stamp(entry.time_ms), entry.kind, entry.text]);
   const earlier = history.has_earlier ? " Name a time for earlier events." : "";
-  return [...grid("Events", ["Time", "Event", "What happened"], rows), h("p", { class: "quiet" }, beginning(history) + earlier)];
+  return [...grid("Events", { Time: null, Event: null, "What happened": "name" }, rows), h("p", { class: "quiet" }, beginning(history) + earlier)];
 }
 
 /** @param {{ text: string, terms: Term[] }} partition */
@@ -112,18 +113,16 @@ function answer(partition) {
     String(term.from_offset ?? "–"),
     String(term.committed_offset ?? "–"),
   ]);
-  return [h("p", {}, partition.text), ...grid("Owners", ["Member", "Since", "Until", "Slot", "From offset", "Committed"], rows)];
+  return [h("p", {}, partition.text), ...grid("Owners", { Member: "name", Since: null, Until: null, Slot: null, "From offset": null, Committed: null }, rows)];
 }
 
 /**
  * Returns a table as the only element of a list, which is empty without rows.
  * @param {string} name
- * @param {string[]} headings
+ * @param {Record<string, string | null>} columns
  * @param {(string | Node)[][]} rows
  */
-function grid(name, headings, rows) {
+function grid(name, columns, rows) {
   if (rows.length === 0) return [];
-  const head = h("thead", {}, h("tr", {}, headings.map((heading) => h("th", { scope: "col" }, heading))));
-  const body = h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell)))));
-  return [h("div", { class: "rows", tabindex: 0, role: "group", "aria-label": name }, h("table", {}, head, body))];
+  return [h("div", { class: "rows", tabindex: 0, role: "group", "aria-label": name }, fixedTable(name, columns, rows))];
 }

@@ -28,7 +28,7 @@ export function memberTable() {
       { title: "Unread", number: true, value: (row) => load(row).unread, show: (row) => text.count(load(row).unread) },
       { title: "Rate", number: true, value: (row) => row.rate, show: (row) => text.rate(row.rate) },
       { title: "Work", number: true, hover: () => "how long its unread records take, without new ones", value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
-      { title: "Owns", value: (row) => load(row).slots, show: (row) => ownedWords(load(row)) },
+      { title: "Owns", value: (row) => load(row).slots, show: (row) => ownedWords(load(row)), className: "name" },
       { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet wrap" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },
     ],
