@@ -14,7 +14,7 @@ use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
 /// They are tried in either layout.
-const UPSTREAM: [Mutant; 12] = [
+const UPSTREAM: [Mutant; 13] = [
     Mutant::GapUnread,
     Mutant::NoLease,
     Mutant::LeaseNotAwaited,
@@ -22,6 +22,7 @@ const UPSTREAM: [Mutant; 12] = [
     Mutant::LapseIgnored,
     Mutant::HighestMirrored,
     Mutant::GuessMirrored,
+    Mutant::RenewalNotMirrored,
     Mutant::LockNeverEnds,
     Mutant::UncleanCache,
     Mutant::TakenUnrevoked,
@@ -218,6 +219,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         Fault::SiblingsIgnored | Fault::UncommittedSiblingIgnored | Fault::SiblingModeIgnored => {
             plan.groups.iter().any(|group| group.joins)
         }
+        Fault::RemovedForOwnMove => plan.rebalance_ms < crate::client::member::REBALANCE_MS,
         Fault::SplitsWithoutEnabling => return plan.broker.is_elastic() && !plan.broker.is_declared(),
         Fault::UnequalPairsFreed
         | Fault::DeferralEndsAtBoundary

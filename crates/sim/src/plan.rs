@@ -3,6 +3,7 @@
 
 mod deferral;
 mod elastic;
+mod long_batches;
 mod signs;
 
 use anabranch_core::elastic::SignKind;
@@ -89,6 +90,8 @@ pub struct Plan {
     pub compacts_output: bool,
     /// The signs against a split that all groups have in `elastic.accept`.
     pub accepted: Vec<SignKind>,
+    /// The shortest rebalance timeout of any member, in milliseconds.
+    pub rebalance_ms: i32,
 }
 
 impl Plan {
@@ -219,10 +222,12 @@ impl Plan {
             chaos_ms,
             compacts_output,
             accepted: Vec::new(),
+            rebalance_ms: crate::client::member::REBALANCE_MS,
         };
         plan.outgrow_default_thresholds(rng);
         plan.draw_deferrals(rng);
         plan.draw_accepted(rng);
+        plan.draw_long_batches(rng);
         plan
     }
 }

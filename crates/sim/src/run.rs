@@ -144,6 +144,7 @@ impl Run {
         let mut oracle = Oracles::new(node);
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         oracle.removals.modern_session_ms = plan.broker.session_ms;
+        oracle.removals.rebalance_ms = plan.rebalance_ms.unsigned_abs().into();
         oracle.strangers.accepts_clients = plan.accepted.contains(&SignKind::Client);
         oracle.strangers.accepts_compacted = plan.accepted.contains(&SignKind::Compacted);
         oracle.enabling = Enabling {
@@ -258,6 +259,7 @@ impl Run {
         }
         self.oracle.begin_step(self.world.step(), self.world.elapsed_ms());
         self.oracle.slices.rested.clock(self.world.now().wall_ms);
+        self.oracle.commits.retention.clock(&self.world);
         self.handle(event);
         self.stage != Stage::Done && self.oracle.violation().is_none()
     }

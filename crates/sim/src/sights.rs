@@ -197,6 +197,7 @@ sights! {
     IntruderDenied: "a principal without rights on a group repeated a member's request",
     IntruderDeniedSlice: "a principal without rights on a group fetched one of its slices",
     IntruderReadLog: "a principal without rights on a group read the log where a member read its slice",
+    RevokedAfterTimeout: "a member finished a batch after its rebalance timeout, and then revoked",
     WallJumpedAhead: "the wall clock jumped ahead",
     WallJumpedBack: "the wall clock jumped back",
     ClientPaused: "a client stood still and went on later",

@@ -50,6 +50,8 @@ pub enum Mutant {
     HighestMirrored,
     /// Kafka gets the offset that lag monitors see, which rests on a guess.
     GuessMirrored,
+    /// Kafka gets no commit that changes no offset.
+    RenewalNotMirrored,
     /// A group stays locked until Kafka accepts its last commit.
     LockNeverEnds,
     /// A new leader's log is not checked against the cache.

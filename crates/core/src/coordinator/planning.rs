@@ -358,7 +358,8 @@ impl Coordinator {
         counts: &dyn Counts,
     ) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
-        let awaited = self.inner.overdue_members(group);
+        let mut awaited = self.inner.late_members(group);
+        awaited.extend(self.inner.overdue_members(group).into_iter().map(|(id, _)| id));
         let seek_refusal = self.seek_refusal(step.topics, group);
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             // While a client leads, a topic that is created or grows does not raise the group epoch.
@@ -386,7 +387,7 @@ impl Coordinator {
                 elastic.postponed.describe(group.view(), &mut snapshot);
                 guard.annotate(&mut snapshot);
             }
-            for (member_id, _) in &awaited {
+            for member_id in &awaited {
                 if let Some(member) = snapshot.members.get_mut(member_id) {
                     member.state = elastic::MemberState::Away;
                 }

@@ -61,9 +61,8 @@ impl Coordinator {
         topics: &dyn Topics,
         connection: Connection,
         request: &LeaveGroup,
-        reason: Option<&str>,
     ) -> (LeaveAnswer, Effects) {
-        self.inner.leave(now, topics, connection, request, reason)
+        self.inner.leave(now, topics, connection, request)
     }
 
     /// Returns the members that keep their assignment after a timeout, each with the end of that in monotonic milliseconds.
@@ -71,7 +70,12 @@ impl Coordinator {
         self.inner.overdue_members(group)
     }
 
-    /// Returns whether such a member uses a connection. Closing that as idle would give its keys to others.
+    /// Returns the ids of the members that have let their rebalance timeout pass in a move of the broker, which waits for them.
+    pub fn late_members(&self, group: &str) -> Vec<String> {
+        self.inner.late_members(group).into_iter().collect()
+    }
+
+    /// Returns whether an overdue member uses a connection. Closing that as idle would give its keys to others.
     pub fn is_connection_awaited(&self, connection: Connection) -> bool {
         self.inner.is_connection_awaited(connection)
     }

@@ -106,7 +106,29 @@ impl Step<'_> {
         if divided.kept.metadata == note.metadata || newer_closed >= CHAIN_CLOSED_IDS_MAX / 2 {
             return;
         }
-        let at = chain.position();
+        self.store_note(name, chain.position(), note);
+    }
+
+    /// Stores the present time as that of the latest commit, and changes nothing else.
+    pub(crate) fn renew(&mut self) {
+        let Ok(divided) = self.divided() else { return };
+        let commit_ms = self.world.now.wall_ms;
+        let note = Note {
+            metadata: divided.kept.metadata.clone(),
+            commit_ms,
+            expires_ms: divided.kept.renewed_expiry_ms(commit_ms),
+        };
+        // A stored commit makes a long chain forget its oldest ids, which its member may still use.
+        let carrier = divided.chains().find(|(_, chain)| {
+            chain.state == ChainState::Held && chain.closed.len() <= CHAIN_CLOSED_IDS_MAX / 2 + 1
+        });
+        if let Some((name, at)) = carrier.map(|(name, chain)| (name, chain.position())) {
+            self.store_note(name, at, note);
+        }
+    }
+
+    /// Stores a note with a chain that stays at its position `at`.
+    fn store_note(&mut self, name: SliceId, at: Position, note: Note) {
         self.make(Edit::Advance {
             chain: name,
             front: at.slice,

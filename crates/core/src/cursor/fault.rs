@@ -163,6 +163,10 @@ faults! {
         SliceCommitDropped,
         /// A member at the end of its slice is shown the end of the partition, whatever the other slices have left.
         EndShownEarly,
+        /// The rebalance timeout removes a member in a move that the broker has begun.
+        RemovedForOwnMove,
+        /// A commit that changes no position leaves the time from which the retention counts.
+        RetentionNotRenewed,
         /// A commit in a slice is stored without its metadata.
         MetadataDropped,
         /// A group that is not enabled is split.

@@ -153,7 +153,23 @@ pub struct Plain {
     pub expires_ms: Option<i64>,
 }
 
+impl Plain {
+    /// Returns [`Self::expires_ms`] for the same retention, counted from a later commit at the wall clock `commit_ms`.
+    pub(crate) fn renewed_expiry_ms(&self, commit_ms: i64) -> Option<i64> {
+        let later_ms = commit_ms.saturating_sub(self.commit_ms);
+        self.expires_ms.map(|at_ms| at_ms.saturating_add(later_ms))
+    }
+}
+
 impl Cursor {
+    /// Returns the wall clock of the latest commit in milliseconds, from which the retention counts.
+    pub fn commit_ms(&self) -> i64 {
+        match self {
+            Self::Plain(plain) => plain.commit_ms,
+            Self::Divided(divided) => divided.kept.commit_ms,
+        }
+    }
+
     /// What somebody who is no member of the group sees as the committed position: while divided, the lowest offset
     /// that any slot resumes at, what is known to hold no record left out. Without `live` it may be lower than with
     /// it, never higher. The metadata is that of the latest commit by any member.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::Elastic;
-use super::clients::{Absence, Certain, Family, Identity, Silence};
+use super::clients::{Certain, Family, Identity};
 use super::delivery::FetchProgress;
 use super::starts;
 use super::steering::Verdict;
@@ -202,22 +202,26 @@ impl Hooks for Elastic {
             })
     }
 
-    fn is_connected(&self, group: &str, member_id: &str) -> bool {
-        self.clients.is_connected(group, member_id)
+    fn may_be_running(&self, group: &str, member_id: &str) -> bool {
+        self.clients.may_be_running(group, member_id)
+    }
+
+    fn is_at_skipped_record(&self, group: &str, member_id: &str) -> bool {
+        self.delivery.skipped_ms(group, member_id).is_some()
     }
 
     fn uses_connection(&self, group: &str, member_id: &str, connection: Connection) -> bool {
-        self.clients.bound(connection, group).any(|id| id == member_id)
+        self.clients.is_used_by(connection, group, member_id)
     }
 
     fn removal_wait_ms(&self, group: GroupView<'_>, topics: &dyn Topics, member_id: &str) -> u64 {
-        if !self.clients.is_connected(group.id, member_id) {
+        if !self.clients.may_be_running(group.id, member_id) {
             return 0;
         }
         self.delivery.removal_wait_ms(group, topics, member_id)
     }
 
-    fn removal_due(&mut self, group: &GroupEdit<'_, '_>, member_id: &str, cause: RemovalCause<'_>) -> bool {
+    fn removal_due(&mut self, group: &GroupEdit<'_, '_>, member_id: &str, cause: RemovalCause) -> bool {
         let view = group.view();
         let Some(state) = view.member(member_id) else {
             return false;
@@ -227,19 +231,13 @@ impl Hooks for Elastic {
             self.steering
                 .signs(view, &self.ownership, &state.member, tp, now_ms)
         };
-        let fetches = state
-            .current
-            .partitions()
-            .into_iter()
-            .filter_map(|tp| signs(tp).fetched_ms);
-        let since = |at_ms| now_ms.saturating_sub(at_ms);
-        let silence = Silence {
-            fetch_ms: fetches.max().map(since),
-            commit_ms: self.delivery.committed_ms(view.id, member_id).map(since),
-        };
-        let absence = Absence::of(&state.member, cause, silence);
+        let partitions = state.current.partitions().into_iter();
+        let fetched_ms = partitions.filter_map(|tp| signs(tp).fetched_ms).max();
+        if cause == RemovalCause::Leave {
+            self.clients.member_leaves(view.id, member_id, now_ms);
+        }
         self.delivery
-            .member_absent(now_ms, view.id, &state.member, absence)
+            .member_absent(group, &self.ownership, state, cause, fetched_ms)
     }
 
     fn heartbeat_interval_ms(&self, group: GroupView<'_>, topics: &dyn Topics, configured_ms: i32) -> i32 {
@@ -358,6 +356,10 @@ impl Hooks for Elastic {
         }
         self.forget_ended_splits();
         Some(ErrorCode::None)
+    }
+
+    fn renew_split(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
+        self.ownership.edit_cursor(group, tp, |edit| edit.renew());
     }
 
     fn commit_without_member(

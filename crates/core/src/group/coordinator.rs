@@ -208,6 +208,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         for (group, member) in members {
             self.restart_session(now.mono_ms, &group, &member);
             self.watch_release(now.mono_ms, &group, &member);
+            self.bind_recovered(now.mono_ms, &group, &member);
         }
         self.timers.note_recovered(concerns);
     }
@@ -268,9 +269,9 @@ impl<H: Hooks> GroupCoordinator<H> {
                 self.barrier_timer(&mut step, &key);
             } else if key.kind == TimerKind::Session && self.is_sync_awaited(&key.group, &key.member) {
                 self.restart_session(now.mono_ms, &key.group, &key.member);
-            } else if !self.outlives_deadline(&mut step, &key) {
+            } else if !self.becomes_late(&mut step, &key) && !self.outlives_deadline(&mut step, &key) {
                 // A consumer that closes leaves and disconnects, which is no timeout.
-                if key.kind != TimerKind::Leave || self.hooks.is_connected(&key.group, &key.member) {
+                if key.kind != TimerKind::Leave || self.hooks.may_be_running(&key.group, &key.member) {
                     step.notice(
                         &key.group,
                         format!("member {} is expelled: {}", key.member, reason(key.kind)),
@@ -345,7 +346,11 @@ fn reason(kind: TimerKind) -> &'static str {
         TimerKind::Sync => "it joined and did not sync within its rebalance timeout",
         TimerKind::Leave => "it left, and neither rejoined nor disconnected while it was waited for",
         TimerKind::Pending => "it did not come back with the member id it was given",
-        TimerKind::JoinPhase | TimerKind::SyncPhase | TimerKind::Parked => "the rebalance timeout has passed",
+        TimerKind::JoinPhase
+        | TimerKind::SyncPhase
+        | TimerKind::Parked
+        | TimerKind::Change
+        | TimerKind::HandBack => "the rebalance timeout has passed",
     }
 }
 

@@ -85,12 +85,17 @@ pub(crate) trait Hooks {
         false
     }
 
-    /// Returns whether a member has sent a group request on a connection that is still open.
-    fn is_connected(&self, _group: &str, _member_id: &str) -> bool {
+    /// Returns whether a member has a connection, or has closed only idle ones.
+    fn may_be_running(&self, _group: &str, _member_id: &str) -> bool {
         false
     }
 
-    /// Returns whether a member has sent a group request on this connection.
+    /// Returns whether an operator has skipped a record that a member had, and the member has not committed since.
+    fn is_at_skipped_record(&self, _group: &str, _member_id: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a member has sent a group request or fetched its slice on this connection.
     fn uses_connection(&self, _group: &str, _member_id: &str, _connection: Connection) -> bool {
         false
     }
@@ -101,12 +106,7 @@ pub(crate) trait Hooks {
     }
 
     /// Reports that Kafka would remove a member now that has such a wait. Returns whether it is waited for.
-    fn removal_due(
-        &mut self,
-        _group: &GroupEdit<'_, '_>,
-        _member_id: &str,
-        _cause: RemovalCause<'_>,
-    ) -> bool {
+    fn removal_due(&mut self, _group: &GroupEdit<'_, '_>, _member_id: &str, _cause: RemovalCause) -> bool {
         false
     }
 
@@ -137,6 +137,9 @@ pub(crate) trait Hooks {
     ) -> Option<ErrorCode> {
         None
     }
+
+    /// Restarts the retention of a split partition's offsets.
+    fn renew_split(&mut self, _group: &mut GroupEdit<'_, '_>, _tp: TopicPartition) {}
 
     /// Sees an offset commit with a generation and no member id, which Kafka rejects. Returns whether it took effect.
     fn commit_without_member(
@@ -205,14 +208,14 @@ pub(crate) enum Event<'a> {
 }
 
 /// Why Kafka would remove a member.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RemovalCause<'a> {
-    /// Its heartbeats have stopped.
-    SessionTimeout,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RemovalCause {
+    /// Its heartbeats stopped so many milliseconds ago.
+    SessionTimeout { silent_ms: u64 },
     /// It has not rejoined, synced or revoked in time.
     RebalanceTimeout,
-    /// It has left. Only LeaveGroup has a reason, from version 5 on.
-    Leave { reason: Option<&'a str> },
+    /// It has left.
+    Leave,
 }
 
 /// The request that showed which partitions a member owns.

@@ -10,7 +10,6 @@ use super::api::{
     Token,
 };
 use super::assign::Assignor;
-use super::broker_assigned::LeaveSender;
 use super::client_assigned::common_protocols;
 use super::coordinator::GroupCoordinator;
 use super::hooks::{Event, Hooks};
@@ -130,9 +129,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         topics: &dyn Topics,
         connection: Connection,
         request: &LeaveGroup,
-        reason: Option<&str>,
     ) -> (LeaveAnswer, Effects) {
-        let sender = LeaveSender { connection, reason };
         let mut step = Step::new(now, topics);
         self.review_assigner(&mut step, &request.group_id);
         let answer = match self.check_group_id(&request.group_id) {
@@ -141,7 +138,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 members: Vec::new(),
             },
             Ok(()) if self.is_barrier_occupied(&request.group_id) => self.leave_barrier(&mut step, request),
-            Ok(()) => self.leave_as_classic(&mut step, sender, request),
+            Ok(()) => self.leave_as_classic(&mut step, connection, request),
         };
         (answer, step.effects)
     }

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The time of a deadline that is set and never runs out.
+pub(crate) const NEVER: u64 = u64::MAX;
+
 /// What runs out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TimerKind {
@@ -15,6 +18,8 @@ pub(crate) enum TimerKind {
     Sync,
     /// The member has left, and is no longer waited for (consumer group). It is only ever overdue.
     Leave,
+    /// A change of the members or their topics waits for the member (consumer group). It is only ever [`NEVER`].
+    Change,
     /// A member id was handed out and nobody came with it (barrier group).
     Pending,
     /// The join phase of a barrier group ends.
@@ -23,6 +28,8 @@ pub(crate) enum TimerKind {
     SyncPhase,
     /// The waiting requests of a broker-assigned group are tried again.
     Parked,
+    /// The group stays without a client leader until its members change. It is only ever [`NEVER`].
+    HandBack,
 }
 
 /// Names a timer. Timers of the group as a whole have an empty member id.
@@ -79,9 +86,9 @@ impl Timers {
         }
     }
 
-    /// Sets a deadline unless it is overdue, or runs already and ends sooner.
+    /// Sets a deadline unless it is overdue or [`NEVER`], or runs already and ends sooner.
     pub(crate) fn set_if_sooner(&mut self, key: TimerKey, at_ms: u64) {
-        if !self.is_overdue(&key) && self.get(&key).is_none_or(|old| at_ms < old) {
+        if !self.is_overdue(&key) && self.get(&key).is_none_or(|old| at_ms < old && old != NEVER) {
             self.set(key, at_ms);
         }
     }
@@ -183,9 +190,20 @@ impl Timers {
         self.at.get(key).copied()
     }
 
+    pub(crate) fn is_set(&self, key: &TimerKey) -> bool {
+        self.at.contains_key(key)
+    }
+
+    /// Iterates over the deadlines of a group that are [`NEVER`].
+    pub(crate) fn endless_in<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a TimerKey> {
+        let from = (NEVER, TimerKey::new(group, "", TimerKind::Session));
+        let keys = self.queue.range(from..).map(|(_, key)| key);
+        keys.take_while(move |key| key.group == group)
+    }
+
     /// The earliest deadline.
     pub(crate) fn next(&self) -> Option<u64> {
-        self.queue.first().map(|(at, _)| *at)
+        self.queue.first().map(|(at, _)| *at).filter(|at| *at != NEVER)
     }
 
     /// Removes and returns the earliest deadline that is not after `now_ms`.

@@ -237,8 +237,6 @@ pub(crate) fn heartbeat(call: Call<'_>, request: HeartbeatRequest) -> Result<Pen
 
 pub(crate) fn leave(call: Call<'_>, request: LeaveGroupRequest) -> Result<Pending, Close> {
     let several = call.version() >= LEAVE_SEVERAL;
-    // A member's own request names no other member.
-    let reason = request.members.first().and_then(|member| member.reason.clone());
     let connection = call.peer.connection;
     let members = if several {
         let leaver = |one: anabranch_wire::msg::leave_group::MemberIdentity| Leaver {
@@ -256,9 +254,9 @@ pub(crate) fn leave(call: Call<'_>, request: LeaveGroupRequest) -> Result<Pendin
         group_id: request.group_id,
         members,
     };
-    let (answer, after) = call.broker.group(|coordinator, topics, now| {
-        coordinator.leave(now, topics, connection, &request, reason.as_deref())
-    });
+    let (answer, after) = call
+        .broker
+        .group(|coordinator, topics, now| coordinator.leave(now, topics, connection, &request));
     let mut response = LeaveGroupResponse {
         error_code: call.code(answer.error),
         ..Default::default()

@@ -131,8 +131,8 @@ async fn accept_all<S: Service>(bound: &Bound, service: &Arc<S>, door: &Arc<Door
 /// Sends responses at once, and finds a connection that its client has given up: a slice waits for its holder's to close.
 fn set_options(stream: &TcpStream) -> std::io::Result<()> {
     const PROBE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
-    // The most that Linux allows, so that a client which cannot be reached for a while keeps its connection.
-    const PROBES_MAX: u32 = 127;
+    // Two minutes: a client that cannot be reached outlasts its session, and the keys of a failed machine wait no longer.
+    const PROBES_MAX: u32 = 11;
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(PROBE_INTERVAL)
         .with_interval(PROBE_INTERVAL)

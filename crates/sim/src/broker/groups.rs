@@ -102,7 +102,7 @@ impl Process {
             }
             Request::Leave(request) => {
                 let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
-                    groups.leave(now, topics, caller.connection, &request, None)
+                    groups.leave(now, topics, caller.connection, &request)
                 });
                 (Answer::Left(answer), outcome)
             }

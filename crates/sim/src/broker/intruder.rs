@@ -302,7 +302,7 @@ impl Process {
             Request::Leave(leave) => {
                 engine
                     .group(now, |groups, topics, now| {
-                        groups.leave(now, topics, caller.connection, leave, None)
+                        groups.leave(now, topics, caller.connection, leave)
                     })
                     .1
             }

@@ -42,6 +42,9 @@ pub trait Client {
     }
     /// Makes a member take at least so many microseconds for a record, until faults have healed.
     fn slow_down(&mut self, _work_us: u64) {}
+
+    /// Makes a member's batches outlast this rebalance timeout, in milliseconds.
+    fn outlast(&mut self, _rebalance_ms: i32) {}
     /// Its group, while it is a member.
     fn group(&self) -> Option<&str> {
         None

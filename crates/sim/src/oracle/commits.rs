@@ -5,6 +5,8 @@
 //! a write is overwritten if another one began after it had ended and ended before the read began. A write whose answer
 //! was lost never ends, so it may take effect at any time, or never.
 
+mod retention;
+
 use std::collections::BTreeMap;
 
 use super::rewinds::{Rewinds, Scope};
@@ -39,6 +41,8 @@ pub struct Commits {
     sent_in_log: BTreeMap<Key, Vec<(i64, u64)>>,
     /// The steps back that clients have asked for.
     pub rewinds: Rewinds,
+    /// The times of the commits.
+    pub retention: retention::Retention,
 }
 
 impl Commits {

@@ -42,7 +42,8 @@ impl Oracles {
             return self.ownership.share((group, tp), client, member);
         }
         let is_member = |member: &str| replay.is_member(group, member);
-        if let Some(ousted) = self.ownership.oust(group, tp, self.ms_at(self.step), is_member) {
+        let overdue_ms = self.ms_at(self.step).checked_sub(self.removals.rebalance_ms);
+        if let Some(ousted) = self.ownership.oust(group, tp, overdue_ms, is_member) {
             self.exemptions.note(Exemption::MissedRebalance);
             self.callbacks.revoked(&key, ousted, None);
             self.work.dropped(ousted);

@@ -212,6 +212,7 @@ impl Oracles {
 
     /// Checks an offset that a placeholder has committed in Kafka.
     pub fn mirrored(&mut self, key: &Key, offset: i64) {
+        self.commits.retention.mirrored(key, self.step);
         if key.0 == GROUP {
             self.judge(self.moves.check_offset(offset));
         } else if let Some(gap) = self.delivery.gap(key, self.log_start.allowed(key.1), offset) {

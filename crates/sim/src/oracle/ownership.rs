@@ -13,7 +13,6 @@ use anabranch_core::group::state::ConsumerGroup;
 use anabranch_core::ids::TopicId;
 
 use super::{Verdict, Violation};
-use crate::client::member::REBALANCE_MS;
 use crate::message::Tp;
 
 /// The sentence.
@@ -45,16 +44,16 @@ impl Ownership {
         self.kept_up_ms.insert(member.to_owned(), now_ms);
     }
 
-    /// Ends the claim of a static member that has not kept up for a rebalance timeout. Returns its client.
+    /// Ends the claim of a static member that has not kept up since `overdue_ms`, one rebalance timeout ago. Returns its client.
     pub(super) fn oust(
         &mut self,
         group: &str,
         tp: Tp,
-        now_ms: u64,
+        overdue_ms: Option<u64>,
         is_member: impl Fn(&str) -> bool,
     ) -> Option<usize> {
         let claims = self.claims.get_mut(&(group.to_owned(), tp))?;
-        let is_overdue = |ms: &u64| ms + u64::from(REBALANCE_MS.unsigned_abs()) <= now_ms;
+        let is_overdue = |ms: &u64| Some(*ms) <= overdue_ms;
         let at = claims.iter().position(|claim| {
             is_member(&claim.member) && self.kept_up_ms.get(&claim.member).is_some_and(is_overdue)
         })?;
@@ -182,10 +181,10 @@ mod tests {
         let (tp, all, mut oracle) = (Tp::default(), |_: &str| true, Ownership::default());
         oracle.take(("g", tp), 1, "static", all).unwrap();
         oracle.kept_up("static", 1_000);
-        assert_eq!(oracle.oust("g", tp, 8_999, all), None);
-        assert_eq!(oracle.oust("g", tp, 9_000, all), Some(1));
+        assert_eq!(oracle.oust("g", tp, Some(999), all), None);
+        assert_eq!(oracle.oust("g", tp, Some(1_000), all), Some(1));
         oracle.take(("g", tp), 2, "dynamic", all).unwrap();
-        assert_eq!(oracle.oust("g", tp, 60_000, all), None);
+        assert_eq!(oracle.oust("g", tp, Some(60_000), all), None);
         assert!(oracle.is_ousted(1, tp));
         oracle.give_up("g", tp, 1);
         assert!(!oracle.is_ousted(1, tp));

@@ -118,8 +118,9 @@ impl Oracles {
 }
 
 impl Watch<'_> {
-    /// Checks the offsets that a durable change stores as whole cursors. `node` is the state before the change.
+    /// Checks the removals of a durable change, and the offsets that it stores as whole cursors. `node` is the state before the change.
     pub(super) fn changing(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
+        self.removals.changing(node, change, self.step, self.now_ms)?;
         let GroupChange::Cursors { group, cursors } = change else {
             return Ok(());
         };
@@ -252,7 +253,6 @@ impl Watch<'_> {
                 self.marks.cleared(change.group());
                 Ok(())
             }
-            GroupChange::MemberGone { member_id, .. } => self.removals.removed(member_id, self.now_ms),
             GroupChange::Decided { group, decision } => {
                 self.enabling.check_decision(node, group, decision)?;
                 self.strangers.decided(node, group, decision)?;

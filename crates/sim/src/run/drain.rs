@@ -52,7 +52,12 @@ impl Run {
                     .broker
                     .with_node(&self.oracle, |node| self.unsettled_queues(node));
                 unsettled.flatten().map_or(Ok(()), Err)?;
-                self.oracle.check_boundaries_gone()
+                self.oracle.check_boundaries_gone()?;
+                let node = self.oracle.replay.node();
+                match self.broker.cluster {
+                    Some(_) => self.oracle.commits.retention.check_mirrored(node),
+                    None => Ok(()),
+                }
             }
         }
     }

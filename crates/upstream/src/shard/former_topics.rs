@@ -1,7 +1,7 @@
 //! The offsets of the topics that a held group no longer reads.
 //!
 //! The placeholder does not subscribe to such a topic, so Kafka expires and deletes its offsets as it would without the
-//! node. The shard neither renews them by another commit, nor brings them back.
+//! node. The shard renews them only for a member's commit, and does not bring them back.
 
 use std::time::Duration;
 
@@ -14,6 +14,15 @@ use crate::placeholder;
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 impl<H: Host> Mirror<H> {
+    /// Notes that Kafka has got all commits that are older than `margin`, unless that is known of an earlier time.
+    pub(super) fn inherit_commits(&mut self, margin: Duration) {
+        let now_ms = self.shard.host.with(|core| core.now.wall_ms);
+        let margin_ms = i64::try_from(margin.as_millis()).unwrap_or(i64::MAX);
+        self.mirrored
+            .inherited_ms
+            .get_or_insert(now_ms.saturating_sub(margin_ms));
+    }
+
     /// Has the placeholder subscribe to what the members do.
     pub(super) async fn follow_subscriptions(&mut self) -> Result<(), Failure> {
         let read = self.shard.read(|node| {
@@ -46,16 +55,17 @@ impl<H: Host> Mirror<H> {
         let in_kafka =
             placeholder::committed(&self.shard.locks.cluster, &self.group, Some(&omitted), false).await?;
         let mut removed = Vec::new();
-        for (key, own) in self.offsets().0 {
+        for (key, own) in self.commits().0 {
             let (topic, _, partition) = &key;
             let found = in_kafka.get(topic).and_then(|offsets| offsets.get(partition));
             let Some(found) = found.filter(|found| found.error.is_ok()) else {
                 continue;
             };
-            if (found.offset, &found.metadata) == (own.0, &own.1) {
-                self.mirrored.insert(key, own);
-            } else if found.offset < 0 && self.mirrored.get(&key) == Some(&own) {
-                self.mirrored.remove(&key);
+            let is_inherited = Some(own.commit_ms) <= self.mirrored.inherited_ms;
+            if is_inherited && found.offset == own.offset && found.metadata == own.metadata {
+                self.mirrored.commits.insert(key, own);
+            } else if found.offset < 0 && self.mirrored.commits.get(&key) == Some(&own) {
+                self.mirrored.commits.remove(&key);
                 removed.push((topic.clone(), vec![*partition]));
             }
         }

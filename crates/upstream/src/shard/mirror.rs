@@ -24,13 +24,14 @@ use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::group_lock::{Lock, REFUSAL_TIME, retriable};
-use super::mirrored_offsets::HEARTBEAT_INTERVAL;
+use super::mirrored_offsets::{HEARTBEAT_INTERVAL, Mirrored};
 use super::offsets::{drop_cursors, drop_outdated};
+use super::other_members::remove_others;
 use super::role::PATIENCE;
 use super::{Host, Shard, passage, truncation};
-use crate::description::{self, Description};
+use crate::description::Description;
 use crate::kafka::{Mutant, Task, unless};
-use crate::placeholder::{self, Occupants, Offsets, Placeholder, SESSION};
+use crate::placeholder::{self, Occupants, Placeholder, SESSION};
 use crate::{Failure, lock};
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,21 +57,6 @@ fn abandons_commit(failure: &Failure, failing_for: Duration) -> bool {
 
 pub(super) type Reply = oneshot::Sender<Result<OwnedRwLockReadGuard<bool>, Refused>>;
 
-/// Removes the members beside the shard's placeholder. They have joined through the shard, or Kafka would have rejected
-/// one of the two. The lease shows that the placeholder is no successor's.
-async fn remove_others(shard: &Shard<impl Host>, group: &str, found: &Description) {
-    let Some(own) = found
-        .locked_by(&shard.settings.placeholder_name())
-        .filter(|_| shard.lease.holds())
-    else {
-        return;
-    };
-    let others = Vec::from_iter(found.members.iter().filter(|member| member.id != own.id));
-    if let Err(failure) = description::remove(&shard.locks.cluster, group, &others).await {
-        tracing::debug!(group, %failure, "the members beside the placeholder were not removed");
-    }
-}
-
 /// The state of a group's lock in Kafka.
 pub(super) enum State {
     /// This task does not hold it, and ends.
@@ -93,7 +79,7 @@ pub(super) struct Mirror<H> {
     pub(super) placeholder: Placeholder,
     /// Shard handovers that wait for the present round.
     flushes: Vec<mpsc::Sender<()>>,
-    pub(super) mirrored: Offsets,
+    pub(super) mirrored: Mirrored,
     pub(super) confirmed_at: Instant,
     pub(super) warned_at: Option<Instant>,
     /// When Kafka's offsets of the topics that the group no longer reads were last checked.
@@ -113,7 +99,7 @@ impl<H: Host> Mirror<H> {
             lock: Arc::clone(lock),
             placeholder: Placeholder::new(Arc::clone(&shard.locks.cluster), group, &name),
             flushes: Vec::new(),
-            mirrored: Offsets::new(),
+            mirrored: Mirrored::default(),
             confirmed_at: shard.now(),
             warned_at: None,
             checked_at: None,
@@ -187,6 +173,7 @@ impl<H: Host> Mirror<H> {
     }
 
     async fn hold(&mut self) -> Result<State, Failure> {
+        self.inherit_commits(Duration::ZERO);
         let interval = if self.review_release().await {
             SHORT_INTERVAL
         } else {
@@ -324,6 +311,8 @@ impl<H: Host> Mirror<H> {
     /// Joins again if the placeholder is still in Kafka's group. Otherwise others may have been at work: it removes the
     /// members. At the takeover of a shard it also checks the cursors against Kafka's logs.
     async fn confirm(&mut self, takeover: Option<mpsc::Sender<()>>) -> State {
+        // A former owner may not have mirrored the last commits before its lock would have lapsed.
+        self.inherit_commits(2 * SESSION);
         let why = loop {
             let found = Description::of(&self.shard.locks.cluster, &self.group).await;
             if let Ok(found) = &found {

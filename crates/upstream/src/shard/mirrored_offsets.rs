@@ -1,9 +1,13 @@
 //! Commits the offsets of a held group in Kafka, as its placeholder.
+//!
+//! Kafka's retention counts from the last commit that it has got, so it also gets those that change no offset.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anabranch_core::cursor::{Cursor, Live};
 use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_wire::prim::Uuid;
 
 use super::Host;
 use super::mirror::Mirror;
@@ -17,12 +21,39 @@ pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// Offsets that one log line lists.
 const LOGGED_OFFSETS_MAX: usize = 100;
 
+/// What Kafka is to have of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Commit {
+    pub(super) offset: i64,
+    pub(super) metadata: String,
+    /// When a member has last committed, in milliseconds since 1970.
+    pub(super) commit_ms: i64,
+}
+
+/// Commits by topic name, topic id and partition.
+pub(super) type Commits = BTreeMap<(String, Uuid, i32), Commit>;
+
+/// Which commits Kafka has of a held group.
+#[derive(Debug, Default)]
+pub(super) struct Mirrored {
+    pub(super) commits: Commits,
+    /// Kafka got the members' commits up to this time before this task began, in milliseconds since 1970.
+    pub(super) inherited_ms: Option<i64>,
+}
+
+fn to_offsets(commits: &Commits) -> Offsets {
+    let each = commits.iter();
+    each.map(|(key, commit)| (key.clone(), (commit.offset, commit.metadata.clone())))
+        .collect()
+}
+
 impl<H: Host> Mirror<H> {
     /// Adds the offset to the bare marks of a group whose lock has lapsed while it had members. Such a mark was written
     /// with what only its writer knew of the slices, so its offset may be anywhere between their positions.
     pub(super) async fn complete_bare_marks(&mut self) -> Result<(), Failure> {
         let upstream = self.committed().await?;
-        let (mut offsets, after) = self.offsets();
+        let (commits, after) = self.commits();
+        let mut offsets = to_offsets(&commits);
         self.shard.read(|node| {
             offsets.retain(|(name, id, partition), (lowest, _)| {
                 let found = upstream.get(name).and_then(|offsets| offsets.get(partition));
@@ -49,7 +80,7 @@ impl<H: Host> Mirror<H> {
     }
 
     /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
-    pub(super) fn offsets(&self) -> (Offsets, Lsn) {
+    pub(super) fn commits(&self) -> (Commits, Lsn) {
         let breaks = |rule| self.shard.runtime.breaks(rule);
         self.shard.read(|node| {
             let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));
@@ -67,19 +98,32 @@ impl<H: Host> Mirror<H> {
                     Cursor::Divided(_) => self.shard.mark.at(offset),
                 };
                 let name = node.topic_by_id(id)?.name.clone();
-                Some(((name, id.0, partition), (offset, metadata)))
+                let commit_ms = if breaks(Mutant::RenewalNotMirrored) {
+                    0
+                } else {
+                    cursor.commit_ms()
+                };
+                Some((
+                    (name, id.0, partition),
+                    Commit {
+                        offset,
+                        metadata,
+                        commit_ms,
+                    },
+                ))
             });
             (offsets.collect(), node.state_lsn())
         })
     }
 
-    /// Returns the offsets that Kafka may lack, and the entry that makes them durable.
-    fn unmirrored(&mut self) -> (Offsets, Lsn) {
-        let (mut offsets, after) = self.offsets();
+    /// Returns the commits that Kafka may lack, and the entry that makes them durable.
+    fn unmirrored(&mut self) -> (Commits, Lsn) {
+        let (mut commits, after) = self.commits();
+        let mirrored = &mut self.mirrored.commits;
         // A commit that fails may have been stored all the same, so Kafka's value is unknown from here on.
-        self.mirrored.retain(|key, value| offsets.get(key) == Some(value));
-        offsets.retain(|key, _| !self.mirrored.contains_key(key));
-        (offsets, after)
+        mirrored.retain(|key, commit| commits.get(key) == Some(commit));
+        commits.retain(|key, _| !mirrored.contains_key(key));
+        (commits, after)
     }
 
     fn leader_epochs(&self, offsets: &Offsets) -> LeaderEpochs {
@@ -93,7 +137,7 @@ impl<H: Host> Mirror<H> {
         })
     }
 
-    /// Commits the offsets that have changed, and keeps the placeholder's session. If Kafka has rejected some offsets
+    /// Commits the offsets that members have committed, and keeps the placeholder's session. If Kafka has rejected some offsets
     /// while the lock holds, it returns the first error; the next call tries those again.
     pub(super) async fn mirror(&mut self) -> Result<Option<Failure>, Failure> {
         let (mut changed, after) = self.unmirrored();
@@ -101,14 +145,15 @@ impl<H: Host> Mirror<H> {
         if changed.is_empty() && !needs_heartbeat {
             return Ok(None);
         }
-        let epochs = self.leader_epochs(&changed);
+        let offsets = to_offsets(&changed);
+        let epochs = self.leader_epochs(&offsets);
         // While the state topic is unavailable, the group stays locked. A successor's placeholder fences this one.
         while self.covered(after).await.is_err() {
             self.heartbeat().await?;
         }
-        let rejected = self.placeholder.commit_each(&changed, &epochs).await?;
+        let rejected = self.placeholder.commit_each(&offsets, &epochs).await?;
         changed.retain(|key, _| !rejected.contains_key(key));
-        self.mirrored.extend(changed);
+        self.mirrored.commits.extend(changed);
         // A commit that Kafka rejects does not count as a heartbeat.
         if needs_heartbeat {
             self.heartbeat().await?;
@@ -119,7 +164,7 @@ impl<H: Host> Mirror<H> {
 
     /// Logs the offsets that Kafka has not stored, so that an operator can set them.
     pub(super) fn report_unmirrored(&mut self, why: &str) {
-        let offsets = self.unmirrored().0;
+        let offsets = to_offsets(&self.unmirrored().0);
         let listed = offsets.iter().take(LOGGED_OFFSETS_MAX);
         let listed = Vec::from_iter(
             listed.map(|((topic, _, partition), (offset, _))| format!("{topic}-{partition}={offset}")),

@@ -6,7 +6,7 @@
 //! | [`spread`] | a shard on every node, between which topics and groups move |
 //! | `lease` | the journal's writes, snapshots, and the lease that they renew |
 //! | [`data_format`] | the format of a new deployment; finalizing an upgrade |
-//! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
+//! | [`group_lock`], `mirror`, `other_members`, `mirrored_offsets` | which groups are held; the states of one group's lock; removing members beside it; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
 //! | [`rewind`] | setting a group's offsets in Kafka back from the journal, while no node runs |
@@ -28,6 +28,7 @@ mod letters;
 mod mirror;
 mod mirrored_offsets;
 pub mod offsets;
+mod other_members;
 pub mod passage;
 pub mod release;
 pub mod rewind;

@@ -13,7 +13,7 @@
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
 //! - `throttled`: the clients whose fetches a quota has delayed.
-//! - `timeouts`: what each library sends when a batch is too long.
+//! - `timeouts`: what a member's departure shows; `idle_connections`: what the end of its connections does.
 //! - `asker`: which member sent an OffsetFetch; `pending_offset_fetch`: which ones the broker still expects.
 //! - `numbering`: the offsets in a response to ListOffsets; `last_fetch`: the slices that a connection has fetched.
 //!
@@ -28,6 +28,7 @@ mod client_profile;
 mod eligibility;
 mod fetchers;
 mod framework;
+mod idle_connections;
 mod introductions;
 mod last_fetch;
 mod numbering;
@@ -52,7 +53,6 @@ pub(super) use eligibility::{check_rights, member_eligibility};
 pub(super) use numbering::END_OF_ANY_SLICE;
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
-pub(super) use timeouts::{Absence, Silence};
 pub(super) use transactional::Obstacle;
 
 use crate::cursor::SliceId;
@@ -82,6 +82,7 @@ pub(crate) struct Clients {
     /// To how many of these each member is bound.
     connection_counts: BTreeMap<MemberKey, usize>,
     absences: Absences,
+    idle: idle_connections::IdleConnections,
     /// The members that have a position to fetch. One that has paused may never do so.
     unstarted: Absences,
     /// The time of the latest planning round, in monotonic milliseconds.
@@ -158,8 +159,11 @@ impl Clients {
     }
 
     pub(crate) fn connection_closed(&mut self, connection: Connection) {
-        if let Some(state) = self.connections.remove(&connection) {
+        if let Some(mut state) = self.connections.remove(&connection) {
+            let fetchers = std::mem::take(&mut state.slice_holders);
+            let bound = state.bound.clone();
             self.forget(state);
+            self.note_closed(&fetchers, bound);
         }
     }
 
@@ -177,6 +181,7 @@ impl Clients {
         let (_, chain) = group.split_cursor(tp)?.chain_with(slice)?;
         self.pending_fetches.fetched(group.id, chain.member(), [tp]);
         self.absences.end(group.id, chain.member());
+        self.idle.forget(group.id, chain.member());
         Some((group.id, chain.member()))
     }
 
@@ -205,6 +210,7 @@ impl Clients {
         self.pending_fetches.observe(model, change);
         if let GroupChange::MemberGone { group, member_id } = change {
             self.absences.end(group, member_id);
+            self.idle.forget(group, member_id);
         }
         if let GroupChange::MemberGone { group, member_id } | GroupChange::Current { group, member_id, .. } =
             change
@@ -332,6 +338,7 @@ impl Clients {
     fn bind(&mut self, caller: &Caller, group: &str, member_id: &str, joins: bool) {
         self.pending_fetches.member_seen(group, member_id);
         self.absences.end(group, member_id);
+        self.idle.request_sent(group, member_id, self.planned_ms);
         self.note_connection(caller.connection);
         if let Some((newest, _)) = self.connections.last_key_value() {
             self.seen_beside
@@ -352,6 +359,7 @@ impl Clients {
         bound.push(member.clone());
         *self.connection_counts.entry(member).or_default() += 1;
         for member in replaced {
+            self.idle.forget(&member.0, &member.1);
             self.unbind(member);
         }
     }

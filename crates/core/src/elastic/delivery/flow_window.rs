@@ -42,6 +42,18 @@ pub(in crate::elastic) struct Flow {
     /// The records of the latest response.
     pub(super) response_records: u64,
     cap: Option<BatchCap>,
+    /// The member has polled since this time, as it has committed a record that was delivered then.
+    pub(super) polled_ms: Option<u64>,
+    /// The delivery that is to show its next poll.
+    watched: Option<WatchedRecord>,
+}
+
+/// A delivered record that is not committed yet.
+#[derive(Clone, Copy, Debug)]
+struct WatchedRecord {
+    delivered_ms: u64,
+    /// The uncommitted records before it.
+    after_records: u64,
 }
 
 /// How a member has used its window since that was last sized.
@@ -78,6 +90,8 @@ impl Flow {
             raised_ms: now_ms,
             response_records: 0,
             cap: None,
+            polled_ms: None,
+            watched: None,
         };
         flow.window = flow.wanted(0, pace).unwrap_or(flow.window);
         flow
@@ -119,6 +133,12 @@ impl Flow {
 
     /// Notes a delivery to a member that had `before` uncommitted records.
     pub(super) fn delivered(&mut self, now_ms: u64, before: u64, pace: Pace) {
+        if before == 0 || self.watched.is_none() {
+            self.watched = Some(WatchedRecord {
+                delivered_ms: now_ms,
+                after_records: before,
+            });
+        }
         if before == 0 {
             self.since_ms = now_ms;
             self.usage = Usage::new(now_ms, pace);
@@ -131,6 +151,17 @@ impl Flow {
             ms: self.silent_ms(now_ms),
             records: before.saturating_sub(after),
         };
+        if let Some(watched) = self.watched.take() {
+            match watched.after_records.checked_sub(commit.records) {
+                Some(after_records) => {
+                    self.watched = Some(WatchedRecord {
+                        after_records,
+                        ..watched
+                    })
+                }
+                None => self.polled_ms = Some(watched.delivered_ms),
+            }
+        }
         if let Some(cap) = &mut self.cap {
             cap.committed(commit);
         }

@@ -1,20 +1,23 @@
 //! Groups with long batches, in which a split can make a member exceed `max.poll.interval.ms`: the members take turns at a lock,
 //! or one slice has the costly keys.
 //!
-//! In such a group a member that times out is waited for, and the batches get shorter (`batch_cap`). In any other it probably
-//! hangs, and is removed when Kafka would remove it. If it then comes back, its batch was long after all.
+//! In such a group a member that leaves or misses a deadline is waited for, unless it has just polled, and after a timeout the
+//! batches get shorter (`batch_cap`). In any other it probably hangs, and is removed when Kafka would remove it. If it then comes
+//! back, its batch was long after all.
 //!
 //! The sign of a long batch is the time for which a member has records before it commits some. A sink that commits rarely shows it
-//! too, and pays with a longer wait when a member hangs. A librdkafka member that commits within its batches does not show it.
+//! too, and pays with a longer wait when a member hangs. A member that commits within its batches does not show it. So in any group
+//! a member is waited for that has just committed, and has had its uncommitted records for long enough to time out.
 
 use std::collections::BTreeMap;
 
 use super::Delivery;
 use super::batch_cap::BATCH_PARTS;
-use crate::elastic::clients::{Absence, Clients};
+use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
+use crate::group::hooks::RemovalCause;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
-use crate::group::state::{Member, Sharing};
+use crate::group::state::{Member, MemberState, Sharing};
 use crate::group::{Connection, Topics};
 use crate::ids::Offset;
 use crate::limits::HANDED_OUT_AHEAD_MS;
@@ -42,7 +45,7 @@ pub(super) struct LongBatches {
 struct Batches {
     /// Until when they count as long.
     long_until_ms: u64,
-    /// The latest member that timed out while they did not.
+    /// The latest member whose return would show that its batch was too long.
     presumed_hung: Option<String>,
     /// The members that had a record when an operator skipped it, and when that was: the first time since their last commits.
     skipped_ms: BTreeMap<String, u64>,
@@ -119,36 +122,77 @@ impl Delivery {
     }
 
     /// Notes that a member of a split group has left or missed a deadline. Returns whether it is to be waited for.
+    /// `fetched_ms` is the time of its latest Fetch.
     pub(in crate::elastic) fn member_absent(
         &mut self,
-        now_ms: u64,
-        group: &str,
-        member: &Member,
-        absence: Absence,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        state: &MemberState,
+        cause: RemovalCause,
+        fetched_ms: Option<u64>,
     ) -> bool {
+        let member = &state.member;
+        let now_ms = group.now().mono_ms;
         let interval_ms = member.poll_interval_ms();
-        let estimator = self.estimators.get(group, &member.member_id);
-        let silent_ms = estimator
-            .and_then(|estimator| estimator.busy_ms(now_ms))
-            .unwrap_or(0);
-        let has_timed_out = match absence {
-            Absence::Unrelated => return false,
-            Absence::InBatch => true,
-            Absence::Unclear => silent_ms >= interval_ms / BATCH_PARTS,
-            Absence::AfterBatch => silent_ms.max(self.estimators.longest_wait_ms(group)) >= interval_ms,
+        let gone_ms = match cause {
+            RemovalCause::SessionTimeout { silent_ms } => now_ms.saturating_sub(silent_ms),
+            RemovalCause::RebalanceTimeout | RemovalCause::Leave => now_ms,
         };
+        let is_recent = |at_ms: u64| gone_ms.saturating_sub(at_ms) < interval_ms / 2;
+        let has_missed_rebalance = cause == RemovalCause::RebalanceTimeout;
+        if !has_missed_rebalance && member.fetches_in_polls() && fetched_ms.is_some_and(is_recent) {
+            return false;
+        }
+        let has_committed = self
+            .committed_ms(group.id, &member.member_id)
+            .is_some_and(is_recent);
         // It has committed within the batch that is too long, so it does not hang.
-        let committed_ms = self.committed_ms(group, &member.member_id);
-        if absence == Absence::InBatch && committed_ms.is_some_and(|at_ms| now_ms < at_ms + interval_ms / 2) {
-            self.batches.note_long(now_ms, group, member);
+        if has_missed_rebalance && has_committed {
+            self.batches.note_long(now_ms, group.id, member);
         }
-        let are_long = self.batches.are_long(now_ms, group);
+        let may_be_in_batch = has_committed
+            && member.may_time_out_by(cause)
+            && self
+                .unpolled_since_ms(group.view(), ownership, state)
+                .is_some_and(|at_ms| !is_recent(at_ms));
+        let estimator = self.estimators.get(group.id, &member.member_id);
+        let silent_ms = estimator.and_then(|estimator| estimator.busy_ms(now_ms));
+        // A client may commit the batch that was too long, and leave only then.
+        let is_after_batch = cause == RemovalCause::Leave
+            && !member.is_classic()
+            && self.estimators.longest_wait_ms(group.id) >= interval_ms;
+        let has_timed_out =
+            has_missed_rebalance || is_after_batch || silent_ms >= Some(interval_ms / BATCH_PARTS);
+        let are_long = self.batches.are_long(now_ms, group.id);
         if has_timed_out && are_long {
-            self.flows.shorten_batches(now_ms, group, interval_ms);
-        } else if has_timed_out {
-            self.batches.of(group).presumed_hung = Some(member.member_id.clone());
+            self.flows.shorten_batches(now_ms, group.id, interval_ms);
+        } else if has_timed_out || may_be_in_batch {
+            self.batches.of(group.id).presumed_hung = Some(member.member_id.clone());
         }
-        are_long && absence != Absence::AfterBatch
+        are_long || may_be_in_batch
+    }
+
+    /// Returns the earliest time at which a member can have polled last, by its commits in slices, in monotonic milliseconds.
+    /// Returns `None` if it has no uncommitted record of a slice.
+    fn unpolled_since_ms(
+        &self,
+        group: GroupView<'_>,
+        ownership: &Ownership,
+        state: &MemberState,
+    ) -> Option<u64> {
+        let member_id = &state.member.member_id;
+        let partitions = state.current.partitions();
+        let has_records = |tp: &TopicPartition| {
+            let held = group.held_chain(*tp, member_id);
+            held.is_some_and(|(name, _)| ownership.positions(group).uncommitted(*tp, name) > 0)
+        };
+        let polls = partitions
+            .iter()
+            .filter_map(|tp| self.flows.get(group.id, *tp, member_id)?.polled_ms);
+        partitions
+            .iter()
+            .any(has_records)
+            .then(|| polls.max().unwrap_or(0))
     }
 
     /// Notes a join, before `clients` binds its connection to the member.
@@ -181,7 +225,7 @@ impl Delivery {
     }
 
     /// Returns when a record of a member was skipped; `None` if it has committed since.
-    fn skipped_ms(&self, group: &str, member_id: &str) -> Option<u64> {
+    pub(in crate::elastic) fn skipped_ms(&self, group: &str, member_id: &str) -> Option<u64> {
         let at_ms = *self.batches.groups.get(group)?.skipped_ms.get(member_id)?;
         (Some(at_ms) >= self.committed_ms(group, member_id)).then_some(at_ms)
     }

@@ -12,7 +12,7 @@ const BACKLOG: i64 = 50_000;
 
 impl Consumers {
     /// One member, which has committed the start of all partitions. Those of `full` have a backlog.
-    fn with_backlog(protocol: &'static str, partitions: i32, full: &[i32]) -> Self {
+    pub(super) fn with_backlog(protocol: &'static str, partitions: i32, full: &[i32]) -> Self {
         let mut group = Self::new(partitions);
         let topic = group.bench.topics.id("t");
         group
@@ -35,7 +35,7 @@ impl Consumers {
     }
 
     /// Runs the planner, after a Fetch of each owner.
-    fn plan(&mut self) {
+    pub(super) fn plan(&mut self) {
         let bench = &mut self.bench;
         let (now, topic) = (bench.now, bench.topics.id("t"));
         for consumer in &self.all {
@@ -63,14 +63,14 @@ impl Consumers {
         bench.take(effects);
     }
 
-    fn live(&mut self, seconds: u64) {
+    pub(super) fn live(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.plan();
             self.run();
         }
     }
 
-    fn slice_readers(&self) -> usize {
+    pub(super) fn slice_readers(&self) -> usize {
         let has_slice = |at| SliceOffset::from_wire(at).is_some_and(|at| at.slice().is_some());
         self.all
             .iter()

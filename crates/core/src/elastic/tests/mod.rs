@@ -45,6 +45,7 @@ mod partition_end;
 mod placements;
 mod planning;
 mod restore;
+mod retention;
 mod returning;
 mod revoke;
 mod seeks_during_moves;

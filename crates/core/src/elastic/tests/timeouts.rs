@@ -1,6 +1,7 @@
 //! A member of a group with long batches keeps its keys after a timeout, and the group's batches get shorter.
 
 mod classic_members;
+mod late_members;
 
 use anabranch_wire::ErrorCode;
 
@@ -8,7 +9,7 @@ use super::client_fixture::{Client, Room, range};
 use super::moves::World;
 use super::planning::Uncounted;
 use super::sharers::{half, moves};
-use super::steering::fetch_at;
+use super::steering::{fetch_at, fetcher};
 use crate::cursor::SliceOffset;
 use crate::elastic::{Handover, How, MemberState};
 use crate::group::elastic::ClientSoftware;
@@ -221,31 +222,67 @@ fn the_planner_gives_nothing_to_a_member_that_is_waited_for() {
 }
 
 #[test]
-fn a_kip848_member_that_leaves_between_batches_is_removed_at_once() {
-    let mut java = World::after_batch(JAVA, LONG_MS);
-    let key = java.key();
-    let from = java.position("b");
-    fetch_at(&mut java.bench, "b", key, from.to_wire());
-    java.leave("b");
-    assert!(!java.has_keys("b"));
-
-    let mut librdkafka = World::after_batch(LIBRDKAFKA, LONG_MS);
-    librdkafka.begin_long_batch("b");
-    librdkafka.leave("b");
-    assert!(!librdkafka.has_keys("b"));
+fn in_a_group_with_long_batches_only_a_member_that_has_just_polled_is_not_waited_for() {
+    for software in [JAVA, LIBRDKAFKA, "librdkafka 2.14.2", "kgo 1.20.0"] {
+        for has_fetched in [false, true] {
+            for leaves in [false, true] {
+                let mut world = World::after_batch(software, LONG_MS);
+                let key = world.key();
+                let from = world.position("b");
+                world.begin_long_batch("b");
+                if has_fetched {
+                    fetch_at(&mut world.bench, "b", key, from.to_wire());
+                }
+                if leaves {
+                    world.leave("b");
+                } else {
+                    world.members.remove("b");
+                    world.pass(SESSION_MS);
+                }
+                let has_polled = has_fetched && software == JAVA;
+                assert_eq!(world.has_keys("b"), !has_polled, "{software}, leaves: {leaves}");
+                world.pass(WAIT_MS);
+                assert!(!world.has_keys("b"), "{software}");
+            }
+        }
+    }
 }
 
 #[test]
-fn a_silent_member_is_waited_for_only_if_its_client_falls_silent_at_the_timeout() {
-    for (software, is_awaited) in [(LIBRDKAFKA, true), (JAVA, false)] {
-        let mut world = World::after_batch(software, LONG_MS);
+fn a_client_that_closes_its_idle_connections_is_waited_for_and_one_that_ends_is_not() {
+    // The seconds from the end of its fetch connection to its leave, and from that to the end of its other connection.
+    for (before_s, after_s, is_awaited) in [(5, 7, true), (5, 0, false), (0, 0, false)] {
+        let mut world = World::after_batch(JAVA, LONG_MS);
+        let key = world.key();
+        let from = world.position("b");
+        fetch_at(&mut world.bench, "b", key, from.to_wire());
+        world.paused.push("b");
         world.begin_long_batch("b");
-        world.members.remove("b");
-        world.pass(SESSION_MS);
-        assert_eq!(world.has_keys("b"), is_awaited, "{software}");
-        world.pass(WAIT_MS);
-        assert!(!world.has_keys("b"), "{software}");
+        world.live(1);
+        world.hang_up(&fetcher("b"));
+        world.live(before_s);
+        world.leave("b");
+        world.live(after_s);
+        world.hang_up(&Bench::caller_of("b"));
+        assert_eq!(world.has_keys("b"), is_awaited, "{before_s} s, {after_s} s");
     }
+    let mut killed = World::after_batch(JAVA, LONG_MS);
+    let key = killed.key();
+    let from = killed.position("b");
+    fetch_at(&mut killed.bench, "b", key, from.to_wire());
+    killed.paused.push("b");
+    killed.begin_long_batch("b");
+    killed.leave("b");
+    killed.live(30);
+    assert!(
+        killed
+            .bench
+            .coordinator
+            .is_connection_awaited(fetcher("b").connection)
+    );
+    killed.hang_up(&fetcher("b"));
+    killed.hang_up(&Bench::caller_of("b"));
+    assert!(!killed.has_keys("b"));
 }
 
 #[test]

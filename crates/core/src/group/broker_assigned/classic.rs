@@ -9,17 +9,17 @@
 //! - SyncGroup answers with what the member holds.
 //! - Heartbeat says REBALANCE_IN_PROGRESS only to a member that must give something up, or for which something has
 //!   become free. (Kafka tells every member at each new epoch; telling only those concerned keeps the others at
-//!   work.) Told, it has its rebalance timeout to rejoin; joined, the same time to sync.
+//!   work.) Told, it has its rebalance timeout to rejoin; joined, the same time to sync (but see `late_members`).
 //! - OffsetCommit restarts the session, as in Kafka's classic groups.
 
 use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
-use super::LeaveSender;
+use super::EpochCause;
 use crate::group::api::{
-    Caller, Heartbeat, JoinAnswer, JoinGroup, JoinedMember, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer,
-    SyncGroup,
+    Caller, Connection, Heartbeat, JoinAnswer, JoinGroup, JoinedMember, LeaveAnswer, LeaveGroup, Leaver,
+    SyncAnswer, SyncGroup,
 };
 use crate::group::assign::is_eager;
 use crate::group::coordinator::{GroupCoordinator, to_ms};
@@ -82,7 +82,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let subscription_changed =
             old.is_none_or(|old| old.topics != member.topics || old.regex != member.regex);
         if self.put_member(step, group, member) {
-            self.next_epoch(step, group, modern);
+            self.next_epoch(step, group, modern, EpochCause::Members);
         }
         let before = self.member(group, &id).map(|state| state.current.clone());
         self.reconcile(step, group, &id, Some(&owned), subscription_changed);
@@ -229,6 +229,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return Err(ErrorCode::RebalanceInProgress);
         }
         self.timers.cancel(&TimerKey::new(group, id, TimerKind::Sync));
+        self.unbind_if_settled(group, id);
         self.restart_session(step.now.mono_ms, group, id);
         Ok(SyncAnswer {
             error: ErrorCode::None,
@@ -258,6 +259,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             return ErrorCode::RebalanceInProgress;
         }
         self.timers.cancel(&TimerKey::new(group, id, TimerKind::Rejoin));
+        let is_idle = !must_rejoin && !self.timers.is_set(&TimerKey::new(group, id, TimerKind::Sync));
+        if is_idle && self.member(group, id).is_some_and(MemberState::is_reconciled) {
+            self.unbind_if_settled(group, id);
+        }
         ErrorCode::None
     }
 
@@ -329,7 +334,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn leave_as_classic(
         &mut self,
         step: &mut Step<'_>,
-        LeaveSender { connection, reason }: LeaveSender<'_>,
+        connection: Connection,
         request: &LeaveGroup,
     ) -> LeaveAnswer {
         let group = request.group_id.as_str();
@@ -353,7 +358,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         leaving.retain(|id| {
             let is_own = self.hooks.uses_connection(group, id, connection);
-            !(is_own && self.outlives_leave(step, group, id, reason))
+            !(is_own && self.outlives_leave(step, group, id))
         });
         self.remove_members(step, group, &leaving);
         LeaveAnswer {

@@ -5,7 +5,7 @@
 //!
 //! - meets that deadline, and so stays a member;
 //! - joins again after a leave, or under a new member id on the same connection;
-//! - has no connection any more;
+//! - has closed its connections, other than for being idle;
 //! - has been overdue for [`Hooks::removal_wait_ms`].
 //!
 //! The wait is volatile. After a restart of the broker the member has one session timeout, like all others.
@@ -18,14 +18,6 @@ use crate::group::hooks::{Hooks, RemovalCause};
 use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
 
-/// The sender of a LeaveGroup, which may be the member or an operator's tool.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::group) struct LeaveSender<'a> {
-    pub(in crate::group) connection: Connection,
-    /// The reason that it gives, from version 5 on.
-    pub(in crate::group) reason: Option<&'a str>,
-}
-
 impl<H: Hooks> GroupCoordinator<H> {
     /// Handles a deadline of a member that has just passed. Returns whether the member stays for now.
     pub(in crate::group) fn outlives_deadline(&mut self, step: &mut Step<'_>, key: &TimerKey) -> bool {
@@ -33,25 +25,24 @@ impl<H: Hooks> GroupCoordinator<H> {
             return false;
         }
         let cause = match key.kind {
-            TimerKind::Session => RemovalCause::SessionTimeout,
+            TimerKind::Session => {
+                let state = self.member(&key.group, &key.member);
+                RemovalCause::SessionTimeout {
+                    silent_ms: state.map_or(0, |state| self.session_timeout_ms(&key.group, &state.member)),
+                }
+            }
             _ => RemovalCause::RebalanceTimeout,
         };
         self.has_left(&key.group, &key.member) || self.defer_removal(step, key, cause)
     }
 
     /// Handles a member's own leave. Returns whether it keeps its assignment for now.
-    pub(super) fn outlives_leave(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &str,
-        member_id: &str,
-        reason: Option<&str>,
-    ) -> bool {
+    pub(super) fn outlives_leave(&mut self, step: &mut Step<'_>, group: &str, member_id: &str) -> bool {
         let key = TimerKey::new(group, member_id, TimerKind::Leave);
-        self.defer_removal(step, &key, RemovalCause::Leave { reason })
+        self.defer_removal(step, &key, RemovalCause::Leave)
     }
 
-    fn defer_removal(&mut self, step: &mut Step<'_>, key: &TimerKey, cause: RemovalCause<'_>) -> bool {
+    fn defer_removal(&mut self, step: &mut Step<'_>, key: &TimerKey, cause: RemovalCause) -> bool {
         let Some(wait_ms) = self.wait_for(step, &key.group, &key.member, cause) else {
             return false;
         };
@@ -61,8 +52,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.timers.postpone(key.clone(), now_ms, until_ms);
         if earlier_ms.is_none() {
             let what = match cause {
-                RemovalCause::Leave { .. } => "has left",
-                RemovalCause::SessionTimeout | RemovalCause::RebalanceTimeout => "has timed out",
+                RemovalCause::Leave => "has left",
+                RemovalCause::SessionTimeout { .. } | RemovalCause::RebalanceTimeout => "has timed out",
             };
             let text = format!(
                 "member {} {what} and may still be working on a batch; it keeps its assignment until it rejoins or \
@@ -81,7 +72,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         step: &mut Step<'_>,
         group: &str,
         member_id: &str,
-        cause: RemovalCause<'_>,
+        cause: RemovalCause,
     ) -> Option<u64> {
         let wait_ms = self
             .hooks
@@ -106,9 +97,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    /// Makes the removal of each member due that is waited for and has no connection.
+    /// Makes the removal of each member due that is waited for and whose process has ended.
     pub(crate) fn stop_awaiting_disconnected(&mut self) {
-        let is_gone = |key: &&TimerKey| !self.hooks.is_connected(&key.group, &key.member);
+        let is_gone = |key: &&TimerKey| !self.hooks.may_be_running(&key.group, &key.member);
         for key in Vec::from_iter(self.timers.overdue().filter(is_gone).cloned()) {
             self.timers.postpone(key, 0, 0);
         }
@@ -116,6 +107,7 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Moves the ends of a group's waits to where the hooks want them now.
     pub(crate) fn review_waits(&mut self, step: &Step<'_>, group: &str) {
+        self.end_lateness_at_skips(step.now.mono_ms, group);
         for key in Vec::from_iter(self.timers.overdue_in(group).cloned()) {
             let view = self.model.view(group);
             let wait_ms = self.hooks.removal_wait_ms(view, step.topics, &key.member);

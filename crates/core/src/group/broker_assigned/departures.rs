@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::LEAVE_FOR_A_WHILE;
+use super::{EpochCause, LEAVE_FOR_A_WHILE};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::{Event, Hooks, RemovalCause};
 use crate::group::model::change::GroupChange;
@@ -27,7 +27,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.timers.cancel_member(group, id);
         }
         if has_removed {
-            self.next_epoch(step, group, modern);
+            self.next_epoch(step, group, modern, EpochCause::Members);
             self.prune_regexes();
         }
     }
@@ -85,8 +85,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             *epoch = 0;
         }
         // It has released what it was asked to, unless it has left in the middle of a batch.
-        let cause = RemovalCause::Leave { reason: None };
-        if self.wait_for(step, group, member_id, cause).is_none() {
+        if self
+            .wait_for(step, group, member_id, RemovalCause::Leave)
+            .is_none()
+        {
             current.revoking.clear();
         }
         self.timers

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::EpochCause;
 use crate::group::assign::{Assignor, Problem, Seeker, Topic};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::{Event, Hooks, OwnershipReport, Rebalance};
@@ -77,7 +78,16 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// The next epoch: a new target for everybody.
-    pub(in crate::group) fn next_epoch(&mut self, step: &mut Step<'_>, group: &str, modern: bool) {
+    pub(in crate::group) fn next_epoch(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        modern: bool,
+        cause: EpochCause,
+    ) {
+        if cause == EpochCause::Members {
+            self.timers.cancel(&TimerKey::new(group, "", TimerKind::HandBack));
+        }
         let mut problem = self.problem(step, group);
         self.note_new_reader(step.topics, group, &problem.topics);
         let view = self.model.view(group);
@@ -98,6 +108,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         };
         let mut topics_hash = hash_topics(&problem.topics, &consumer.shared);
         let view = self.model.view(group);
+        self.skip_late_members(group, &problem, &mut plan);
         if view.is_returning() {
             // No member waits for a partition of one that is slow to revoke.
             let is_free = |tp| {
@@ -118,6 +129,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if view.brakes().is_suspended {
             plan.values_mut().for_each(BTreeMap::clear);
         }
+        let concerned = self.concerned_members(step.topics, group, &plan, cause);
         let epoch = consumer.epoch.saturating_add(1);
         let is_empty = consumer.members.is_empty();
         let targets: Vec<GroupChange> = plan
@@ -145,6 +157,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         for target in targets {
             self.record(step, target);
         }
+        for id in concerned {
+            self.bind_to_timeout(step.now.mono_ms, group, &id);
+        }
         if !self.has_members(group) {
             self.drop_unused_queue_offsets(step, group);
         }
@@ -157,7 +172,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return self.take_over_if_needed(step, group);
         }
         let is_kip848 = self.consumer(group).is_some_and(|consumer| consumer.modern);
-        self.next_epoch(step, group, is_kip848);
+        self.next_epoch(step, group, is_kip848, EpochCause::Broker);
     }
 
     /// Reports to the hooks that a request has shown what a member owns. Returns whether that raised the epoch.
@@ -317,7 +332,16 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Some(consumer) = self.consumer(group)
             && consumer.topics_hash != hash_topics(&topics, &consumer.shared)
         {
-            self.rebalance(step, group);
+            // It is the broker that opens and closes queues.
+            let has_queues = topics
+                .iter()
+                .any(|topic| topic.is_queued || !topic.closed.is_empty());
+            let cause = if has_queues || consumer.topics_hash == 0 {
+                EpochCause::Broker
+            } else {
+                EpochCause::Topics
+            };
+            self.next_epoch(step, group, consumer.modern, cause);
         }
     }
 

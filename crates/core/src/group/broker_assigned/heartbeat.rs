@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
+use super::EpochCause;
 use super::subscription::Regexes;
 use crate::Refused;
 use crate::group::api::{Caller, ConsumerHeartbeat, ConsumerHeartbeatAnswer};
@@ -156,7 +157,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             .is_none_or(|old| old.member.topics != member.topics || old.member.regex != member.regex);
         let modern = self.consumer(group).is_some_and(|consumer| consumer.modern);
         if self.put_member(step, group, member) || !modern {
-            self.next_epoch(step, group, true);
+            self.next_epoch(step, group, true, EpochCause::Members);
         }
         if let Some(answer) = self.answer_unchanged(step, &id, request, repeats) {
             return answer;
@@ -170,6 +171,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         for kind in [TimerKind::Rejoin, TimerKind::Sync] {
             self.timers.cancel(&TimerKey::new(group, &id, kind));
         }
+        self.unbind_if_settled(group, &id);
         let released_before = before.as_ref().map(|state| &state.current);
         self.watch_release_after(step.now.mono_ms, group, &id, released_before);
         let now = self.member(group, &id).map(|state| &state.current.assigned);
@@ -385,7 +387,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         if request.member_epoch == LEAVE_FOR_A_WHILE {
             self.leave_for_a_while(step, group, id);
-        } else if !self.outlives_leave(step, group, id, None) {
+        } else if !self.outlives_leave(step, group, id) {
             self.remove_members(step, group, &BTreeSet::from([id.to_owned()]));
         }
         Ok(ConsumerHeartbeatAnswer {

@@ -3,7 +3,7 @@
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
 use crate::group::step::Step;
-use crate::group::timers::{TimerKey, TimerKind};
+use crate::group::timers::{NEVER, TimerKey, TimerKind};
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
 
@@ -26,7 +26,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn is_sync_awaited(&self, group: &str, member_id: &str) -> bool {
         self.timers
             .get(&TimerKey::new(group, member_id, TimerKind::Sync))
-            .is_some()
+            .is_some_and(|at_ms| at_ms != NEVER)
             && self.hooks.awaits_sync(self.model.view(group), member_id)
     }
 
@@ -70,7 +70,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         let gains = if takes_part {
             lacking().any(is_free)
         } else {
-            lacking().next().is_some() && lacking().all(is_free)
+            let is_with_late_member = |key| {
+                let mut owners = view.owners(key).into_iter().flatten();
+                owners.any(|owner| self.is_late(group, owner))
+            };
+            lacking().any(is_free) && lacking().all(|key| is_free(key) || is_with_late_member(key))
         };
         gives_up || gains
     }

@@ -149,6 +149,7 @@ impl Barrier {
         caller: &Caller,
         request: &JoinGroup,
     ) {
+        self.end_hand_back(context);
         if self.members.is_empty() {
             self.protocol_type.clone_from(&request.protocol_type);
         }

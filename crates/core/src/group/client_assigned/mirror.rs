@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use super::{Barrier, BarrierMember, Phase};
 use crate::group::api::{Caller, JoinGroup};
 use crate::group::assign::Assignor;
-use crate::group::broker_assigned::{owned_by, to_member};
+use crate::group::broker_assigned::{EpochCause, owned_by, to_member};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::{Event, Hooks};
 use crate::group::join::{CONSUMER, known_subscription};
@@ -129,7 +129,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.record(step, change);
         }
         if self.mirror_members(step, group, barrier, &leavers) || starts_join_phase {
-            self.next_epoch(step, group, false);
+            self.next_epoch(step, group, false, EpochCause::Members);
         }
         self.mirror_generation(step, group, barrier);
     }

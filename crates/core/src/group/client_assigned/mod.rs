@@ -29,6 +29,7 @@ use super::settings::GroupSettings;
 use super::state::{Generation, GenerationMember, Kind};
 use super::step::Step;
 use super::timers::{TimerKey, TimerKind, Timers};
+use crate::limits::RELEASE_PAUSE_MS_MAX;
 
 /// Where a group stands between two generations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,6 +69,8 @@ pub(super) struct Barrier {
     has_changed: bool,
     /// The members that have sent LeaveGroup since then.
     leavers: BTreeSet<String>,
+    /// The last generation that the broker's hand-back may need; `None` once the members have changed.
+    hand_back_until: Option<i32>,
 }
 
 /// A member with its parked requests.
@@ -167,6 +170,24 @@ impl Barrier {
             .map(|player| player.seat.rebalance_timeout_ms)
             .max();
         super::coordinator::to_ms(longest.unwrap_or(0))
+    }
+
+    /// Whether the present rebalance is one that only the broker has begun.
+    fn is_hand_back(&self) -> bool {
+        let next = self
+            .generation
+            .saturating_add(i32::from(self.phase == Phase::Joining));
+        self.hand_back_until.is_some_and(|last| next <= last)
+    }
+
+    /// Returns how many milliseconds a join or sync phase lasts. A hand-back is undone before members have paused for long.
+    fn phase_ms(&self) -> u64 {
+        let most_ms = if self.is_hand_back() {
+            RELEASE_PAUSE_MS_MAX
+        } else {
+            u64::MAX
+        };
+        self.rebalance_timeout_ms().min(most_ms)
     }
 
     fn to_generation(&self) -> Generation {
@@ -369,6 +390,9 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// A deadline of a group with a client leader.
     pub(super) fn barrier_timer(&mut self, step: &mut Step<'_>, key: &TimerKey) {
+        if matches!(key.kind, TimerKind::JoinPhase | TimerKind::SyncPhase) && self.undo_hand_back(step, key) {
+            return;
+        }
         self.at_barrier(step, &key.group, |barrier, context| match key.kind {
             TimerKind::Session => barrier.session_over(context, &key.member),
             TimerKind::Pending => barrier.pending_over(context, &key.member),
@@ -378,6 +402,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             | TimerKind::Rejoin
             | TimerKind::Sync
             | TimerKind::Leave
+            | TimerKind::Change
+            | TimerKind::HandBack
             | TimerKind::Parked => {}
         });
     }

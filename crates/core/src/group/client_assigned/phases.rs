@@ -38,8 +38,16 @@ impl Barrier {
         } else if self.is_first || self.have_all_joined() {
             self.complete(context);
         } else {
+            context.set("", TimerKind::JoinPhase, self.phase_ms());
+        }
+    }
+
+    /// Notes that a member comes or goes. A join phase of a hand-back becomes one of Kafka's, with its timeout from now.
+    pub(super) fn end_hand_back(&mut self, context: &mut BarrierContext<'_, '_>) {
+        if self.is_hand_back() && self.phase == Phase::Joining {
             context.set("", TimerKind::JoinPhase, self.rebalance_timeout_ms());
         }
+        self.hand_back_until = None;
     }
 
     pub(super) fn complete_if_all_joined(&mut self, context: &mut BarrierContext<'_, '_>) {
@@ -101,7 +109,7 @@ impl Barrier {
             player.is_new = false;
             player.is_anonymous = false;
         }
-        context.set("", TimerKind::SyncPhase, self.rebalance_timeout_ms());
+        context.set("", TimerKind::SyncPhase, self.phase_ms());
     }
 
     /// Answers everybody who waits for the plan.
@@ -151,6 +159,7 @@ impl Barrier {
         if was_pending {
             context.cancel(id, TimerKind::Pending);
         } else if self.members.contains_key(id) {
+            self.end_hand_back(context);
             self.drop_member(context, id);
         } else {
             return;

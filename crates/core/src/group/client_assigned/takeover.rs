@@ -3,7 +3,8 @@
 //! It needs the broker while a subscribed partition is split or placed by load, a subscribed topic is in queue
 //! mode, a member speaks the consumer protocol, or the members have no assignor in common. The broker then *takes
 //! over* from the mirror, in any phase: members keep their ids, generation and partitions. When the need is over it
-//! *hands back* by opening a join phase.
+//! *hands back* by opening a join phase. Kafka would not have opened it, so it removes nobody: if a member is slow, the broker
+//! takes over again until the members change.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +12,10 @@ use anabranch_wire::ErrorCode;
 
 use super::{Barrier, BarrierMember, Phase};
 use crate::Refused;
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Fault};
 use crate::elastic::{Mode, RecordOrder};
 use crate::group::api::{ConsumerHeartbeat, JoinGroup, SyncGroup};
-use crate::group::broker_assigned::by_name;
+use crate::group::broker_assigned::{EpochCause, by_name};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
 use crate::group::join::CONSUMER;
@@ -22,7 +23,7 @@ use crate::group::model::change::GroupChange;
 use crate::group::protocol::{encode_assignment, encode_subscription};
 use crate::group::state::{ConsumerGroup, Generation, GenerationMember, MemberState};
 use crate::group::step::Step;
-use crate::group::timers::{TimerKey, TimerKind};
+use crate::group::timers::{NEVER, TimerKey, TimerKind};
 use crate::group::topics::Topics;
 
 impl<H: Hooks> GroupCoordinator<H> {
@@ -91,9 +92,10 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn wants_leader(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model.view(group);
         let has_own_assignor = || view.members().any(|state| state.member.own_assignor().is_some());
+        let was_undone = || self.timers.is_set(&TimerKey::new(group, "", TimerKind::HandBack));
         self.consumer(group).is_some_and(|consumer| {
             consumer.led.is_none()
-                && (view.never_split().is_none() || has_own_assignor())
+                && ((view.never_split().is_none() && !was_undone()) || has_own_assignor())
                 && consumer.shared.is_empty()
                 && !common_protocols(consumer).is_empty()
                 && !self.needs_broker(topics, group)
@@ -197,7 +199,13 @@ impl<H: Hooks> GroupCoordinator<H> {
             group,
             "the broker assigns partitions now, in place of the group's leader".to_owned(),
         );
-        self.next_epoch(step, group, false);
+        let is_kafkas = barrier.phase == Phase::Joining && !barrier.is_hand_back();
+        let cause = if is_kafkas {
+            EpochCause::Members
+        } else {
+            EpochCause::Broker
+        };
+        self.next_epoch(step, group, false, cause);
         let now_ms = step.now.mono_ms;
         for (id, player) in &barrier.members {
             let session = self.timers.get(&TimerKey::new(group, id, TimerKind::Session));
@@ -221,11 +229,37 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
+    /// Handles the end of a phase. Returns whether it was one of a hand-back, and removes nobody.
+    pub(super) fn undo_hand_back(&mut self, step: &mut Step<'_>, key: &TimerKey) -> bool {
+        let group = key.group.as_str();
+        if !self.barriers.get(group).is_some_and(Barrier::is_hand_back)
+            || self.planted.is(Fault::RemovedForOwnMove)
+        {
+            return false;
+        }
+        if self.is_mirrored(group) {
+            self.timers
+                .set(TimerKey::new(group, "", TimerKind::HandBack), NEVER);
+            self.take_over(step, group);
+        } else {
+            // A member has changed to an assignor of its own.
+            self.at_barrier(step, group, |barrier, context| {
+                barrier.hand_back_until = None;
+                context.set("", key.kind, barrier.rebalance_timeout_ms());
+            });
+        }
+        true
+    }
+
     /// Opens a join phase with the members of a broker-assigned group that is at rest.
     fn hand_back(&mut self, step: &mut Step<'_>, group: &str) {
         let Some(consumer) = self.consumer(group) else {
             return;
         };
+        let states = || consumer.members.values();
+        // A cooperative rebalance takes two generations. A member's own assignor needs a leader, as on Kafka.
+        let generations = 1 + i32::from(states().any(|state| state.member.is_cooperative()));
+        let is_own_move = states().all(|state| state.member.own_assignor().is_none());
         let members = consumer.members.iter();
         let barrier = Barrier {
             phase: Phase::Stable,
@@ -236,10 +270,11 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .map(|(id, state)| (id.clone(), to_barrier(state, step.topics)))
                 .collect(),
             has_changed: true,
+            hand_back_until: is_own_move.then(|| consumer.epoch.saturating_add(generations)),
             ..Barrier::default()
         };
         for id in barrier.members.keys() {
-            for kind in [TimerKind::Rejoin, TimerKind::Release] {
+            for kind in [TimerKind::Rejoin, TimerKind::Release, TimerKind::Change] {
                 self.timers.cancel(&TimerKey::new(group, id, kind));
             }
         }

@@ -142,6 +142,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.record(&mut step, GroupChange::Cursors { group, cursors });
             self.supersede_pending(&mut step, &request.group_id, &partitions);
         }
+        if is_of_member {
+            self.renew_offsets(&mut step, &request.group_id, &succeeded(topics, &answer));
+        }
         if rebalance == Rebalance::Needed {
             self.rebalance(&mut step, &request.group_id);
         }
@@ -378,6 +381,18 @@ fn may_commit_to_consumer(consumer: &ConsumerGroup, request: &OffsetCommit) -> R
         std::cmp::Ordering::Greater if is_classic => Err(ErrorCode::IllegalGeneration),
         std::cmp::Ordering::Greater => Err(ErrorCode::StaleMemberEpoch),
     }
+}
+
+/// Returns the partitions that have no error in a response.
+fn succeeded(topics: &dyn Topics, answer: &CommitAnswer) -> Vec<(TopicId, i32)> {
+    let known = answer
+        .iter()
+        .filter_map(|(topic, all)| Some((find(topics, topic)?.id, all)));
+    let each =
+        known.flat_map(|(topic, all)| all.iter().map(move |(number, error)| ((topic, *number), error)));
+    each.filter(|(_, error)| error.is_ok())
+        .map(|(tp, _)| tp)
+        .collect()
 }
 
 pub(super) fn answer_all(request: &OffsetCommit, error: ErrorCode) -> CommitAnswer {

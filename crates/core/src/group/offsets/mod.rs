@@ -4,6 +4,7 @@ mod commit;
 pub(super) mod kept_offsets;
 mod past_moves;
 mod pending;
+mod renewal;
 pub(crate) mod replay;
 pub(super) mod reset_fences;
 
@@ -15,6 +16,7 @@ use crate::cursor::Cursor;
 use crate::group::api::{
     Caller, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetDeleteAnswer, OffsetFetch, TopicRef,
 };
+use crate::group::client_assigned::Phase;
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::history::HistoryChange;
 use crate::group::hooks::{Event, Hooks};
@@ -294,7 +296,7 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// With members, only what they do not subscribe to can expire, counted from its commit; without, everything,
     /// counted from the later of its commit and the last member's leaving. A client-led group that is not made of
-    /// consumers keeps all while it has members.
+    /// consumers keeps all while it has members, and any does during a rebalance.
     fn expired_cursors(&mut self, now: Now, topics: &dyn Topics, id: &str) -> Vec<(TopicId, i32)> {
         let occupied = self.has_members(id);
         let retention = self.settings.offset_retention_ms;
@@ -313,7 +315,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             if self
                 .barriers
                 .get(id)
-                .is_some_and(|barrier| barrier.protocol_type != CONSUMER)
+                .is_some_and(|barrier| barrier.protocol_type != CONSUMER || barrier.phase != Phase::Stable)
             {
                 return Vec::new();
             }

@@ -165,7 +165,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.set_pending(&mut step, group, lists);
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
+        let mut committed = Vec::new();
         for (tp, offset) in commits {
+            committed.push(tp);
             let view = self.model.view(group);
             let (member_id, epoch) = match view.chain_at(tp, offset.offset) {
                 Some((_, chain)) => (chain.member().to_owned(), chain.epoch()),
@@ -196,6 +198,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             let group = group.to_owned();
             self.record(&mut step, GroupChange::Cursors { group, cursors });
         }
+        committed.retain(|tp| self.model.view(group).is_split(*tp));
+        self.renew_offsets(&mut step, group, &committed);
         if rebalance == Rebalance::Needed {
             self.rebalance(&mut step, group);
         }

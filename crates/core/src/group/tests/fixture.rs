@@ -291,7 +291,7 @@ impl Bench {
         };
         let (answer, effects) =
             self.coordinator
-                .leave(self.now, &self.topics, Connection(u64::MAX), &request, None);
+                .leave(self.now, &self.topics, Connection(u64::MAX), &request);
         self.take(effects);
         answer
     }

@@ -103,7 +103,7 @@ fn a_member_that_leaves_a_client_led_group_is_not_reported_as_expired() {
                     instance_id: None,
                 }],
             };
-            let _ = coordinator.leave(at(4_000), &topics, Connection(u64::MAX), &request, None);
+            let _ = coordinator.leave(at(4_000), &topics, Connection(u64::MAX), &request);
         }
         let _ = coordinator.handle_timeouts(at(600_000), &topics);
         assert_eq!(coordinator.hooks.0, [!leaves]);

@@ -1,5 +1,7 @@
 //! The offsets that Kafka has when a group is given back, and those that the node takes from it.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
@@ -77,6 +79,27 @@ async fn an_offset_reaches_kafka_without_metadata_that_is_too_large() {
         });
     });
     assert_eq!(given_back(&link, 70).await, (70, String::new()));
+}
+
+/// Kafka's retention counts from the last commit that it has got.
+#[tokio::test]
+async fn a_commit_that_changes_no_offset_reaches_kafka() {
+    static COMMITS: AtomicUsize = AtomicUsize::new(0);
+    let link = Link::start().await;
+    let (_node, mut member) = held(&link).await;
+    member.commit(70).await;
+    until(async || committed(&link.kafka).await.0 == 70).await;
+    link.set(|faults| {
+        faults.commit_error = Some(|_| {
+            COMMITS.fetch_add(1, Ordering::Relaxed);
+            None
+        });
+    });
+    until(async || {
+        member.commit(70).await;
+        COMMITS.load(Ordering::Relaxed) >= 2
+    })
+    .await;
 }
 
 #[tokio::test]

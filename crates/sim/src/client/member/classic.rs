@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::leader::Metadata;
-use super::{Call, JOIN, Member, Phase, REBALANCE_MS, SESSION_MS, Style, Then};
+use super::{Call, JOIN, Member, Phase, SESSION_MS, Style, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
 use crate::run::Ctx;
@@ -91,7 +91,7 @@ impl Member {
             version: library.join_version,
             group_id: self.habits.group.clone(),
             session_timeout_ms: SESSION_MS,
-            rebalance_timeout_ms: REBALANCE_MS,
+            rebalance_timeout_ms: self.habits.rebalance_ms,
             member_id: self.member_id.clone(),
             instance_id: self.habits.instance.clone(),
             protocol_type: "consumer".to_owned(),
@@ -234,9 +234,10 @@ impl Member {
         if self.phase != Phase::In {
             return;
         }
-        if error.is_ok() && !self.giving_up {
+        if error.is_ok() || *error == ErrorCode::RebalanceInProgress {
+            let owes_nothing = error.is_ok() && !self.giving_up;
             ctx.oracle
-                .heartbeat_succeeded(&self.member_id, step, self.habits.style);
+                .heartbeat_answered(&self.worker(), step, self.habits.style, owes_nothing);
         }
         let must_rejoin = error.is_ok() && self.metadata.is_outdated(ctx);
         match if must_rejoin {

@@ -52,6 +52,9 @@ impl Member {
         if self.pipeline.is_some() {
             return self.transact(ctx, then);
         }
+        if self.finishes_batch(ctx, only, &then) {
+            return;
+        }
         let deferred = Vec::from_iter(
             self.owned
                 .keys()
@@ -169,6 +172,7 @@ impl Member {
                 let key = (self.habits.group.clone(), *tp);
                 if error.is_ok() {
                     ctx.oracle.committed_by(&key, &self.member_id, *offset, step);
+                    ctx.oracle.renewed(&key, &self.member_id, *offset, step);
                     ctx.oracle.commits.ended(&key, *offset, step, ctx.world.step());
                 } else {
                     if matches!(self.habits.application, Application::CommitsMap) {

@@ -22,6 +22,7 @@ impl Client for Member {
             JOIN if self.phase == Phase::Out => self.join(ctx),
             BEAT => {
                 self.seat.wake_in(ctx, HEARTBEAT_MS, BEAT);
+                self.revoke_after_batch(ctx);
                 if self.phase == Phase::In && !self.is_deaf(ctx) {
                     self.beat(ctx);
                 }
@@ -119,6 +120,10 @@ impl Client for Member {
         self.habits.work_us = self.habits.work_us.max(work_us);
         // A larger batch would outlast the rebalance timeout.
         self.habits.batch_max = self.habits.batch_max.min(20);
+    }
+
+    fn outlast(&mut self, rebalance_ms: i32) {
+        self.lengthen_batches(rebalance_ms);
     }
 
     fn seat(&self) -> &Seat {

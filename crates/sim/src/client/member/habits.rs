@@ -54,6 +54,8 @@ pub struct Habits {
     pub whim_percent: u64,
     /// Records that take it longer than its poll interval.
     pub slow: Option<SlowRecords>,
+    /// Its rebalance timeout, in milliseconds.
+    pub rebalance_ms: i32,
 }
 
 /// Records that no member of a group gets done, until faults have healed.
@@ -186,6 +188,7 @@ impl Habits {
             whim_ms: WHIM_MS,
             whim_percent: WHIM_PERCENT,
             slow: None,
+            rebalance_ms: super::REBALANCE_MS,
         };
         if rng.percent(LINGER_PERCENT) {
             habits.linger_ms = rng.between(1, LINGER_MS_MAX);

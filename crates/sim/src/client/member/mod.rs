@@ -17,6 +17,7 @@
 //! owning.rs    taking and giving up partitions, resuming at the committed offset
 //! reading.rs   fetches, and what is held ahead of the work
 //! work.rs      batches that the program takes, records one by one
+//! long_batches.rs  batches that a revocation waits for
 //! commits.rs   what is committed, when, and what comes late or twice
 //! whims.rs     seeks, rests, silence, requests sent twice
 //! ```
@@ -34,6 +35,7 @@ mod habits;
 mod job;
 mod leader;
 mod library;
+mod long_batches;
 mod modern;
 mod owning;
 mod pipeline;
@@ -246,6 +248,7 @@ pub struct Member {
     giving_up: bool,
     /// What follows when the application's worker has emptied its queue.
     draining: Option<Then>,
+    revocation: Option<long_batches::Revocation>,
     fetching: bool,
     /// What it had done, in slices, when it was expelled.
     remembered: Vec<(Tp, i64)>,
@@ -306,6 +309,7 @@ impl Member {
             full: true,
             giving_up: false,
             draining: None,
+            revocation: None,
             fetching: false,
             remembered: Vec::new(),
             given_up: None,
@@ -451,6 +455,7 @@ impl Member {
         ctx.oracle.steering.fenced(&self.member_id);
         self.giving_up = false;
         self.draining = None;
+        self.revocation = None;
         self.pipeline.iter_mut().for_each(pipeline::Pipeline::expelled);
         self.target = None;
         self.told = None;

@@ -7,7 +7,7 @@ use anabranch_core::group::ConsumerHeartbeat;
 use anabranch_core::ids::TopicId;
 use anabranch_wire::ErrorCode;
 
-use super::{Application, Call, JOIN, Member, Phase, REBALANCE_MS, Then};
+use super::{Application, Call, JOIN, Member, Phase, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
 use crate::run::Ctx;
@@ -46,7 +46,7 @@ impl Member {
             member_epoch: self.epoch,
             instance_id: self.habits.instance.clone(),
             rack_id: None,
-            rebalance_timeout_ms: if self.full { REBALANCE_MS } else { -1 },
+            rebalance_timeout_ms: if self.full { self.habits.rebalance_ms } else { -1 },
             topic_names: self.full.then(|| self.habits.topics.clone()),
             topic_regex: None,
             assignor: (self.full && matches!(self.habits.application, Application::Joins))
@@ -100,10 +100,9 @@ impl Member {
                     .told
                     .as_ref()
                     .is_some_and(|told| told.iter().eq(self.owned.keys()));
-                if has_told && !self.giving_up {
-                    ctx.oracle
-                        .heartbeat_succeeded(&self.member_id, step, self.habits.style);
-                }
+                let owes_nothing = has_told && !self.giving_up;
+                ctx.oracle
+                    .heartbeat_answered(&self.worker(), step, self.habits.style, owes_nothing);
             }
             Some(Answer::Refused(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)) => {
                 ctx.saw(Sight::EpochFenced);

@@ -188,6 +188,7 @@ impl Member {
             self.waits = true;
             self.commit(ctx, None, Then::Poll);
         }
+        self.revoke_after_batch(ctx);
     }
 
     pub(super) fn worked(&mut self, ctx: &mut Ctx<'_>) {

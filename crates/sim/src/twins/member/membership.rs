@@ -132,7 +132,7 @@ impl Membership {
 
     /// Leaves the group. A consumer that closes ignores the response.
     pub(super) fn leave(&self, world: &mut World<'_>) {
-        self.send_leave(world, "the consumer is being closed");
+        self.send_leave(world);
     }
 
     /// Does what the library does when the application has not polled in time. It does not look while it joins.
@@ -144,7 +144,7 @@ impl Membership {
         world.history.timeouts += 1;
         world.history.membership_changes.push(world.now());
         if !leaves_only_in_poll(world.application) {
-            self.send_leave(world, "consumer poll timeout has expired.");
+            self.send_leave(world);
         }
         if !matches!(world.application.protocol, Protocol::Consumer(_)) {
             self.id.clear();
@@ -154,9 +154,7 @@ impl Membership {
         self.has_timed_out = true;
     }
 
-    /// Only Java's LeaveGroup has the reason.
-    fn send_leave(&self, world: &mut World<'_>, reason: &str) {
-        let reason = Some(reason).filter(|_| world.application.library != Library::Librdkafka);
+    fn send_leave(&self, world: &mut World<'_>) {
         let broker = &mut world.broker;
         broker.note(format_args!("pod{} leaves", self.member));
         if let Protocol::Consumer(_) = world.application.protocol {
@@ -179,9 +177,7 @@ impl Membership {
                     instance_id: None,
                 }],
             };
-            broker.request(|groups, topics, now| {
-                groups.leave(now, topics, self.caller.connection, &request, reason)
-            });
+            broker.request(|groups, topics, now| groups.leave(now, topics, self.caller.connection, &request));
         }
     }
 

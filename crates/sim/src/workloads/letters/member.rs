@@ -304,7 +304,7 @@ impl Member {
                 }],
             };
             broker.group(|groups, topics, now| {
-                groups.leave(now, topics, Connection(self.connection), &request, None)
+                groups.leave(now, topics, Connection(self.connection), &request)
             });
         }
     }

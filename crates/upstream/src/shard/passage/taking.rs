@@ -246,6 +246,13 @@ impl<H: Host> Mirror<H> {
                 Err(Failure::Rejected(ErrorCode::InconsistentGroupProtocol)) => {
                     // Unless a direct member has just come, the coordinator has changed: Kafka stores only the chosen assignor.
                     let members = self.check_members(urgency).await?;
+                    // Kafka's rebalance would remove a member whose batch outlasts its rebalance timeout.
+                    if !members.iter().all(Member::limits_batches_to_timeout) {
+                        return Err(NotTaken::Failed(
+                            "its coordinator has changed, so it stays with Kafka until its next rebalance; restart one member"
+                                .to_owned(),
+                        ));
+                    }
                     lock(&self.lock.passage).rejoining =
                         members.into_iter().map(|one| one.member_id).collect();
                     return Err(NotTaken::Failed(

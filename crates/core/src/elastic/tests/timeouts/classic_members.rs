@@ -92,7 +92,7 @@ impl Classic {
     }
 
     /// Sends the member's LeaveGroup on a connection.
-    fn leave(&mut self, connection: u64, reason: Option<&str>) {
+    fn leave(&mut self, connection: u64) {
         let request = LeaveGroup {
             group_id: "g".to_owned(),
             members: vec![Leaver {
@@ -102,10 +102,9 @@ impl Classic {
         };
         let bench = &mut self.world.bench;
         let connection = self.client.on(connection).connection;
-        let (answer, effects) =
-            bench
-                .coordinator
-                .leave(bench.now, &bench.topics, connection, &request, reason);
+        let (answer, effects) = bench
+            .coordinator
+            .leave(bench.now, &bench.topics, connection, &request);
         bench.take(effects);
         assert!(answer.members[0].1.is_ok());
     }
@@ -137,46 +136,54 @@ fn world_of(bench: Bench) -> World {
 }
 
 #[test]
-fn a_static_member_that_falls_silent_is_waited_for_unless_it_has_committed_within_the_interval() {
-    for (batch_ms, is_awaited) in [(INTERVAL_MS, true), (1_000, false)] {
-        let mut group = Classic::after_batch(JAVA, Some("pod"), LONG_MS);
-        group.beat_for(batch_ms);
-        group.world.pass(CLASSIC_SESSION_MS);
-        assert_eq!(group.has_keys(), is_awaited, "after {batch_ms} ms");
-    }
-}
-
-#[test]
-fn a_classic_leave_is_waited_for_if_it_may_be_the_members_own_timeout() {
-    let expired = Some("consumer poll timeout has expired.");
-    for (software, connection, reason, is_awaited) in [
-        (LIBRDKAFKA, 0, None, true),
-        (JAVA, 0, expired, true),
-        (JAVA, 0, Some("the consumer unsubscribed from all topics"), false),
-        ("kgo 1.20.0", 0, None, false),
+fn a_classic_member_that_leaves_or_falls_silent_is_waited_for_whatever_its_client() {
+    for software in [LIBRDKAFKA, JAVA, "kgo 1.20.0"] {
         // An operator's tool has a connection of its own.
-        (LIBRDKAFKA, 7, None, false),
-    ] {
-        let mut group = Classic::after_batch(software, None, LONG_MS);
-        group.leave(connection, reason);
-        assert_eq!(group.has_keys(), is_awaited, "{software}: {reason:?}");
+        for (connection, is_awaited) in [(0, true), (7, false)] {
+            let mut group = Classic::after_batch(software, None, LONG_MS);
+            group.leave(connection);
+            assert_eq!(group.has_keys(), is_awaited, "{software}");
+        }
+        for instance_id in [None, Some("pod")] {
+            let mut group = Classic::after_batch(software, instance_id, LONG_MS);
+            group.world.pass(CLASSIC_SESSION_MS);
+            assert!(group.has_keys(), "{software}: {instance_id:?}");
+        }
     }
 }
 
 #[test]
-fn a_java_member_that_commits_within_a_batch_that_is_too_long_is_waited_for() {
-    for (silent_ms, is_awaited) in [(1_000, true), (INTERVAL_MS, false)] {
-        let mut group = Classic::after_batch(JAVA, None, SHORT_MS);
-        group.beat_for(silent_ms);
-        group.leave(0, Some("consumer poll timeout has expired."));
-        assert_eq!(group.has_keys(), is_awaited, "after {silent_ms} ms");
+fn a_member_that_commits_within_a_batch_is_waited_for_at_its_first_timeout() {
+    // For how many seconds it commits one record a second, and for how many it then commits none.
+    for (working_s, hanging_s, is_awaited) in [(20, 0, true), (3, 0, false), (3, 17, false)] {
+        for instance_id in [None, Some("pod")] {
+            let mut group = Classic::after_batch(LIBRDKAFKA, instance_id, 0);
+            let id = group.id.clone();
+            for _ in 0..working_s {
+                group.beat_for(1_000);
+                let next = group.position().to_wire() + 4;
+                assert!(group.commit(&id, next).is_ok());
+            }
+            for _ in 0..hanging_s {
+                group.beat_for(1_000);
+            }
+            match instance_id {
+                None => group.leave(0),
+                Some(_) => group.world.pass(CLASSIC_SESSION_MS),
+            }
+            assert_eq!(
+                group.has_keys(),
+                is_awaited,
+                "{working_s} s, {hanging_s} s, {instance_id:?}"
+            );
+        }
     }
 }
 
 #[test]
 fn a_classic_member_is_removed_when_its_client_joins_under_a_new_id_or_an_operator_asks() {
     let mut group = Classic::after_batch(LIBRDKAFKA, None, LONG_MS);
-    group.leave(0, None);
+    group.leave(0);
     group.world.pass(2 * CLASSIC_SESSION_MS);
     group.join(2, "");
     assert!(group.has_keys());
@@ -184,12 +191,12 @@ fn a_classic_member_is_removed_when_its_client_joins_under_a_new_id_or_an_operat
     assert!(!group.has_keys());
 
     let mut group = Classic::after_batch(LIBRDKAFKA, None, LONG_MS);
-    group.leave(0, None);
-    group.leave(7, None);
+    group.leave(0);
+    group.leave(7);
     assert!(!group.has_keys());
 
     let mut group = Classic::after_batch(LIBRDKAFKA, None, LONG_MS);
-    group.leave(0, None);
+    group.leave(0);
     group.world.bench.replies.clear();
     let again = group.world.bench.join(&classic(&group.id, "range", &["t"]));
     assert_eq!(again.error, ErrorCode::UnknownMemberId);
@@ -220,7 +227,7 @@ fn heartbeats_do_not_prolong_the_wait_of_a_member_that_does_not_rejoin() {
 fn the_last_commit_of_librdkafka_counts_although_it_follows_its_leave() {
     let mut group = Classic::after_batch(LIBRDKAFKA, None, LONG_MS);
     let from = group.position();
-    group.leave(0, None);
+    group.leave(0);
     assert!(group.commit("", from.to_wire() + 10).is_ok());
     assert_eq!(group.position().offset(), from.offset() + 10);
 }

@@ -401,10 +401,9 @@ fn many_leave_with_one_request() {
         ],
     };
     let epoch = bench.coordinator.groups()["g"].consumer().unwrap().epoch;
-    let (answer, effects) =
-        bench
-            .coordinator
-            .leave(bench.now, &bench.topics, Connection(u64::MAX), &request, None);
+    let (answer, effects) = bench
+        .coordinator
+        .leave(bench.now, &bench.topics, Connection(u64::MAX), &request);
     bench.take(effects);
     let errors: Vec<_> = answer.members.iter().map(|(_, error)| *error).collect();
     use ErrorCode::{FencedInstanceId, None as Fine, UnknownMemberId};
@@ -422,7 +421,7 @@ fn many_leave_with_one_request() {
     assert_eq!(
         bench
             .coordinator
-            .leave(bench.now, &bench.topics, Connection(u64::MAX), &nowhere, None)
+            .leave(bench.now, &bench.topics, Connection(u64::MAX), &nowhere)
             .0
             .error,
         UnknownMemberId
