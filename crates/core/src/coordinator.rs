@@ -21,6 +21,7 @@
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
+mod barriers;
 mod brakes;
 mod custody;
 mod dead_letters;

@@ -337,6 +337,8 @@ limits! {
             "Unless `elastic.split.min.remaining` is set, a member is behind if it needs so long for its records, plus its time between two commits.";
         SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
             "The least that a member must have left for its slice to be split again, unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
+        BARRIER_WORK_MS: u64 = 20_000, "barrier.work.ms", "milliseconds of work",
+            "Unless `elastic.split.min.remaining` is set, a partition is not split if its member would reach a record without its key within this time. After several such records it stays whole for as long again.";
         HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds" internal,
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
         MOVE_COOLDOWN_MS_MIN: u64 = 5_000, "move.cooldown.ms.min", "milliseconds",

@@ -1,15 +1,17 @@
 //! How a record gets its slot in a group: by its key, its offset, or an ordering key (`elastic.order.by`).
 
+mod barrier;
 mod deferral;
 
 use std::fmt;
 use std::sync::Arc;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
-pub use anabranch_ordering::{OrderBy, OrderingKey, Part, SETTING, Source, slot_of};
+pub use anabranch_ordering::{MessageType, OrderBy, OrderingKey, Part, SETTING, Source, slot_of};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 
+pub use barrier::{Barrier, BarrierCause, KeyCheck};
 pub(crate) use deferral::even_of;
 pub use deferral::{Deferral, FREED_SLOTS, RecordsLeft};
 

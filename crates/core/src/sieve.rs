@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use crate::ids::Offset;
-use crate::ordering::SlotScheme;
+use crate::ordering::{KeyCheck, SlotScheme};
 use crate::slots::SlotSet;
 
 /// Stands for a slot that is not in the slice at all.
@@ -23,6 +23,7 @@ pub struct Sieve {
     scheme: SlotScheme,
     /// Single records that are left out, in ascending order.
     skipped: Option<Arc<[Offset]>>,
+    check: KeyCheck,
 }
 
 impl Sieve {
@@ -35,6 +36,7 @@ impl Sieve {
             to,
             scheme: SlotScheme::Rule(SlotRule::ByBatch),
             skipped: None,
+            check: KeyCheck::Off,
         }
     }
 
@@ -53,6 +55,22 @@ impl Sieve {
     #[must_use]
     pub fn with_scheme(self, scheme: SlotScheme) -> Self {
         Self { scheme, ..self }
+    }
+
+    /// Returns the slice whose reads end at the barriers of `check`, unless it has all slots.
+    #[must_use]
+    pub fn with_check(self, check: KeyCheck) -> Self {
+        Self { check, ..self }
+    }
+
+    /// Returns which records are barriers to it.
+    pub fn check(&self) -> &KeyCheck {
+        &self.check
+    }
+
+    /// Returns whether no other slice has a slot, so that it may pass barriers. This visits the slots.
+    pub fn has_all_slots(&self) -> bool {
+        !self.from.contains(&NEVER)
     }
 
     /// Returns how a reader must compute the slots that it asks [`Self::keeps`] about.

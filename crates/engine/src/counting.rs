@@ -5,6 +5,7 @@
 //! known to the last record.
 
 mod lags;
+mod start;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use anabranch_core::group::{CountWanted, Counts, Order, Ordered, PlanningPass, T
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES, reached};
 use anabranch_core::log::AbortedRanges;
-use anabranch_core::ordering::{Deferral, SlotScheme};
+use anabranch_core::ordering::{Barrier, Deferral, SlotScheme};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
@@ -26,12 +27,10 @@ pub use lags::LagTask;
 use crate::journal::Appender;
 use crate::slices::{self, CommittedOnly, FromDisk, ScanCache, SourceError, Tally};
 use crate::{Engine, Outcome};
+use start::{first_barriers, first_records};
 
 /// Times that records are counted for one thought of the planner, or for one order to it.
 const COUNTS_MAX: usize = 4;
-
-/// Records at the start of a count that are listed one by one; see [`Counts::first_records`].
-const FIRST_RECORDS: Offset = 4_096;
 
 /// What is to be counted, with the log it is in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +41,8 @@ pub struct CountTask {
     high_watermark: Offset,
     /// Whether [`Counts::first_records`] is needed too.
     lists_records: bool,
+    /// Whether [`Counts::first_barriers`] is needed too.
+    finds_barriers: bool,
 }
 
 /// Returns the scheme that counts are kept under. It has no keepers, since their number changes no slot.
@@ -79,6 +80,7 @@ impl CountTask {
 pub struct Counted {
     counts: BTreeMap<((TopicId, i32), SlotScheme), ByStart>,
     first_records: BTreeMap<((TopicId, i32), SlotScheme), Vec<Record>>,
+    first_barriers: BTreeMap<((TopicId, i32), SlotScheme), Vec<Barrier>>,
 }
 
 /// Counts of one partition by the offset that they begin at, each with the offset that it ends at.
@@ -102,12 +104,18 @@ impl Counts for Counted {
             .cloned()
             .unwrap_or_default()
     }
+
+    fn first_barriers(&self, tp: (TopicId, i32), scheme: &SlotScheme) -> Vec<Barrier> {
+        let found = self.first_barriers.get(&(tp, scheme.clone()));
+        found.cloned().unwrap_or_default()
+    }
 }
 
 impl Counted {
     /// Takes further counts in.
     fn extend(&mut self, other: Self) {
         self.first_records.extend(other.first_records);
+        self.first_barriers.extend(other.first_barriers);
         for (key, counts) in other.counts {
             self.counts.entry(key).or_default().extend(counts);
         }
@@ -212,6 +220,16 @@ impl Counting {
                     .or_default()
                     .extend(records);
             }
+            if task.finds_barriers {
+                let aborted = self.aborted.get(&task.log).cloned().unwrap_or_default();
+                let found = first_barriers(&CommittedOnly(source, &aborted), scans, task);
+                let barriers = found.map_err(|error| (task.log, error))?;
+                counted
+                    .first_barriers
+                    .entry(key.clone())
+                    .or_default()
+                    .extend(barriers);
+            }
             let value = (task.high_watermark, counts);
             counted
                 .counts
@@ -257,30 +275,6 @@ impl Counting {
         tally.trim(lowest);
         tally
     }
-}
-
-/// Lists the first records of a count, with the one before them.
-fn first_records(
-    source: &dyn slices::Source,
-    scans: &ScanCache,
-    task: &CountTask,
-) -> Result<Vec<Record>, SourceError> {
-    let from = task.wanted.from.saturating_sub(1).max(task.log_start);
-    let mut sieve = Sieve::empty(Offset::MAX).with_scheme(task.scheme());
-    sieve.add(&SlotSet::all(), from);
-    let query = slices::SliceQuery {
-        log: task.log,
-        id_bits: 0,
-        sieve: &sieve,
-        from,
-        upto: from.saturating_add(FIRST_RECORDS).min(task.high_watermark),
-    };
-    let found = slices::recall(source, scans, &query, task.high_watermark, TALLY_STEP_BYTES)?;
-    Ok(found
-        .records
-        .into_iter()
-        .map(|(offset, slot)| Record { offset, slot })
-        .collect())
 }
 
 /// The same counts as the planner takes them.
@@ -361,6 +355,7 @@ impl<J: Appender> Engine<J> {
                 log_start: partitions.log_start(wanted.topic, wanted.partition),
                 high_watermark: partitions.log_end(wanted.topic, wanted.partition),
                 lists_records: false,
+                finds_barriers: false,
                 wanted,
             })
         };
@@ -378,6 +373,10 @@ impl<J: Appender> Engine<J> {
                 .node
                 .groups()
                 .is_count_of_unsplit(&task.wanted, task.log_start);
+            task.finds_barriers = self
+                .node
+                .groups()
+                .looks_for_barriers(&self.node.partitions(), &task.wanted);
         }
         tasks
     }

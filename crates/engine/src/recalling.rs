@@ -8,6 +8,7 @@ use anabranch_core::group::{SliceRecall, Topics};
 use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::SLICE_SCAN_BYTES_MAX;
 use anabranch_core::log::AbortedRanges;
+use anabranch_core::ordering::Barrier;
 use anabranch_store::Store;
 
 use crate::journal::Appender;
@@ -24,6 +25,13 @@ pub struct RecallTask {
     aborted: AbortedRanges,
 }
 
+/// The result of a [`RecallTask`].
+#[derive(Debug, Default)]
+pub struct RecalledRange {
+    records: Vec<Record>,
+    barriers: Option<Barrier>,
+}
+
 impl RecallTask {
     /// The log that is to be read.
     pub fn log(&self) -> LogId {
@@ -34,7 +42,7 @@ impl RecallTask {
     ///
     /// # Errors
     /// Those of reading the log. The member's slots then stay where they are.
-    pub fn read(&self, store: &Store, scans: &ScanCache) -> Result<Vec<Record>, SourceError> {
+    pub fn read(&self, store: &Store, scans: &ScanCache) -> Result<RecalledRange, SourceError> {
         self.read_from(&FromDisk(store), scans)
     }
 
@@ -42,13 +50,13 @@ impl RecallTask {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn read_from(&self, source: &dyn Source, scans: &ScanCache) -> Result<Vec<Record>, SourceError> {
+    pub fn read_from(&self, source: &dyn Source, scans: &ScanCache) -> Result<RecalledRange, SourceError> {
         let range = &self.wanted.recall;
         let id_bits = SliceOffset::new(Some(range.slice), 0).map_or(0, SliceOffset::to_wire);
         let upto = range.to.min(self.high_watermark);
         // What was deleted need not be done any more, and cannot be read.
         let mut from = range.from.max(self.log_start);
-        let mut records = Vec::new();
+        let mut recalled = RecalledRange::default();
         while from < upto {
             let query = SliceQuery {
                 log: self.log,
@@ -65,13 +73,16 @@ impl RecallTask {
                 SLICE_SCAN_BYTES_MAX,
             )?;
             let record = |(offset, slot)| Record { offset, slot };
-            records.extend(found.records.into_iter().map(record));
+            recalled.records.extend(found.records.into_iter().map(record));
+            if let Some(span) = found.barriers {
+                Barrier::extend(&mut recalled.barriers, span);
+            }
             if found.stop == Stop::Exhausted || found.scanned_to <= from {
                 break;
             }
             from = found.scanned_to;
         }
-        Ok(records)
+        Ok(recalled)
     }
 }
 
@@ -79,8 +90,14 @@ impl<J: Appender> Engine<J> {
     /// What must be read again. Empty once everything was.
     pub fn recalls(&self) -> Vec<RecallTask> {
         let partitions = self.node.partitions();
-        let task = |wanted: SliceRecall| {
+        let task = |mut wanted: SliceRecall| {
             let (topic, partition) = wanted.key;
+            let sieve = wanted.recall.sieve;
+            let check = self
+                .node
+                .groups()
+                .key_check(&partitions, &wanted.group, topic, sieve.scheme());
+            wanted.recall.sieve = sieve.with_check(check);
             let log = self.log_of(wanted.key)?;
             Some(RecallTask {
                 log,
@@ -95,9 +112,23 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Takes what was read.
-    pub fn recalled(&mut self, now: Now, task: &RecallTask, records: &[Record]) -> Outcome {
+    pub fn recalled(&mut self, now: Now, task: &RecallTask, recalled: &RecalledRange) -> Outcome {
+        let wanted = &task.wanted;
         self.group(now, |coordinator, topics, now| {
-            ((), coordinator.recall_slice(now, topics, &task.wanted, records))
+            if let Some(span) = &recalled.barriers {
+                coordinator.barriers_delivered(
+                    now,
+                    topics,
+                    &wanted.group,
+                    wanted.key,
+                    wanted.recall.slice,
+                    span,
+                );
+            }
+            (
+                (),
+                coordinator.recall_slice(now, topics, wanted, &recalled.records),
+            )
         })
         .1
     }

@@ -13,6 +13,7 @@ use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
 use anabranch_core::node::Node;
+use anabranch_core::ordering::Barrier;
 use anabranch_wire::ErrorCode;
 
 use crate::fetch::{Batches, FetchError, Look, Read, Reads, Seen, Source};
@@ -63,6 +64,8 @@ pub struct OfSlice {
     /// No record lies between `end` and here.
     scanned_to: Offset,
     stop: Stop,
+    barrier: Option<Barrier>,
+    passed: Option<Barrier>,
     log_bytes: usize,
 }
 
@@ -82,6 +85,7 @@ impl PartialEq for Part {
             (Self::Slice(a), Self::Slice(b)) => {
                 a.is_same(&b.plan)
                     && a.plan.scan_from == b.plan.scan_from
+                    && a.plan.sieve.check() == b.plan.sieve.check()
                     && (a.until, a.deleted) == (b.until, b.deleted)
             }
             (Self::First(a), Self::First(b)) => a == b,
@@ -107,7 +111,12 @@ pub(crate) fn see_slice(
         // A slice ends at the last stable offset, whatever its member asks for.
         high_watermark: log.last_stable_offset(),
     };
-    let seen = |read: Box<SliceRead>| {
+    let seen = |mut read: Box<SliceRead>| {
+        let sieve = read.plan.sieve;
+        let check = node
+            .groups()
+            .key_check(&node.partitions(), &read.group, key.0, sieve.scheme());
+        read.plan.sieve = sieve.with_check(check);
         Arc::new(SliceSeen {
             deleted: node.groups().deleted_in_slice(key, at, &read, bounds.start),
             group: read.group,
@@ -224,6 +233,8 @@ pub(crate) fn into_read(
         end: read.end,
         scanned_to: read.scanned_to,
         stop: read.stop,
+        barrier: read.barrier,
+        passed: read.passed,
         log_bytes: read.log_bytes,
     };
     Some(Ok(Read {
@@ -315,6 +326,9 @@ impl<J: Appender> Engine<J> {
                 &slice.plan,
                 read.scanned_to,
             );
+            if let Some(barrier) = &read.barrier {
+                groups.barrier_reached(now, &slice.group, slice.key, slice.plan.chain, barrier);
+            }
             let is_over = slice.plan.next.is_some() && read.scanned_to >= slice.plan.sieve.to();
             let was_cut = slice.until.is_some_and(|until| read.scanned_to >= until);
             is_open |= is_over || was_cut || matches!(read.stop, Stop::Budget | Stop::NeedsDisk);
@@ -363,9 +377,12 @@ impl<J: Appender> Engine<J> {
             let (reserved, effects) =
                 groups.reserve_slice(now, &topics, &slice.group, slice.key, &slice.plan, handed);
             debug_assert!(
-                reserved.is_ok_and(|reserved| reserved.end == read.end),
+                reserved.is_ok_and(|reserved| reserved.end == read.end.min(slice.plan.sieve.to())),
                 "it was fresh"
             );
+            if let Some(span) = &read.passed {
+                groups.barriers_delivered(now, &topics, &slice.group, slice.key, slice.plan.slice, span);
+            }
             all.absorb(self.settle(effects));
             self.split_topics
                 .delivered(&slice.group, slice.key, &slice.plan.sieve, &read.records);

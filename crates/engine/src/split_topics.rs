@@ -1,4 +1,5 @@
 //! The topics of which each group has been delivered slices, and how many of those records lacked their ordering key.
+//! They are counted only if they lose their order, because the operator has accepted that.
 //!
 //! Such records have a slot to themselves, and a response lists the slots of its records anyway. So nothing is parsed
 //! again, and only the responses of the one slice with that slot are looked through. The counts are volatile. Beside the
@@ -12,7 +13,7 @@ use std::ops::Range;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::ids::{Offset, TopicId};
-use anabranch_core::ordering::{OrderingKey, Source, slot_of};
+use anabranch_core::ordering::{KeyCheck, OrderingKey, Source, slot_of};
 use anabranch_core::sieve::Sieve;
 
 /// The records of a split topic that were delivered without their ordering key.
@@ -58,6 +59,9 @@ impl SplitTopics {
             None => self.0.entry(group.to_owned()).or_default(),
         };
         let topic = topics.entry(key.0).or_default();
+        if *sieve.check() != KeyCheck::Off {
+            return;
+        }
         let slot = slot_of(None);
         if let Some(ordering_key) = sieve.scheme().ordering_key()
             && sieve.scheme().deferral().is_none()

@@ -60,9 +60,13 @@ impl OrderingKey {
 
     /// Returns the value of the first alternative that a record has; `None` if it has none.
     pub fn extract<'a>(&self, record: &Record<'a>) -> Option<Cow<'a, [u8]>> {
-        self.sources()
-            .iter()
-            .find_map(|source| source.extract(record).ok())
+        self.find(record).map(|(_, value)| value)
+    }
+
+    /// Returns the position of that alternative in [`Self::sources`], and its value.
+    pub fn find<'a>(&self, record: &Record<'a>) -> Option<(usize, Cow<'a, [u8]>)> {
+        let mut sources = self.sources().iter().enumerate();
+        sources.find_map(|(alternative, source)| Some((alternative, source.extract(record).ok()?)))
     }
 
     /// Returns the slot of a record.

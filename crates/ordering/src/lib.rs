@@ -10,6 +10,7 @@
 
 mod json;
 mod key;
+mod message_type;
 mod protobuf;
 mod setting;
 mod source;
@@ -18,6 +19,7 @@ mod tests;
 
 pub use json::{JsonField, visit_json_fields};
 pub use key::{OrderingKey, slot_of};
+pub use message_type::MessageType;
 pub use protobuf::has_several_protobuf_values;
 pub use setting::OrderBy;
 pub use source::{Missing, Part, Source, without_prefix};

@@ -99,7 +99,7 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
 }
 
 /// Consumes at most ten bytes. Bits beyond the 64th are dropped.
-fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..u64::BITS).step_by(7) {
         let byte = *rest.split_off_first()?;

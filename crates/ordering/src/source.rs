@@ -106,7 +106,7 @@ impl Source {
     }
 }
 
-fn last_header<'a>(record: &Record<'a>, name: &str) -> Result<Option<&'a [u8]>, Missing> {
+pub(crate) fn last_header<'a>(record: &Record<'a>, name: &str) -> Result<Option<&'a [u8]>, Missing> {
     let mut value = None;
     for header in record.headers {
         let header = header.map_err(|_| Missing::Malformed)?;

@@ -27,7 +27,7 @@ use cache::Cache;
 pub use field_path::FieldPath;
 use framing::Frame;
 use http::{Api, Failure, Sources};
-pub use message_type::{MessageType, NamedField};
+pub use message_type::NamedField;
 pub use settings::{Settings, URL_PROPERTY};
 use subject::Lookup;
 pub use url::hide_logins;

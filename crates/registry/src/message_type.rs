@@ -1,20 +1,10 @@
-//! Which Protobuf message a record has, and what a path of field numbers means in it.
-
-use std::fmt;
+//! What a path of field numbers means in a Protobuf message.
 
 use prost_reflect::{Kind, MessageDescriptor};
 
-use crate::framing::{Frame, SchemaId};
-use crate::protobuf::take_indexes;
+use crate::framing::Frame;
 use crate::subject::Lookup;
 use crate::{Part, Registry, Schema, shortened};
-
-/// A message as a record names it: by a schema, and its position there.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MessageType {
-    schema: SchemaId,
-    indexes: Vec<usize>,
-}
 
 /// A field of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,37 +15,9 @@ pub struct NamedField {
     pub path: Option<String>,
 }
 
-impl MessageType {
-    /// Reads the type of a key or value. `header` is the value of the record's last [`Part::header`]. Returns `None` if
-    /// the bytes name no schema and message.
-    pub fn of(bytes: &[u8], header: Option<&[u8]>) -> Option<Self> {
-        let frame = Frame::of(bytes, header)?;
-        let mut rest = frame.indexes.unwrap_or(frame.payload);
-        Some(Self {
-            schema: frame.id,
-            indexes: take_indexes(&mut rest)?,
-        })
-    }
-
-    /// Returns whether both are different messages of one schema, so that neither is a version of the other.
-    pub fn is_sibling_of(&self, other: &Self) -> bool {
-        self.schema == other.schema && self.indexes != other.indexes
-    }
-}
-
-impl fmt::Display for MessageType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the message with the indexes {:?} in schema {}",
-            self.indexes, self.schema
-        )
-    }
-}
-
 impl Registry {
-    /// Names the field that a path of numbers leads to in a key or value. `header` is as for [`MessageType::of`]. May block
-    /// on the registry.
+    /// Names the field that a path of numbers leads to in a message. `frame` is its schema's id and its message indexes, as
+    /// in a record's [`Part::header`]. May block on the registry.
     ///
     /// # Errors
     /// The reason why the record's message is not known.
@@ -63,11 +25,10 @@ impl Registry {
         &self,
         topic: &str,
         part: Part,
-        bytes: &[u8],
-        header: Option<&[u8]>,
+        frame: &[u8],
         numbers: &[u32],
     ) -> Result<NamedField, String> {
-        let frame = Frame::of(bytes, header).ok_or("the record names no schema")?;
+        let frame = Frame::of(&[], Some(frame)).ok_or("the record names no schema")?;
         let found = self.schema(Lookup::of(&frame, part, topic)).and_then(|schema| {
             let Schema::Protobuf(protobuf) = &*schema else {
                 return Err("it is not a Protobuf schema".to_owned());

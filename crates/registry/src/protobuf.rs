@@ -52,7 +52,7 @@ pub(crate) fn decode(schema: &ProtobufSchema, frame: &Frame<'_>, out: &mut Outpu
 }
 
 /// Takes the message indexes off `bytes`: a count, and the position of the message at each level of nesting.
-pub(crate) fn take_indexes(bytes: &mut &[u8]) -> Option<Vec<usize>> {
+fn take_indexes(bytes: &mut &[u8]) -> Option<Vec<usize>> {
     let mut next = || usize::try_from(decode_varint(bytes).ok().filter(|zigzag| zigzag % 2 == 0)? / 2).ok();
     match next()? {
         0 => Some(vec![0]),

@@ -8,7 +8,7 @@ use anabranch_wire::slot::{Slot, slot_of_key};
 
 use crate::oracle::Oracles;
 use crate::plan::Plan;
-use crate::record::ENTITY_IDS;
+use crate::record::{ENTITY_IDS, has_barriers};
 
 /// The runs of this seed and all above have an ordering key.
 pub const FIRST_SEED: u64 = 1_000_000_000_000;
@@ -58,7 +58,9 @@ impl<'a> Envelope<'a> {
             };
             return Self { key, header: None };
         };
-        let prefix = [0, 0, 0, 1, number as u8];
+        // A second Protobuf message would be a barrier too.
+        let schema = if has_barriers(number) { 0 } else { number as u8 };
+        let prefix = [0, 0, 0, 1, schema];
         let length = entity.len() as u8;
         let key = match form {
             0 | 1 => {

@@ -220,6 +220,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
             plan.groups.iter().any(|group| group.joins)
         }
         Fault::RemovedForOwnMove => plan.rebalance_ms < crate::client::member::REBALANCE_MS,
+        Fault::MissingKeyPassed | Fault::BarrierUnnoted => plan.has_barriers,
         Fault::SplitsWithoutEnabling => return plan.broker.is_elastic() && !plan.broker.is_declared(),
         Fault::UnequalPairsFreed
         | Fault::DeferralEndsAtBoundary

@@ -1,6 +1,7 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
+mod barriers;
 mod deferral;
 mod elastic;
 mod long_batches;
@@ -92,6 +93,8 @@ pub struct Plan {
     pub accepted: Vec<SignKind>,
     /// The shortest rebalance timeout of any member, in milliseconds.
     pub rebalance_ms: i32,
+    /// Whether few records lack their key, and some batches cannot be opened.
+    pub has_barriers: bool,
 }
 
 impl Plan {
@@ -223,9 +226,11 @@ impl Plan {
             compacts_output,
             accepted: Vec::new(),
             rebalance_ms: crate::client::member::REBALANCE_MS,
+            has_barriers: false,
         };
         plan.outgrow_default_thresholds(rng);
         plan.draw_deferrals(rng);
+        plan.draw_barriers(rng);
         plan.draw_accepted(rng);
         plan.draw_long_batches(rng);
         plan

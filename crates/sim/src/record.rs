@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use anabranch_core::ids::TopicId;
-use anabranch_wire::batch::{BatchBuilder, Compression, DecompressLimits, records};
+use anabranch_wire::batch::{BatchBuilder, BatchHeader, Compression, DecompressLimits, records};
 use bytes::Bytes;
 
 use crate::entity::Envelope;
@@ -15,6 +15,17 @@ pub type RecordId = u64;
 
 /// In a run with an ordering key, the numbers of records are above this.
 pub(crate) const ENTITY_IDS: RecordId = 1 << 30;
+
+/// In a run with barriers, the numbers of records have this bit.
+pub(crate) const BARRIER_IDS: RecordId = 1 << 29;
+
+/// In such a run, one record in so many has no key, and one batch in so many cannot be opened.
+const KEYLESS_EVERY: u64 = 120;
+const UNOPENED_EVERY: u64 = 70;
+
+/// The byte of a batch that names its codec in its lowest bits, and the checksum before it.
+const CODEC_BYTE: usize = 22;
+const CHECKSUM: std::ops::Range<usize> = 17..21;
 
 /// How many keys there are.
 const KEYS: u64 = 80;
@@ -75,15 +86,42 @@ pub fn value(id: RecordId) -> Vec<u8> {
     value
 }
 
+/// Returns whether a record is of a run with barriers.
+pub(crate) fn has_barriers(id: RecordId) -> bool {
+    id & BARRIER_IDS != 0
+}
+
+/// Returns whether the batch of these records is one that only the model's clients can read. It names zstd as its codec,
+/// and is not compressed. That stands for a batch that is too large for the broker when it is decompressed.
+pub(crate) fn is_unopened(ids: &[RecordId]) -> bool {
+    let is_drawn = |id: &RecordId| has_barriers(*id) && Rng::new(id << 1).below(UNOPENED_EVERY) == 0;
+    ids.first().is_some_and(is_drawn)
+}
+
+fn with_codec(batch: &[u8], codec: Compression) -> Bytes {
+    let mut batch = batch.to_vec();
+    batch[CODEC_BYTE] = batch[CODEC_BYTE] & !7 | codec.id();
+    let checksum = crc32c::crc32c(&batch[CHECKSUM.end..]);
+    batch[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
+    batch.into()
+}
+
 /// The key of a record, if it has one.
 pub fn key(id: RecordId) -> Option<&'static [u8]> {
     static ALL: LazyLock<Vec<String>> =
         LazyLock::new(|| (0..KEYS).map(|number| format!("key-{number}")).collect());
-    (!id.is_multiple_of(3)).then(|| ALL[key_number(Rng::new(id).bits()) as usize].as_bytes())
+    let has_key = match has_barriers(id) {
+        true => Rng::new(!id).below(KEYLESS_EVERY) != 0,
+        false => !id.is_multiple_of(3),
+    };
+    has_key.then(|| ALL[key_number(Rng::new(id).bits()) as usize].as_bytes())
 }
 
-/// Returns the entity of a record in a run with an ordering key. One record in 13 has none.
+/// Returns the entity of a record in a run with an ordering key. One record in 13 has none, unless the run has barriers.
 pub(crate) fn entity(id: RecordId) -> Option<&'static [u8]> {
+    if has_barriers(id) {
+        return key(id);
+    }
     key(id)
         .or_else(|| key(id * 2 + 1))
         .filter(|_| !id.is_multiple_of(13))
@@ -115,6 +153,7 @@ pub fn batch(ids: &[RecordId], timestamp_ms: i64, producer: Option<(i64, i16, i3
     }
     // Gzip is dear, and its batches are handled as the others are.
     let compression = match ids.first().map_or(0, |id| id % 56) {
+        _ if is_unopened(ids) => Compression::None,
         1..9 => Compression::Lz4,
         9..17 => Compression::Snappy,
         17 => Compression::Gzip,
@@ -124,11 +163,19 @@ pub fn batch(ids: &[RecordId], timestamp_ms: i64, producer: Option<(i64, i16, i3
     for id in ids {
         envelope(*id).append(&mut builder, timestamp_ms, &value(*id));
     }
-    builder.finish().expect("a few small records make a batch")
+    let batch = builder.finish().expect("a few small records make a batch");
+    if is_unopened(ids) {
+        with_codec(&batch, Compression::Zstd)
+    } else {
+        batch
+    }
 }
 
 /// Reads the records of a stored batch: offset and number of each, or what is wrong with it.
 pub fn read(batch: &[u8]) -> Result<Vec<(i64, RecordId)>, String> {
+    if BatchHeader::parse(batch).is_ok_and(|header| header.compression() == Ok(Compression::Zstd)) {
+        return read(&with_codec(batch, Compression::None));
+    }
     let set = records(batch, &LIMITS).map_err(|error| format!("the batch cannot be read: {error}"))?;
     let mut found = Vec::new();
     for record in &set {

@@ -160,6 +160,7 @@ impl Run {
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         crate::entity::arrange(seed, &mut plan, &mut oracle);
+        oracle.expect_barriers(&plan);
         if keep == Keep::Whole {
             oracle.story.keep();
         }

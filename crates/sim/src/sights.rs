@@ -124,6 +124,8 @@ sights! {
     MadePlain: "a divided partition at one member was to become plain",
     MovedWithCallbacks: "a slot changed owner after a revocation and before an assignment, as `revoke` guarantees",
     MovedSeamlessly: "a slot changed owner without a callback, as `seamless` allows",
+    KeylessInMergedSlice: "a member began a record without a key in a slice with all slots",
+    UnopenedInMergedSlice: "a member began a record of a batch that cannot be opened in a slice with all slots",
     JoinedInSplit: "a member that joins two topics by key processed a record in a slice",
     ResponsesLate: "all responses were late for a while",
     SlowStart: "a response was kept short because another member could take work",
@@ -264,6 +266,8 @@ impl Sight {
                 | Self::NewRecordFirst
                 | Self::RestartWhileDeferring
                 | Self::DeferralEndedAfterFault
+                | Self::KeylessInMergedSlice
+                | Self::UnopenedInMergedSlice
                 | Self::FenceOpened
                 | Self::PlainAgain
                 | Self::RecordsDeleted

@@ -100,7 +100,7 @@ impl TopicSample {
     fn keyless_sign(&self, spread: &Spread) -> Option<String> {
         (spread.missing > 0).then(|| {
             format!(
-                "{} has records without a key ({} of {} sampled). A split keeps no order among those, so an older \
+                "{} has records without a key ({} of {} sampled). Slices have to merge at each, or else an older \
                  change can overwrite a newer one; name their entity's id with --order-by",
                 self.topic,
                 grouped(spread.missing),
@@ -174,8 +174,8 @@ impl TopicSample {
         let columns = Columns::read(self, nested.iter().chain(row_sources));
         let missing = (spread.missing > 0).then(|| {
             format!(
-                "the ordering key {key} is missing in {} ({}). Those stay with one member, in no order with the \
-                 others; --order-by takes alternatives after a comma",
+                "the ordering key {key} is missing in {} ({}). Slices have to merge at each, or else it keeps no order \
+                 with the others; --order-by takes alternatives after a comma",
                 self.part_of_sample(spread.missing),
                 self.why_missing(key)
             )

@@ -22,8 +22,7 @@ use crate::programs;
 /// A note says so if records are less than this fraction of the offsets.
 const SPARSE_BELOW: f64 = 0.9;
 
-pub(super) const KEYLESS_NOTE: &str =
-    "there are records without a key, and a split keeps no order among those";
+pub(super) const KEYLESS_NOTE: &str = "there are records without a key, and slices have to merge at each";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]

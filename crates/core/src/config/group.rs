@@ -33,7 +33,8 @@ pub const KEYS: &[ConfigKey] = &[
         .from(&[("group.consumer.session.timeout.ms", 1)]),
     ConfigKey::new(SignKind::SETTING, List, Some(""), Check::AnyOf(&SignKind::NAMES),
         "The signs against a split that the operator has checked and accepts, as `anabranch group enable --accept` sets \
-         them. An enabled group is not split while the broker sees the sign compacted or client, unless it is listed here."),
+         them. An enabled group is not split while the broker sees the sign compacted or client, unless it is listed here. \
+         With missing-keys, slices do not merge at a record without its key, which then keeps no order."),
     elastic::GROUP_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.group,
     ConfigKey::new("elastic.connector", String, Some(""), Check::Any,

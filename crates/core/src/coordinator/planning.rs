@@ -266,6 +266,7 @@ impl Coordinator {
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
             let elastic = self.inner.parts_mut().1;
             elastic.delivery.slow_start.forget_group(group);
+            elastic.delivery.barriers.forget_group(group);
             elastic.control.forget_keepers(group);
             elastic.ownership.forget_shortages(group);
             return BTreeSet::new();
@@ -298,7 +299,7 @@ impl Coordinator {
                 .ownership
                 .set_held_up(group.id, snapshot.held_up_receivers());
         });
-        if self.review_deferral(step, group, &snapshot) {
+        if self.merge_at_barriers(step, group, &snapshot) || self.review_deferral(step, group, &snapshot) {
             return BTreeSet::new();
         }
         self.inner.with_hooks(step, group, |elastic, group| {

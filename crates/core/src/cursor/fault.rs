@@ -175,6 +175,10 @@ faults! {
         UncommittedSiblingIgnored,
         /// They are split although one has `elastic.mode=off`.
         SiblingModeIgnored,
+        /// Slices pass a record without its key, although the operator has not accepted that.
+        MissingKeyPassed,
+        /// A cursor is not told of the barriers that were delivered, so its slots may resume after one that is not done.
+        BarrierUnnoted,
         /// A deferral frees slots that resume elsewhere than the slots that take over their backlog.
         UnequalPairsFreed,
         /// At the end of a deferral all slots resume at the boundary.

@@ -1,6 +1,7 @@
 //! The volatile half of a divided cursor: what was handed out and may still be in work.
 
 use std::collections::{BTreeMap, VecDeque, vec_deque};
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use anabranch_wire::slot::Slot;
@@ -62,6 +63,9 @@ pub(super) struct HandedOut {
     /// Records in rising order of offset.
     pub(super) records: VecDeque<Record>,
     pub(super) block: Option<Block>,
+    /// From the first barrier among them to the end of the last. No slot is past these offsets until a commit is: they
+    /// may have a record of any key, or a batch within which the member commits.
+    pub(super) barriers: Range<Offset>,
     /// Where a reader has searched in vain last, wherever that was: a slice loses records and never gains any.
     pub(super) searched: Option<(Offset, Offset)>,
     /// The end of the part that was deleted before it could be recalled.
@@ -190,7 +194,9 @@ impl Live {
             Some(to) => (known < to).then_some(known),
             None => Some(known),
         };
-        left.next().map(|record| record.offset).or(beyond)
+        let next = left.next().map(|record| record.offset).or(beyond);
+        let barrier = found.has_barrier(from).then(|| found.barriers.start.max(from));
+        next.into_iter().chain(barrier).min()
     }
 
     /// The table of a slice, made when it is first wanted.
@@ -273,7 +279,7 @@ impl LiveChain {
             } else {
                 Offset::MIN
             };
-            if slice.block.is_some_and(|block| block.until > from) {
+            if slice.block.is_some_and(|block| block.until > from) || slice.has_barrier(from) {
                 return SlotSet::all();
             }
             for record in slice.at_or_after(from) {
@@ -315,6 +321,7 @@ impl LiveChain {
             if slice.block.is_some_and(|block| block.until <= sure.offset) {
                 slice.block = None;
             }
+            slice.barriers.start = slice.barriers.start.max(sure.offset);
         }
         self.slices.retain(|id, slice| {
             let in_work = *id >= sure.slice && slice.has(Offset::MIN);
@@ -345,6 +352,7 @@ impl HandedOut {
             is_known: true,
             records: VecDeque::new(),
             block: None,
+            barriers: 0..0,
             searched: None,
             unrecalled: None,
             was_out_of_range: false,
@@ -373,7 +381,13 @@ impl HandedOut {
     /// Whether something at or after `from` was handed out, or may have been.
     pub(super) fn has(&self, from: Offset) -> bool {
         let last = self.records.back().map(|record| record.offset);
-        last.is_some_and(|last| last >= from) || self.block.is_some_and(|block| block.until > from)
+        last.is_some_and(|last| last >= from)
+            || self.block.is_some_and(|block| block.until > from)
+            || self.has_barrier(from)
+    }
+
+    fn has_barrier(&self, from: Offset) -> bool {
+        self.barriers.start.max(from) < self.barriers.end
     }
 
     /// Whether anything was ever handed out.

@@ -25,6 +25,14 @@ pub(super) fn accept_hint(group: &str, order: RecordOrder, kinds: &[SignKind]) -
     )
 }
 
+/// Returns the clause that ends a refusal for records without their key.
+pub(super) fn keyless_hint(group: &str) -> String {
+    format!(
+        "name the entity's id with `anabranch group enable {} --order-by`, or use `--order none` if they need no order",
+        argument(group)
+    )
+}
+
 /// Returns the refusal of a Kafka Connect task in a group that names no connector.
 pub(super) fn connector_hint(group: &str) -> String {
     format!(

@@ -65,7 +65,13 @@ impl Elastic {
             });
             for tp in state.current.partitions() {
                 let verdict = self.steering.restriction(group, member, tp, now_ms);
-                let restriction = verdict.filter(|it| it.is_withheld).or(quota).or(verdict);
+                let is_waiting = self.delivery.barriers.is_waiting(group, tp, &member.member_id);
+                let at_barrier = is_waiting.then_some(Restriction {
+                    limiter: Limiter::UnknownKey,
+                    is_withheld: true,
+                });
+                let withheld = at_barrier.or(verdict.filter(|it| it.is_withheld));
+                let restriction = withheld.or(quota).or(verdict);
                 limits.extend(restriction.map(|restriction| FetchLimit {
                     member_id: member.member_id.clone(),
                     key: tp,

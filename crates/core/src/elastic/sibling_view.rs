@@ -44,7 +44,8 @@ pub(crate) fn combine_siblings(group: &GroupEdit<'_, '_>, ownership: &Ownership,
             let obstacle = too_many(&siblings)
                 .or_else(|| is_apart.then(|| ON_ITS_WAY.to_owned()))
                 .or_else(|| without_offset(group, ownership, &siblings));
-            view.excluded = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
+            let obstacle = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
+            view.excluded = obstacle.or(view.excluded.take());
         }
     }
 }
@@ -91,11 +92,11 @@ fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut To
             .entry((member_id, *first, partition))
             .or_insert(reason);
     }
-    let ending = snapshot
-        .ending
-        .extract_if(.., |(topic, _)| others.contains(topic));
-    let ending: Vec<_> = ending.map(|(_, partition)| (*first, partition)).collect();
-    snapshot.ending.extend(ending);
+    for partitions in [&mut snapshot.ending, &mut snapshot.kept_whole] {
+        let of_others = partitions.extract_if(.., |(topic, _)| others.contains(topic));
+        let of_first: Vec<_> = of_others.map(|(_, partition)| (*first, partition)).collect();
+        partitions.extend(of_first);
+    }
     // An empty topic has no commit, and is split along with its siblings.
     let uncommitted = snapshot.uncommitted.clone();
     snapshot.uncommitted.retain(|(topic, partition)| {
@@ -123,9 +124,11 @@ fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut To
         };
         combined.excluded = combined.excluded.take().or_else(|| other.excluded.map(of_other));
         combined.divided_ms = combined.divided_ms.max(other.divided_ms);
-        for (number, partition) in other.partitions {
+        for (number, mut partition) in other.partitions {
             if let Some(sum) = combined.partitions.get_mut(&number) {
+                let excluded = sum.excluded.take().or(partition.excluded.take().map(of_other));
                 add_partition(sum, partition);
+                sum.excluded = excluded;
             }
         }
     }

@@ -16,7 +16,7 @@ pub enum SignKind {
     KeySchemas,
     /// The broker has marked the group as not to be split, for what a member has done.
     Marked,
-    /// Records lack their key or ordering key.
+    /// Records lack their key or ordering key. Slices also merge at each such record.
     MissingKeys,
     /// The ordering key separates records that belong together.
     OrderingKey,

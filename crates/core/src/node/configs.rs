@@ -312,6 +312,20 @@ impl Node {
     }
 }
 
+/// Checks the settings that a broker is started with. A simulator may accept signs for all its groups.
+pub(super) fn check_fixed(configs: &Values) -> Result<(), Refused> {
+    for (name, value) in configs {
+        let is_for_groups = cfg!(feature = "planted-faults") && name == crate::elastic::SignKind::SETTING;
+        let scope = if is_for_groups {
+            Scope::Group
+        } else {
+            Scope::Broker
+        };
+        find(scope, name)?.check(value)?;
+    }
+    Ok(())
+}
+
 fn alterable(scope: Scope, name: &str) -> Result<&'static ConfigKey, Refused> {
     let key = find(scope, name)?;
     if key.update == Update::ReadOnly {

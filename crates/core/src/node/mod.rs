@@ -66,7 +66,7 @@ pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
 use crate::Refused;
 use crate::compaction::Change;
-use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Scope, Values, find};
+use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Values};
 use crate::group::{self, Coordinator, GroupSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
 use crate::log::{FetchBounds, Log};
@@ -166,9 +166,7 @@ impl Node {
         logs: BTreeMap<LogId, Log>,
         groups: Coordinator,
     ) -> Result<Self, Refused> {
-        for (name, value) in &options.configs {
-            find(Scope::Broker, name)?.check(value)?;
-        }
+        configs::check_fixed(&options.configs)?;
         let node_id = options.node_id.to_string();
         options.configs.insert("node.id".to_owned(), node_id.clone());
         options.configs.insert("broker.id".to_owned(), node_id);

@@ -108,7 +108,9 @@ impl Topics for Partitions<'_> {
 
     fn accepts(&self, group: &str, kind: SignKind) -> bool {
         let names = self.elastic_configs(group).get(SignKind::SETTING);
-        names.is_some_and(|names| SignKind::listed_in(names).any(|listed| listed == kind))
+        // Only a simulator can give the broker this setting.
+        let mut all = names.into_iter().chain(self.layers.fixed.get(SignKind::SETTING));
+        all.any(|names| SignKind::listed_in(names).any(|listed| listed == kind))
     }
 
     fn is_share_group(&self, group: &str) -> bool {

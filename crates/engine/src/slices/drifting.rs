@@ -17,12 +17,13 @@ use std::sync::Arc;
 use anabranch_core::ids::Offset;
 use anabranch_store::Disk;
 
+use super::barriers::Spans;
 use super::eviction::{Eviction, Run};
 use super::readers::{Excerpt, Reader};
 use super::scan_cache::{Cost, Load, ScanCache};
 use super::source::{Source, SourceError};
 use super::spill::{Spill, SpillUsage};
-use super::stretch::{Content, Stretch};
+use super::stretch::Stretch;
 use super::walk::Way;
 
 /// The share of the cache that is kept free, and the size of a chunk.
@@ -112,13 +113,18 @@ impl ScanCache {
         cost: &mut Cost,
     ) -> Result<Option<Arc<Stretch>>, SourceError> {
         let rule = reader.sieve.rule();
+        let is_clear = |spans: &Spans| spans.within(at..Offset::MAX, reader.sieve.check()).is_none();
         let (kept, chunk) = {
             let state = spill.lock();
             let holds = |excerpt: &&Excerpt| {
-                excerpt.rule == rule && (excerpt.stretch.first..excerpt.stretch.next_offset()).contains(&at)
+                excerpt.rule == rule
+                    && (excerpt.stretch.first..excerpt.stretch.next_offset()).contains(&at)
+                    && is_clear(&excerpt.spans)
             };
             let kept = state.readers.excerpt(reader).filter(holds).cloned();
-            let chunk = state.chunk_at(reader.log, at).filter(|chunk| chunk.rule == rule);
+            let chunk = state
+                .chunk_at(reader.log, at)
+                .filter(|chunk| chunk.rule == rule && is_clear(&chunk.spans));
             if kept.is_none() && chunk.is_some() && !source.may_wait() {
                 return Err(SourceError::NeedsDisk);
             }
@@ -151,6 +157,7 @@ impl ScanCache {
         let excerpt = Excerpt {
             rule,
             slots,
+            spans: chunk.spans.clone(),
             bytes: stretch.bytes.len() + stretch.open_excerpt(&records.codecs, cost).1,
             stretch: Arc::clone(&stretch),
         };
@@ -194,13 +201,7 @@ impl ScanCache {
         let Some((Run { log, rule, stretches }, forgotten)) = next_run() else {
             return Ok(());
         };
-        let opened = stretches.iter().flat_map(|stretch| stretch.batches());
-        let batches: Vec<_> = opened
-            .filter_map(|batch| match &batch.content {
-                Content::Records(index) => Some(index),
-                Content::Control | Content::Unreadable(_) => None,
-            })
-            .collect();
+        let batches = Vec::from_iter(stretches.iter().flat_map(|stretch| stretch.batches()));
         if let (Some(first), Some(last)) = (stretches.first(), stretches.last()) {
             spill.write(
                 &mut turn,

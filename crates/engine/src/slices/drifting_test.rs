@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use anabranch_core::ordering::{SlotScheme, slot_of};
+use anabranch_core::ordering::{KeyCheck, SlotScheme, slot_of};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Access;
@@ -176,6 +176,30 @@ fn drain(members: &mut [Member], fake: &mut Fake, cache: &ScanCache) -> f64 {
     }
     members.iter().for_each(|member| member.check(fake));
     cache.totals().read as f64 / cache.totals().delivered as f64
+}
+
+#[test]
+fn a_chunk_does_not_take_its_reader_past_a_record_without_a_key_in_another_slot() {
+    let mut fake = backlog();
+    let cache = cache_on(&Arc::new(SimDisk::new(1)), PLENTY);
+    let mut members = crew(4);
+    for member in &mut members {
+        member.fetch(&mut fake, &cache);
+    }
+    while members[0].fetch(&mut fake, &cache) {}
+    let late = &mut members[1];
+    // It leaves an excerpt that reaches beyond its position.
+    while cache.spill_usage().read == 0 && late.fetch(&mut fake, &cache) {}
+    assert!(cache.spill_usage().read > 0);
+    let records = fake.records();
+    let keyless = records.iter().filter(|(_, _, key)| key.is_empty());
+    late.sieve = late.sieve.clone().with_check(KeyCheck::On([].into()));
+    let from = late.at;
+    for (offset, ..) in keyless.filter(|(offset, ..)| *offset >= from).take(200) {
+        late.fetch(&mut fake, &cache);
+        assert_eq!(late.at, *offset);
+        late.at += 1;
+    }
 }
 
 #[test]

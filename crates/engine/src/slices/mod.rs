@@ -30,11 +30,15 @@
 //!
 //! # Batches that have no slot
 //! Control batches belong to no slice, and neither do the batches that a [`CommittedOnly`] source knows to be aborted: no
-//! client's own filter works on a part of the log. A batch whose records cannot be
-//! read, which a producer can cause since batches are believed on receipt, is one unit at its last offset, in the
-//! slot of its base offset: one member gets it, whole, and fails on it exactly as it would on any Kafka broker, while the
-//! other slices go on.
+//! client's own filter works on a part of the log. A batch whose records cannot be read counts as one record at its last
+//! offset, in the slot of its base offset, and is delivered whole.
+//!
+//! # Barriers
+//! Such a batch may have records of any key, and so may a record that lacks its key. A slice delivers nothing from there on
+//! unless it has all slots (`barriers.rs`). The spill has only a reader's own records, so it serves no reader that has a
+//! barrier ahead in a chunk.
 
+mod barriers;
 mod by_slot;
 mod drifting;
 mod eviction;
@@ -53,6 +57,7 @@ mod tally;
 mod totals;
 mod walk;
 
+pub(crate) use barriers::first_barriers;
 pub(crate) use picking::{Picked, ShareReader};
 pub use read::{ReadLimits, SliceQuery, SliceRead, Stop, read_slice};
 pub use recall::{Recalled, recall};
@@ -62,6 +67,9 @@ pub use spill::SpillUsage;
 pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
 
+#[cfg(test)]
+#[path = "tests/barriers.rs"]
+mod barriers_test;
 #[cfg(test)]
 #[path = "tests/deferral.rs"]
 mod deferral_test;

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::SLICE_ANSWER_BYTES_MAX;
+use anabranch_core::ordering::Barrier;
 use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::{Encoding, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
@@ -57,6 +58,8 @@ pub enum Stop {
     Budget,
     /// As `Budget`, but what comes next takes a thread that may wait.
     NeedsDisk,
+    /// At [`SliceRead::barrier`], since the slice lacks some slots.
+    Barrier,
 }
 
 /// An answer: records, or how far there are none. Never a batch without records of the slice.
@@ -73,6 +76,10 @@ pub struct SliceRead {
     pub scanned_to: Offset,
     /// Why it ends here.
     pub stop: Stop,
+    /// The barrier at which it has stopped.
+    pub barrier: Option<Barrier>,
+    /// The offsets that may have barriers among its records, if the slice has all slots.
+    pub passed: Option<Barrier>,
     /// Bytes of the stored batches that were looked at, whichever slices their records are in.
     pub log_bytes: usize,
     /// What it cost.
@@ -129,10 +136,13 @@ pub fn read_slice(
         scanned_to: scanned_to.max(answer.last_end),
         stop: match halt {
             Halt::End => Stop::Exhausted,
+            Halt::Enough if answer.barrier.is_some() => Stop::Barrier,
             Halt::Enough => Stop::Full,
             Halt::Budget => Stop::Budget,
             Halt::NeedsDisk => Stop::NeedsDisk,
         },
+        barrier: answer.barrier,
+        passed: answer.passed,
         log_bytes,
         cost,
     })
@@ -147,8 +157,12 @@ struct Answer<'a> {
     records: Vec<(Offset, Slot)>,
     bytes: usize,
     last_end: Offset,
-    /// The first record without room.
+    /// The first record without room, or the barrier.
     next: Option<Offset>,
+    barrier: Option<Barrier>,
+    passed: Option<Barrier>,
+    /// Is found out at the first barrier.
+    has_all_slots: Option<bool>,
 }
 
 impl<'a> Answer<'a> {
@@ -162,15 +176,67 @@ impl<'a> Answer<'a> {
             bytes: 0,
             last_end: query.from,
             next: None,
+            barrier: None,
+            passed: None,
+            has_all_slots: None,
         }
     }
 
     fn visit(&mut self, batch: &Opened) -> ControlFlow<()> {
+        if batch.spans.is_empty() {
+            self.take(batch);
+        } else {
+            self.take_up_to_barrier(batch);
+        }
+        if self.next.is_some() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn take_up_to_barrier(&mut self, batch: &Opened) {
+        let sieve = self.query.sieve;
+        let from = self.query.from.max(sieve.start());
+        let Some(span) = batch.spans.within(from..self.end, sieve.check()) else {
+            return self.take(batch);
+        };
+        if *self.has_all_slots.get_or_insert_with(|| sieve.has_all_slots()) {
+            let earlier = self.records.len();
+            self.take(batch);
+            if self.records.len() > earlier
+                && let Some(taken) = batch
+                    .spans
+                    .within(span.offsets.start..self.last_end.min(self.end), sieve.check())
+            {
+                Barrier::extend(&mut self.passed, taken);
+            }
+            return;
+        }
+        let first = batch.first_barrier(from, sieve.scheme().ordering_key(), |cause| {
+            sieve.check().stops_at(cause)
+        });
+        let Some(barrier) = first.filter(|barrier| barrier.offsets.start < self.end) else {
+            return self.take(batch);
+        };
+        self.end = barrier.offsets.start;
+        if let Content::Records(index) = &batch.content {
+            self.select(index, batch.codec);
+        }
+        if self.next.is_none() {
+            self.next = Some(barrier.offsets.start);
+            self.barrier = Some(barrier);
+        }
+    }
+
+    fn take(&mut self, batch: &Opened) {
         match &batch.content {
             Content::Records(index) => self.select(index, batch.codec),
             Content::Control => {}
             Content::Unreadable(error) => {
-                let (offset, slot) = unit(batch);
+                let (last, slot) = unit(batch);
+                // A read that ends within the batch takes it too: its first records would else count as searched.
+                let offset = last.min(self.end - 1);
                 let slot = self.query.sieve.scheme().place(slot, offset);
                 if self.keeps(slot, offset) {
                     tracing::warn!(log = %self.query.log, base_offset = batch.header.base_offset, %error,
@@ -178,11 +244,6 @@ impl<'a> Answer<'a> {
                     self.pass(batch, slot, offset);
                 }
             }
-        }
-        if self.next.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
         }
     }
 
@@ -245,7 +306,7 @@ impl<'a> Answer<'a> {
         let bytes = self.bytes + batch.stored.len();
         let fits = bytes <= self.limits.bytes_max && self.records.len() < self.limits.records_max;
         if !fits && !self.records.is_empty() {
-            self.next = Some(offset);
+            self.next = Some(batch.header.base_offset);
             return;
         }
         share_batch(&batch.stored, self.query.id_bits, self.out.run(Encoding::NONE));

@@ -50,7 +50,7 @@ fn read_all(fake: &Fake, cache: &ScanCache, sieve: &Sieve, limits: &ReadLimits) 
             Stop::Exhausted => return (all, cost),
             Stop::Full => assert!(!found.records.is_empty() && found.scanned_to >= found.end),
             Stop::Budget => assert!(found.scanned_to > from),
-            Stop::NeedsDisk => unreachable!("this source may wait"),
+            Stop::NeedsDisk | Stop::Barrier => unreachable!("this source may wait, and has no barrier"),
         }
         from = found.scanned_to;
     }
@@ -303,16 +303,16 @@ fn control_batches_are_left_out() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_read_goes_whole_to_one_slice() {
+fn a_batch_that_cannot_be_read_goes_whole_to_a_slice_with_all_slots() {
     let mut fake = Fake::new();
     fake.push(Compression::None, 10, &["a"; 5]);
     fake.push_unreadable();
-    fake.push(Compression::None, 10, &["a"; 5]);
     let cache = ScanCache::new(1 << 20);
     let slot = slot_of_batch(5);
-    let owner = sieve(&[slot].into_iter().collect(), 0, Offset::MAX);
-    let found = read(&fake, &cache, &owner, 0, &WIDE);
+    let all = sieve(&SlotSet::all(), 0, Offset::MAX);
+    let found = read(&fake, &cache, &all, 5, &WIDE);
     assert_eq!(found.records, [(7, slot)]);
+    assert_eq!(found.passed.unwrap().offsets, 5..8);
     let bytes = found.batches.concat();
     assert_eq!(bytes[61..], fake.batches[1][61..]);
     assert_eq!(
@@ -326,17 +326,9 @@ fn a_batch_that_cannot_be_read_goes_whole_to_one_slice() {
             .any(|record| record.is_err()),
         "as damaged as it is"
     );
-    let mut others = SlotSet::all();
-    others.remove(slot);
-    let found = read(&fake, &cache, &sieve(&others, 0, Offset::MAX), 0, &WIDE);
-    assert_eq!(
-        delivered(&found.batches).len(),
-        10,
-        "nobody else is stopped by it"
-    );
-    // A slice that ends inside it does not have it; its successor has.
+    // A slice that ends inside it has it, and so has its successor.
     let closed = sieve(&SlotSet::all(), 0, 7);
-    assert_eq!(read(&fake, &cache, &closed, 5, &WIDE).records, []);
+    assert_eq!(read(&fake, &cache, &closed, 5, &WIDE).records, [(6, slot)]);
     let successor = sieve(&SlotSet::all(), 7, Offset::MAX);
     assert_eq!(read(&fake, &cache, &successor, 7, &WIDE).records[0], (7, slot));
     // It is taken alone, or not at all.
@@ -344,8 +336,7 @@ fn a_batch_that_cannot_be_read_goes_whole_to_one_slice() {
         bytes_max: 10,
         ..WIDE
     };
-    assert_eq!(read(&fake, &cache, &owner, 0, &limits).records, [(7, slot)]);
-    let all = sieve(&SlotSet::all(), 0, Offset::MAX);
+    assert_eq!(read(&fake, &cache, &all, 5, &limits).records, [(7, slot)]);
     let limits = ReadLimits {
         bytes_max: fake.batches[0].len() + 20,
         ..WIDE
@@ -353,7 +344,7 @@ fn a_batch_that_cannot_be_read_goes_whole_to_one_slice() {
     let found = read(&fake, &cache, &all, 0, &limits);
     assert_eq!(
         (found.records.len(), found.stop, found.scanned_to),
-        (5, Stop::Full, 7)
+        (5, Stop::Full, 5)
     );
 }
 

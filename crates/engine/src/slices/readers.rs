@@ -11,6 +11,7 @@ use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
+use super::barriers::Spans;
 use super::ordered_log::ScanId;
 use super::stretch::Stretch;
 
@@ -64,6 +65,8 @@ pub(super) struct Rest {
 pub(super) struct Excerpt {
     pub(super) rule: SlotRule,
     pub(super) slots: SlotSet,
+    /// Those of the whole chunk.
+    pub(super) spans: Spans,
     pub(super) stretch: Arc<Stretch>,
     pub(super) bytes: usize,
 }

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use anabranch_core::ids::Offset;
+use anabranch_core::ordering::Barrier;
 use anabranch_wire::slot::Slot;
 
 use super::ordered_log::OrderedLog;
@@ -18,6 +19,8 @@ use super::walk::{Halt, Way, walk};
 pub struct Recalled {
     /// Offset and slot of each record, in order, as [`SliceRead::records`](super::SliceRead::records) names them.
     pub records: Vec<(Offset, Slot)>,
+    /// The offsets that may have barriers, in whichever slots.
+    pub barriers: Option<Barrier>,
     /// All records below this are in the list.
     pub scanned_to: Offset,
     /// Why it ends here: never [`Stop::Full`].
@@ -54,7 +57,11 @@ pub fn recall(
     let mut cost = Cost::default();
     let mut records = Vec::new();
     let keeps = |slot, offset| offset >= query.from && offset < end && query.sieve.keeps(slot, offset);
+    let mut barriers = None;
     let list = |batch: &Opened| {
+        if let Some(span) = batch.spans.within(way.from..end, query.sieve.check()) {
+            Barrier::extend(&mut barriers, span);
+        }
         let all = records_of(batch, query.sieve.scheme());
         records.extend(all.filter(|(offset, slot)| keeps(*slot, *offset)));
         ControlFlow::Continue(())
@@ -62,6 +69,7 @@ pub fn recall(
     let (scanned_to, halt) = walk(source, cache, way, &mut cost, list)?;
     Ok(Recalled {
         records,
+        barriers,
         scanned_to,
         stop: match halt {
             Halt::End | Halt::Enough => Stop::Exhausted,

@@ -12,12 +12,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::slots::SlotSet;
 use anabranch_store::{Access, Disk, DiskFile};
-use anabranch_wire::batch::IndexedBatch;
 use anabranch_wire::slot::SlotRule;
 
+use super::barriers::Spans;
 use super::by_slot::{self, Sections, SlotRecords};
 use super::ordered_log::ScanId;
 use super::readers::Readers;
+use super::stretch::{Content, Opened};
 
 /// Most chunks. Each takes 16 KiB of memory.
 const CHUNKS_MAX: usize = 2_048;
@@ -58,6 +59,7 @@ pub(super) struct Chunk {
     pub(super) first: Offset,
     pub(super) next: Offset,
     pub(super) rule: SlotRule,
+    pub(super) spans: Spans,
     file: Arc<SpillFile>,
     sections: Sections,
 }
@@ -159,13 +161,17 @@ impl Spill {
         &self,
         turn: &mut Turn,
         (log, offsets): (ScanId, std::ops::Range<Offset>),
-        batches: &[&IndexedBatch],
+        batches: &[&Opened],
         rule: SlotRule,
         forgotten: u64,
     ) {
+        let indexes = Vec::from_iter(batches.iter().filter_map(|batch| match &batch.content {
+            Content::Records(index) => Some(index),
+            Content::Control | Content::Unreadable(_) => None,
+        }));
         let written = self.file(turn).and_then(|file| {
             let position = file.bytes.load(Ordering::Relaxed);
-            let (bytes, sections) = by_slot::encode(batches, rule, position);
+            let (bytes, sections) = by_slot::encode(&indexes, rule, position);
             if !self.has_room(&self.lock(), bytes.len()) {
                 return Ok(None);
             }
@@ -177,6 +183,7 @@ impl Spill {
                 first: offsets.start,
                 next: offsets.end,
                 rule,
+                spans: Spans::of_all(batches.iter().copied()),
                 file,
                 sections,
             })))

@@ -12,10 +12,10 @@ use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::ordering::OrderingKey;
 use anabranch_wire::batch::{
     BatchError, BatchHeader, BatchIter, Compression, DecompressLimits, Encoding, HEADER_LEN, IndexedBatch,
-    index_records, index_records_by,
 };
 use bytes::Bytes;
 
+use super::barriers::Spans;
 use super::ordered_log::OrderedLog;
 use super::scan_cache::Cost;
 use super::source::{Source, SourceError};
@@ -43,6 +43,7 @@ pub(super) struct Opened {
     pub(super) header: BatchHeader,
     pub(super) stored: Bytes,
     pub(super) content: Content,
+    pub(super) spans: Spans,
     /// The compression that its records have in the log. A batch from the spill has none itself.
     pub(super) codec: Encoding,
 }
@@ -51,23 +52,19 @@ impl Opened {
     /// Opens one stored batch. What is wrong with its records is a content like any other.
     pub(super) fn new(header: BatchHeader, stored: Bytes, key: Option<&OrderingKey>) -> Self {
         let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
+        let mut spans = Spans::default();
         let content = if header.is_control() {
             Content::Control
         } else {
-            let index = match key {
-                Some(key) => index_records_by(&stored, &limits, |record| Some(key.slot(record))),
-                None => index_records(&stored, &limits),
-            };
-            match index {
-                Ok(index) => Content::Records(index),
-                Err(error) => Content::Unreadable(error),
-            }
+            let index = spans.index(&header, &stored, &limits, key);
+            index.map_or_else(Content::Unreadable, Content::Records)
         };
         Self {
             header,
             codec: Encoding::of(&header, &stored),
             stored,
             content,
+            spans,
         }
     }
 
@@ -83,6 +80,7 @@ impl Opened {
                 header,
                 stored,
                 content: Content::Control,
+                spans: Spans::default(),
                 codec: Encoding::NONE,
             },
             false => Self::new(header, stored, key),
@@ -102,7 +100,7 @@ impl Opened {
             Content::Records(index) => index.memory_bytes(),
             Content::Control | Content::Unreadable(_) => 0,
         };
-        size_of::<Self>() + index
+        size_of::<Self>() + index + self.spans.memory_bytes()
     }
 }
 

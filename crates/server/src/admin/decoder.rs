@@ -21,14 +21,14 @@ pub(super) struct Decoder {
     spent: Cell<Duration>,
 }
 
-pub(super) fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
+fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
     match part {
         Part::Key => record.key,
         Part::Value => record.value,
     }
 }
 
-pub(super) fn last_header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
+fn last_header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
     let headers = record.headers.into_iter().flatten();
     headers
         .filter(|header| header.key == name.as_bytes())

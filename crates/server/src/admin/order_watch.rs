@@ -1,11 +1,13 @@
 //! Watches for what the sample of `group enable` could not show, and reports it in the log, in the group's history
-//! and in `group explain`. It changes nothing else in a group, and its state is volatile.
+//! and in `group explain`. It changes nothing in a group but its approved messages, and its state is volatile.
 //!
-//! - Records that slices have delivered without their ordering key. The engine counts them.
-//! - Records of a second Protobuf message, in which the ordering key's field number means something else (`message_types`).
+//! - Records that slices have delivered without their ordering key, if the operator accepts that. The engine counts them.
+//! - Records of a second Protobuf message, in which the ordering key's field number means something else (`approvals`,
+//!   `message_types`).
 //! - Topics that a group subscribes to after its ordering keys were set.
 //! - The signs in the next records of such a topic, and of each topic at its first split in this process.
 
+mod approvals;
 mod message_types;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +32,7 @@ use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
 use crate::support::on_thread;
+use approvals::Approvals;
 use message_types::{Discovery, MessageTypes};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -116,6 +119,7 @@ type Reported = BTreeMap<(String, TopicId), (Instant, u64)>;
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     let mut reported = Reported::new();
     let mut message_types = MessageTypes::default();
+    let mut approvals = Approvals::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let is_idle = broker.with(|core| {
@@ -128,14 +132,16 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
         let admin = admin.clone();
         let broker = Arc::clone(&broker);
         let round = move || {
+            let mut discoveries = approvals.review(&broker, admin.registry());
             admin.order_watch().review(&broker);
-            for discovery in message_types.review(&broker, admin.registry()) {
+            discoveries.extend(message_types.review(&broker, admin.registry()));
+            for discovery in discoveries {
                 report(&broker, &discovery.group, &discovery.topic, &discovery.text);
                 admin.order_watch().remember(discovery);
             }
-            (report_missing(&broker, &reported), message_types)
+            (report_missing(&broker, &reported), message_types, approvals)
         };
-        (reported, message_types) = on_thread(round).await.unwrap_or_default();
+        (reported, message_types, approvals) = on_thread(round).await.unwrap_or_default();
     }
 }
 

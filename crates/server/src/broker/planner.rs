@@ -2,14 +2,13 @@
 
 use std::sync::PoisonError;
 
-use anabranch_core::cursor::Record;
 use anabranch_core::elastic::Snapshot;
 use anabranch_core::group::deferral::{DeferralReport, DeferralRequest, NotDeferred};
 use anabranch_core::group::elastic::{DrillAction, DrillReport};
 use anabranch_core::group::{Coordinator, CountWanted, Effects, Order, Ordered, PlanningPass, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_engine::counting::{CountTask, Counted};
-use anabranch_engine::recalling::RecallTask;
+use anabranch_engine::recalling::{RecallTask, RecalledRange};
 
 use super::EngineHost;
 use super::portions::PORTION;
@@ -155,7 +154,7 @@ impl EngineHost {
     }
 
     /// Takes what a member had been handed before the broker was started.
-    pub(crate) fn recalled(&self, task: &RecallTask, records: &[Record]) {
+    pub(crate) fn recalled(&self, task: &RecallTask, records: &RecalledRange) {
         let (mut core, now) = self.lock_for_groups();
         let outcome = core.engine.recalled(now, task, records);
         self.pass_on(&mut core, outcome);

@@ -4,7 +4,7 @@ use super::row::{Family, Value, rows};
 use crate::broker::Broker;
 
 rows! {
-    MISSING: Counter "anabranch_group_missing_ordering_key_records_total" ["consumergroup", "topic"] "Records that were delivered in slices and lacked the group's ordering key, so that they kept no order with the others; absent until there is one";
+    MISSING: Counter "anabranch_group_missing_ordering_key_records_total" ["consumergroup", "topic"] "Records that were delivered in slices and lacked the group's ordering key, in a group that accepts missing-keys; absent until there is one";
 }
 
 pub(super) fn families(broker: &Broker) -> Vec<Family> {

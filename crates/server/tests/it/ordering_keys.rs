@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_wire::batch::BatchBuilder;
 use serde_json::Value;
 
@@ -18,6 +19,11 @@ async fn order_by(client: &mut Client, key: &str) {
         .call(1, &request::set_config(32, "g", "elastic.order.by", key))
         .await;
     assert_eq!(response.responses[0].error_code, 0);
+}
+
+async fn accept_missing_keys(client: &mut Client) {
+    let request = request::set_config(32, "g", "elastic.accept", "missing-keys");
+    assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
 }
 
 /// Has a member commit offset 100 of 1,100 records. The first 200 are no documents, and the others have one id.
@@ -98,6 +104,7 @@ async fn check_later(server: &impl Endpoint, http: SocketAddr) {
         );
     }
     order_by(&mut client, "value:/id;keyless=key").await;
+    accept_missing_keys(&mut client).await;
     let mut members = divided::split_backlog(server, LIBRDKAFKA).await;
     let metric = "anabranch_group_missing_ordering_key_records_total{consumergroup=\"g\",topic=\"t\"} ";
     let mut missing = 0;
@@ -153,6 +160,7 @@ async fn check_second_message(server: &impl Endpoint, http: SocketAddr) {
     }
     client.produce("t", 0, batch.finish().unwrap()).await;
     order_by(&mut client, "value:#1").await;
+    accept_missing_keys(&mut client).await;
     for (member, at) in &mut divided::split_backlog(server, LIBRDKAFKA).await {
         let delivered = divided::values_at(&mut member.client, at.to_wire(), 20_000).await;
         assert!(!delivered.is_empty());
@@ -174,6 +182,51 @@ async fn check_second_message(server: &impl Endpoint, http: SocketAddr) {
         counted.is_some_and(|count: i64| (1..=divided::RECORDS / 100).contains(&count)),
         "{counted:?}"
     );
+}
+
+/// Writes a record without a key during a split, and lets both members work until all records are delivered.
+async fn check_merge(server: &impl Endpoint, http: SocketAddr) {
+    const KEYLESS: i64 = divided::RECORDS;
+    const END: i64 = KEYLESS + 20;
+    let mut members = divided::divided(server, LIBRDKAFKA).await;
+    let mut client = Client::connect(server.endpoint()).await;
+    let mut keyless = BatchBuilder::new();
+    keyless.append(0, None, Some(KEYLESS.to_string().as_bytes()), &[]);
+    for batch in [keyless.finish().unwrap(), numbered(KEYLESS + 1..END)] {
+        assert_eq!(client.produce("t", 0, batch).await.error_code, 0);
+    }
+    let mut delivered: Vec<i64> = Vec::new();
+    until(async || {
+        for (member, _) in &mut members {
+            member.follow().await;
+            let position = member.position().await.and_then(SliceOffset::from_wire);
+            let Some(at) = position.filter(|at| at.slice().is_some()) else {
+                continue;
+            };
+            let values = divided::values_at(&mut member.client, at.to_wire(), 20).await;
+            let offsets = Vec::from_iter(values.iter().map(|value| value.parse::<i64>().unwrap()));
+            if let Some(last) = offsets.last() {
+                member
+                    .commit(SliceOffset::new(at.slice(), last + 1).unwrap().to_wire())
+                    .await;
+            }
+            delivered.extend(offsets);
+        }
+        delivered.len() as i64 >= END
+    })
+    .await;
+    delivered[..KEYLESS as usize].sort_unstable();
+    assert_eq!(delivered, Vec::from_iter(0..END));
+    let entries = order_entries(http).await.concat();
+    assert!(
+        entries.contains(&format!("merge at offset {KEYLESS}")),
+        "{entries}"
+    );
+}
+
+#[tokio::test]
+async fn a_record_without_a_key_comes_after_all_earlier_records_and_before_all_later_ones() {
+    crate::losses::on_both(async |address, http| check_merge(&address, http).await).await;
 }
 
 #[tokio::test]

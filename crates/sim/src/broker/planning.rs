@@ -4,9 +4,8 @@
 
 use std::collections::VecDeque;
 
-use anabranch_core::cursor::Record;
 use anabranch_engine::counting::{CountTask, Counting, Thought};
-use anabranch_engine::recalling::RecallTask;
+use anabranch_engine::recalling::{RecallTask, RecalledRange};
 use anabranch_engine::slices::{FromDisk, Source, SourceError};
 
 use super::Process;
@@ -43,7 +42,7 @@ enum Stage {
     /// What was handed out before is read again, and taken in.
     Recalling {
         left: VecDeque<RecallTask>,
-        read: Option<(RecallTask, Vec<Record>)>,
+        read: Option<(RecallTask, RecalledRange)>,
     },
     /// Waits for its time.
     Waiting,
@@ -99,7 +98,7 @@ impl Process {
         ctx: &mut Ctx<'_>,
         life: u64,
         mut left: VecDeque<RecallTask>,
-        read: Option<(RecallTask, Vec<Record>)>,
+        read: Option<(RecallTask, RecalledRange)>,
     ) {
         if let Some((task, records)) = read {
             let outcome = self.engine.recalled(self.group_now(ctx), &task, &records);

@@ -141,6 +141,10 @@ impl Oracles {
             self.deferrals.sights.insert(Sight::NewRecordFirst);
         }
         self.judge(verdict.map(drop).map_err(|violation| violation.about(&key)));
+        if counts && slice_of(offset).is_some() {
+            let verdict = self.check_barriers(worker, &key, at, side);
+            self.judge(verdict.map_err(|violation| violation.about(&key)));
+        }
         if counts {
             self.delivery.processed(&key, at, at + 1);
             self.replays.delivered(&key, at);
@@ -187,8 +191,13 @@ impl Oracles {
             self.exemptions.note(Exemption::SeamlessMove);
         }
         self.sights.extend(seen);
-        if let Some(exemption) = self.deferrals.begins(worker.client, key, side)? {
-            self.exemptions.note(exemption);
+        match self.deferrals.begins(worker.client, key, side) {
+            Ok(None) => {}
+            Ok(Some(exemption)) => self.exemptions.note(exemption),
+            Err(_) if self.replay.truth().has_unopened_batch() => {
+                self.exemptions.note(Exemption::BothSidesAtBatch)
+            }
+            Err(violation) => return Err(violation),
         }
         Ok(())
     }

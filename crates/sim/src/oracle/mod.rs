@@ -34,6 +34,7 @@
 //! | `slots` | 1: every slot once |
 //! | `progress` | 2: at least once; positions go forward, divisions begin and end where they are exact |
 //! | `work` | 3: a slot's records in order, one member at a time |
+//! | `barriers` | a record of an unknown key keeps its order with all others |
 //! | `slices`, `rested` | 4: ids are durable before they are seen, and grow; a slice is read as it is |
 //! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
 //! | `enabling` | a group that was never enabled is as on Kafka; one that is disabled merges |
@@ -53,6 +54,7 @@
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
 
 pub mod agreement;
+pub mod barriers;
 pub mod batches;
 pub mod boundary;
 mod by_offset;

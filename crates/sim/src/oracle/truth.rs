@@ -1,5 +1,7 @@
 //! What the logs really hold, record by record, as the journal has it: which record is at which offset, and in which slot.
 
+use std::collections::BTreeMap;
+
 use anabranch_wire::slot::{Slot, SlotRule};
 use foldhash::HashMap;
 
@@ -9,11 +11,21 @@ use super::commits::Key;
 use crate::message::Tp;
 use crate::record::{self, RecordId};
 
+/// Why the broker cannot know the key of a record, in a run with barriers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Barrier {
+    /// It has no key, or no entity.
+    Keyless,
+    /// Its batch cannot be opened.
+    Unopened,
+}
+
 /// One partition.
 #[derive(Debug, Default)]
 pub struct Records {
     by_offset: ByOffset<(RecordId, Slot)>,
     by_slot: HashMap<Slot, Vec<i64>>,
+    barriers: BTreeMap<i64, Barrier>,
 }
 
 /// All partitions.
@@ -46,6 +58,11 @@ impl Records {
         }
     }
 
+    /// Returns the barriers by their offsets.
+    pub fn barriers(&self) -> &BTreeMap<i64, Barrier> {
+        &self.barriers
+    }
+
     /// All offsets of a slot, ascending.
     pub fn of_slot(&self, slot: Slot) -> &[i64] {
         self.by_slot.get(&slot).map_or(&[], Vec::as_slice)
@@ -65,10 +82,21 @@ impl Truth {
                 SlotRule::CURRENT.slot(key, base_offset, offset)
             };
             log.add(offset, *id, slot);
+            if record::is_unopened(ids) {
+                log.barriers.insert(offset, Barrier::Unopened);
+            } else if record::has_barriers(*id) && record::key(*id).is_none() {
+                log.barriers.insert(offset, Barrier::Keyless);
+            }
             for (_, (boundary, records)) in self.deferred.iter_mut().filter(|(key, _)| key.1 == tp) {
                 records.add(offset, *id, Boundary::slot(Some(boundary), slot, offset));
             }
         }
+    }
+
+    /// Returns whether any log has a batch that cannot be opened.
+    pub(super) fn has_unopened_batch(&self) -> bool {
+        let mut barriers = self.logs.values().flat_map(|log| log.barriers.values());
+        barriers.any(|barrier| *barrier == Barrier::Unopened)
     }
 
     /// Notes the durable boundary of a group's partition, or that it has none.

@@ -71,6 +71,8 @@ pub struct Works {
     /// By client: one record at a time.
     in_hand: BTreeMap<usize, InHand>,
     ways: HashMap<Key, HashMap<Slot, Way>>,
+    /// Whether records without a key keep their order with all others.
+    pub(super) orders_missing_keys: bool,
 }
 
 impl Works {
@@ -148,6 +150,21 @@ impl Works {
             }
         }
         Ok(overtakes)
+    }
+
+    /// Iterates over the other members that have a record of a partition in hand: the client, the offset and its side.
+    pub(super) fn others_in_hand(
+        &self,
+        key: &Key,
+        client: usize,
+        is_member: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = (usize, i64, Side)> {
+        let others = self.in_hand.iter();
+        others
+            .filter(move |(other, record)| {
+                **other != client && record.key == *key && is_member(&record.member)
+            })
+            .map(|(other, record)| (*other, record.offset, record.side))
     }
 
     /// A client has nothing in hand any more: it is done, or thrown away.

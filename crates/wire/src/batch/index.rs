@@ -5,6 +5,7 @@
 //! reader only asks its question per record ([`IndexedBatch::select`]).
 
 use std::borrow::Cow;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
@@ -53,6 +54,8 @@ pub struct IndexedBatch {
     stored: Bytes,
     body: Bytes,
     entries: Box<[Entry]>,
+    /// The offset deltas of the first and the last record without a key.
+    keyless: Option<RangeInclusive<i32>>,
 }
 
 /// Opens the batch at the start of `batch` and finds its records. The checksum is not looked at.
@@ -74,11 +77,11 @@ pub fn index_records(batch: &Bytes, limits: &DecompressLimits) -> Result<Indexed
 pub fn index_records_by(
     batch: &Bytes,
     limits: &DecompressLimits,
-    slot_of: impl Fn(&Record<'_>) -> Option<Slot>,
+    slot_of: impl FnMut(&Record<'_>) -> Option<Slot>,
 ) -> Result<IndexedBatch, BatchError> {
     let set = records(batch, limits)?;
     let header = *set.header();
-    let entries = find(&set, slot_of)?;
+    let (entries, keyless) = find(&set, slot_of)?;
     let stored = batch.slice(..header.size());
     let body = match set.into_body() {
         Cow::Borrowed(_) => stored.slice(HEADER_LEN..),
@@ -90,17 +93,19 @@ pub fn index_records_by(
         stored,
         body,
         entries: entries.into(),
+        keyless,
     })
 }
 
 fn find(
     set: &RecordSet<'_>,
-    slot_of: impl Fn(&Record<'_>) -> Option<Slot>,
-) -> Result<Vec<Entry>, BatchError> {
+    mut slot_of: impl FnMut(&Record<'_>) -> Option<Slot>,
+) -> Result<(Vec<Entry>, Option<RangeInclusive<i32>>), BatchError> {
     let header = set.header();
     let mut entries = Vec::with_capacity(usize::try_from(header.record_count).unwrap_or(0));
     let keyless = slot_of_batch(header.base_offset);
     let (mut end, mut last) = (0, -1);
+    let mut keyless_deltas: Option<RangeInclusive<i32>> = None;
     // No adapter around the walk: it would no longer be inlined, which doubles the time.
     for record in set {
         let record = record?;
@@ -116,7 +121,10 @@ fn find(
             offset_delta: last,
             timestamp_delta: i32::try_from(record.timestamp_delta).unwrap_or(FAR),
             by_batch: keyed.unwrap_or(keyless),
-            by_offset: keyed.unwrap_or_else(|| slot_of_offset(offset)),
+            by_offset: keyed.unwrap_or_else(|| {
+                keyless_deltas = Some(keyless_deltas.as_ref().map_or(last, |deltas| *deltas.start())..=last);
+                slot_of_offset(offset)
+            }),
         });
     }
     if last > header.last_offset_delta {
@@ -125,7 +133,7 @@ fn find(
             "an offset is above the last one of the batch",
         ));
     }
-    Ok(entries)
+    Ok((entries, keyless_deltas))
 }
 
 /// An end that a batch of its own, which has a signed length, could have as well.
@@ -161,6 +169,13 @@ impl IndexedBatch {
     /// Whether it has no record, as compaction may leave a batch.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Returns the offsets from its first record without a key to its last; `None` if all have one.
+    pub fn keyless(&self) -> Option<Range<i64>> {
+        let offset = |delta: i32| self.header.base_offset.saturating_add(i64::from(delta));
+        let deltas = self.keyless.as_ref()?;
+        Some(offset(*deltas.start())..offset(*deltas.end()).saturating_add(1))
     }
 
     /// Bytes of the records, decompressed.
@@ -288,6 +303,7 @@ mod tests {
             let by_offset: Vec<_> = index.slots(SlotRule::ByOffset).collect();
             assert_eq!(by_offset, [expected[0], (501, slot_of_offset(501)), expected[2]]);
             assert_eq!(size_of::<Entry>(), 16);
+            assert_eq!(index.keyless(), Some(501..502));
             assert_eq!((index.len(), index.is_empty()), (3, false));
             assert_eq!(index.stored(), &stored);
             assert_eq!(

@@ -25,7 +25,7 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::group::{LEAVE_FOR_A_WHILE, Subscriptions, Topics};
 use crate::ids::{Now, Offset, TopicId};
-use crate::ordering::SlotScheme;
+use crate::ordering::{Barrier, SlotScheme};
 use crate::slots::SlotSet;
 
 /// A source of record counts by slot.
@@ -35,6 +35,11 @@ pub trait Counts {
 
     /// Returns the first of the records that were counted of a partition, with the one before them.
     fn first_records(&self, _tp: (TopicId, i32), _scheme: &SlotScheme) -> Vec<Record> {
+        Vec::new()
+    }
+
+    /// Returns the first barrier of each cause among the first records that were counted, and the one before them.
+    fn first_barriers(&self, _tp: (TopicId, i32), _scheme: &SlotScheme) -> Vec<Barrier> {
         Vec::new()
     }
 }
@@ -168,6 +173,11 @@ impl Control {
             let log = view.model.decisions().get(view.id);
             state.split_check.describe(&mut snapshot, log);
         }
+        let counted = |tp, scheme: &SlotScheme| counts.first_barriers(tp, scheme);
+        let record_us = delivery.record_us(view.id);
+        delivery
+            .barriers
+            .describe(group, ownership, &counted, record_us, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }
@@ -310,9 +320,16 @@ impl Sources<'_> {
         }
     }
 
+    /// Returns up to which offset the slices of a partition have work: its end, or a barrier.
+    fn end_of_slices(&self, tp: TopicPartition) -> Offset {
+        let end = self.topics.log_end(tp.0, tp.1);
+        let barrier = self.delivery.barriers.ahead_of_slices(self.group, tp);
+        barrier.map_or(end, |barrier| end.min(barrier.offsets.start))
+    }
+
     fn split(&self, tp: TopicPartition, split: &Divided) -> DividedView {
         let (group, now_ms) = (self.group, self.now.mono_ms);
-        let end = self.topics.log_end(tp.0, tp.1);
+        let end = self.end_of_slices(tp);
         let positions = self.ownership.positions(group);
         let searches = self.delivery.searches(group, self.ownership, tp);
         let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
@@ -372,13 +389,15 @@ impl Sources<'_> {
     /// Returns the records of the pieces by slot, or `None` if they were not counted.
     fn count_pieces(&self, tp: TopicPartition, pieces: &Pieces) -> Option<SlotCounts> {
         let scheme = slot_scheme(self.group, self.topics, tp);
+        let log_end = self.topics.log_end(tp.0, tp.1);
+        let end = self.end_of_slices(tp);
         let mut each = pieces.iter().map(|(from, slots)| {
-            Some(
-                self.counts
-                    .records_from(tp, from, &scheme)?
-                    .smoothed()
-                    .only(slots),
-            )
+            let counts = self.counts.records_from(tp, from, &scheme)?;
+            let counts = counts.smoothed().only(slots);
+            Some(match end < log_end {
+                true => counts.scaled(end.abs_diff(from.min(end)), log_end.abs_diff(from)),
+                false => counts,
+            })
         });
         let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
         each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
@@ -386,7 +405,7 @@ impl Sources<'_> {
 
     /// Sorts the slots without an owner into parts: each pending grant, each slot that is set aside, and the rest.
     fn unowned(&self, tp: TopicPartition, mut left: Pieces, set_aside: Vec<(Slot, SetAside)>) -> Vec<Loose> {
-        let end = self.topics.log_end(tp.0, tp.1);
+        let end = self.end_of_slices(tp);
         let times = self.control.splits.get(self.group.id, tp);
         let since_ms = times.and_then(|times| times.unowned_since_ms).unwrap_or(0);
         let scheme = slot_scheme(self.group, self.topics, tp);

@@ -5,6 +5,7 @@
 //!   whether the members keep up with it.
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
+//! - `barriers`: records whose key is unknown, at which slices wait and merge; `message_types` has the Protobuf messages.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
@@ -20,6 +21,7 @@
 //! It reports assignments, fetches and commits to the members' [estimators](super::estimator).
 //! All its state is volatile. None of it bears on loss, and only `long_batches` on order.
 
+mod barriers;
 mod batch_cap;
 mod client_queue;
 mod deleted_records;
@@ -30,6 +32,7 @@ mod flow_window;
 mod gaps;
 mod last_offset_commits;
 mod long_batches;
+mod message_types;
 mod pacer;
 mod partition_end;
 mod prefetch_growth;
@@ -51,6 +54,7 @@ pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::Flow;
 pub(super) use long_batches::holders_of;
+pub use message_types::TopicMessages;
 pub(crate) use partition_end::shows_end;
 pub(super) use queue_limit::QuietLimits;
 pub(crate) use ramp::{Ramp, RampPart};
@@ -78,6 +82,7 @@ use search::{Departure, Search, Suspects};
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     pub(super) estimators: Estimators,
+    pub(crate) barriers: barriers::Barriers,
     flows: FlowControl,
     batches: long_batches::LongBatches,
     queues: queue_limit::ClientQueues,
@@ -364,6 +369,7 @@ impl Delivery {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.estimators.forget_group(group);
+        self.barriers.forget_group(group);
         self.flows.forget_group(group);
         self.batches.forget_group(group);
         self.queues.forget_group(group);

@@ -69,6 +69,8 @@ pub enum Limiter {
     Separation,
     /// The member begins a replay, and is to commit its first record.
     Replay,
+    /// The slice has reached a record whose key is unknown, and waits for a merge.
+    UnknownKey,
 }
 
 impl Limiter {
@@ -88,6 +90,7 @@ impl Limiter {
             Self::Suspension => "suspension",
             Self::Separation => "separation",
             Self::Replay => "replay",
+            Self::UnknownKey => "unknown-key",
         }
     }
 
@@ -112,6 +115,9 @@ impl Limiter {
             Self::Separation => "a backlog and quiet partitions have to go to different members first",
             Self::Replay => {
                 "a commit has to show that the offsets from before the reset are no longer in use"
+            }
+            Self::UnknownKey => {
+                "it does not know the key of the next record, which one member gets when all slices have got there"
             }
         }
     }

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | the broker, by its own choice | [`Gate::admit`] | all of `planner::interruptions`, and the budgets |
 //! | an operator or a drill | [`Permitted::for_operator`] | none |
-//! | a member that has left its slice, and gets no records until it revokes | [`Permitted::for_stuck_member`] | none |
+//! | a member that has left its slice or waits at a barrier, and gets no records until it revokes | [`Permitted::for_stuck_member`] | none |
 //!
 //! `Gate::admit` lets two kinds of move pass unasked: one that revokes nothing, and the end of a split that has to end.
 //! Whatever else it admits is drained before the revocation (`delivery::draining`), since that follows from the
@@ -62,7 +62,7 @@ impl<T> Deref for Permitted<T> {
     }
 }
 
-/// A member revokes its slice of a partition, and gets the same slots again.
+/// A member revokes its slice of a partition, and gets the same slots again; in a merge, all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reassignment {
     pub(in crate::elastic) tp: TopicPartition,

@@ -57,7 +57,7 @@ impl Ownership {
             to.offset = to.offset.max(positions.lowest(tp).unwrap_or(0));
         }
         // The sharers first: members whose chains have ended must revoke, also after a crash between the two.
-        let rebalance = self.revoke_from_all(group, tp);
+        let rebalance = self.revoke_from_all(group, tp, None);
         self.edit_cursor(group, tp, |edit| edit.restart_at(to).is_ok());
         rebalance
     }
@@ -94,16 +94,17 @@ impl Ownership {
         Rebalance::Needed
     }
 
-    /// Revokes a partition and its siblings from all sharers, and gives one of them all slots. No slot's position
-    /// changes.
+    /// Revokes a partition and its siblings from all sharers, and gives `receiver` or any of them all slots. No
+    /// slot's position changes.
     pub(in crate::elastic) fn assign_to_one(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         tp: &Permitted<TopicPartition>,
+        receiver: Option<&str>,
     ) -> Rebalance {
         let mut rebalance = Rebalance::NotNeeded;
         for sibling in self.siblings.of(group.id, **tp) {
-            rebalance |= self.revoke_from_all(group, sibling);
+            rebalance |= self.revoke_from_all(group, sibling, receiver);
         }
         rebalance
     }
@@ -141,17 +142,25 @@ impl Ownership {
         let going_on = shared(view).filter(|(tp, sharers)| goes_on(**tp, sharers));
         let mut rebalance = Rebalance::NotNeeded;
         for tp in going_on.map(|(tp, _)| *tp).collect::<Vec<_>>() {
-            rebalance |= self.revoke_from_all(group, tp);
+            rebalance |= self.revoke_from_all(group, tp, None);
         }
         rebalance
     }
 
     /// Revokes a partition from all its sharers, and arranges for one of them to get it whole.
-    pub(super) fn revoke_from_all(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> Rebalance {
+    fn revoke_from_all(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        preferred: Option<&str>,
+    ) -> Rebalance {
         self.grants.cancel_partition(group.id, tp);
         self.note_revocation(group.id, tp);
         let view = group.view();
-        let receiver = view.owners(tp).and_then(|owners| owners.first()).cloned();
+        let receiver = view
+            .owners(tp)
+            .and_then(|owners| preferred.and_then(|id| owners.get(id)).or(owners.first()))
+            .cloned();
         let mut sharers = Sharers::new();
         if let Some(receiver) = receiver.filter(|_| view.is_split(tp)) {
             // All slots, so that those that become free meanwhile are granted to no other member.

@@ -154,6 +154,19 @@ impl SlotCounts {
         self
     }
 
+    /// Returns an estimate for the first `part` of the `all` offsets that were counted.
+    #[must_use]
+    pub(in crate::elastic) fn scaled(mut self, part: u64, all: u64) -> Self {
+        let fraction = part as f64 / all.max(1) as f64;
+        let mut carried = 0.5;
+        for records in &mut self.records {
+            carried += *records as f64 * fraction;
+            *records = carried as u64;
+            carried = carried.fract();
+        }
+        self
+    }
+
     /// The counts of these slots alone.
     #[must_use]
     pub fn only(&self, slots: &SlotSet) -> Self {

@@ -43,6 +43,8 @@ pub struct Snapshot {
     pub downstream_limit: Option<u64>,
     /// Partitions whose split has to end because `elastic.order` or `elastic.order.by` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
+    /// Partitions that one member has to read for now, because of records whose keys are unknown.
+    pub kept_whole: BTreeSet<(TopicId, i32)>,
     /// The partitions of a group that was no faster with its splits, each with the member that is to have it whole.
     pub merge_at: BTreeMap<(TopicId, i32), MemberId>,
     /// Since when the receivers of each partition's slots without an owner have been able to take them.

@@ -90,7 +90,7 @@ impl Reassignment {
                 };
                 ownership.assign_again(group, &Permitted::for_stuck_member(slice))
             }
-            None => ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp)),
+            None => ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None),
         }
     }
 }

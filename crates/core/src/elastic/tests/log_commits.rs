@@ -240,9 +240,11 @@ fn a_member_that_is_to_get_all_slots_keeps_that_grant_until_it_has_revoked() {
     world.split("a", "b");
     world.step(|coordinator, step, key| {
         let (model, elastic) = coordinator.inner_mut().parts_mut();
-        let _ = elastic
-            .ownership
-            .assign_to_one(&mut model.edit(step, "g"), &Permitted::for_stuck_member(key));
+        let _ = elastic.ownership.assign_to_one(
+            &mut model.edit(step, "g"),
+            &Permitted::for_stuck_member(key),
+            None,
+        );
     });
     world.leave("b");
     let grants = world.bench.coordinator.elastic().ownership.grants();

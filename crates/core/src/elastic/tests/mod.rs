@@ -1,6 +1,7 @@
 //! Tests of elastic groups, through the coordinator.
 
 mod admin_requests;
+mod barriers;
 mod brakes;
 mod bystanders;
 mod claims;

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_core::elastic::SignKind;
 use anabranch_core::group::{CountWanted, Topics};
 use anabranch_core::node::Node;
 use anabranch_core::ordering::{SETTING, slot_of, unfit_for_compaction};
@@ -122,6 +123,16 @@ async fn add_missing(health: &mut Health, broker: &Arc<Broker>, state: &Ordering
     for (topic, wanted) in broker.with(|core| backlogs(core.node(), health, state)) {
         by_topic.entry(topic).or_default().push(wanted);
     }
+    let is_accepted = broker.with(|core| {
+        core.node()
+            .partitions()
+            .accepts(&health.group, SignKind::MissingKeys)
+    });
+    let effect = if is_accepted || health.share_group.is_some() {
+        "Such records keep their order only among themselves."
+    } else {
+        "Slices merge at such records."
+    };
     for (topic, wanted) in by_topic {
         let tasks = broker.count_tasks(wanted.into_iter());
         let Some(counted) = groups::count(broker, tasks.clone()).await else {
@@ -132,8 +143,7 @@ async fn add_missing(health: &mut Health, broker: &Arc<Broker>, state: &Ordering
         *health.records_without_ordering_key.get_or_insert(0) += missing;
         if missing > 0 {
             health.ordering.push(format!(
-                "The ordering key is missing or unreadable in about {} of the backlog in {} of {topic}. Such \
-                 records keep their order only among themselves.",
+                "The ordering key is missing or unreadable in about {} of the backlog in {} of {topic}. {effect}",
                 plural(missing, "record"),
                 plural(counts.len() as u64, "partition")
             ));

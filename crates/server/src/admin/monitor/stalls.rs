@@ -132,6 +132,13 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
             slice: Some((None, Pieces::of(lowest, &unowned))),
         });
     }
+    // A slice that is done up to a barrier waits for the others, and not for its member.
+    if let Some(barrier) = node
+        .groups()
+        .barrier_ahead(group, (progress.topic.id, progress.partition))
+    {
+        positions.retain(|position| position.offset < barrier.offsets.start);
+    }
     positions
 }
 

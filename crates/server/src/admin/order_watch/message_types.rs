@@ -1,4 +1,5 @@
 //! Finds the records of a split topic whose Protobuf message uses the ordering key's field number for something else.
+//! This is for groups that accept `missing-keys`: `approvals` is for the others, whose slices stop at such records.
 //!
 //! The setting has only the numbers, so the first message that is seen under it is taken as the one that they were meant
 //! for. Another message is *unrelated* to it:
@@ -14,11 +15,10 @@ use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
 use anabranch_core::ids::{Offset, TopicId};
-use anabranch_core::ordering::{self, OrderingKey, Source};
-use anabranch_registry::{MessageType, NamedField, Part, Registry};
+use anabranch_core::ordering::{self, MessageType, OrderingKey, Source};
+use anabranch_registry::{NamedField, Part, Registry};
 use anabranch_wire::batch::Record;
 
-use crate::admin::decoder::{bytes_of, last_header};
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
 
@@ -189,18 +189,9 @@ impl OrderedTopic {
 
     /// Returns `None` unless a Protobuf field gives the record its ordering key, and the record names its message.
     fn relation(&mut self, record: &Record<'_>, inspection: &mut Inspection<'_>) -> Option<Relation> {
-        let mut sources = self.key.sources().iter().enumerate();
-        let (index, source) = sources.find(|(_, source)| source.extract(record).is_ok())?;
-        let Source::Protobuf(part, numbers) = source else {
-            return None;
-        };
-        let part = match part {
-            ordering::Part::Key => Part::Key,
-            ordering::Part::Value => Part::Value,
-        };
-        let bytes = bytes_of(record, part)?;
-        let header = last_header(record, part.header());
-        let message = MessageType::of(bytes, header)?;
+        let (index, _) = self.key.find(record)?;
+        let message = MessageType::new(index, self.key.message_frame(index, record)?);
+        let source = self.key.sources().get(index)?;
         let uses = self.fields.entry(index).or_default();
         match uses.verdicts.get(&message) {
             Some(Relation::Unknown(at)) if at.elapsed() >= RETRY_INTERVAL => {}
@@ -211,7 +202,7 @@ impl OrderedTopic {
         let topic = inspection.topic;
         let named = inspection
             .registry
-            .map(|registry| registry.named_field(topic, part, bytes, header, numbers));
+            .map(|registry| named_field(registry, topic, &self.key, &message));
         let relation = match named.transpose() {
             Ok(field) => match uses.add(&message, field) {
                 Ok(()) => Relation::Related,
@@ -241,13 +232,8 @@ impl FieldUses {
     /// Adds a message that is related to those before it. Otherwise returns a clause on the difference.
     fn add(&mut self, message: &MessageType, field: Option<NamedField>) -> Result<(), String> {
         if let Some(field) = &field {
-            let known = || self.related.iter().filter_map(|(_, known)| known.as_ref());
-            let is_related = |known: &NamedField| {
-                known.message == field.message || (field.path.is_some() && known.path == field.path)
-            };
-            if let Some(first) = known().next().filter(|_| !known().any(is_related)) {
-                return Err(format!("it is {}, but {}", describe(first), describe(field)));
-            }
+            let known = self.related.iter().filter_map(|(_, known)| known.as_ref());
+            difference(known, field).map_or(Ok(()), Err)?;
         } else if let Some((sibling, _)) = self
             .related
             .iter()
@@ -262,6 +248,35 @@ impl FieldUses {
     }
 }
 
+/// Names the field that an ordering key reads in a message. May block.
+pub(super) fn named_field(
+    registry: &Registry,
+    topic: &str,
+    key: &OrderingKey,
+    message: &MessageType,
+) -> Result<NamedField, String> {
+    let Some(Source::Protobuf(part, numbers)) = key.sources().get(message.alternative()) else {
+        return Err(format!("the ordering key {key} has no such field"));
+    };
+    let part = match part {
+        ordering::Part::Key => Part::Key,
+        ordering::Part::Value => Part::Value,
+    };
+    registry.named_field(topic, part, message.frame(), numbers)
+}
+
+/// Returns a clause on how a field differs from the first of the `known` ones, unless it is related to any of them.
+pub(super) fn difference<'a>(
+    mut known: impl Iterator<Item = &'a NamedField> + Clone,
+    field: &NamedField,
+) -> Option<String> {
+    let first = known.clone().next()?;
+    let is_related = |known: &NamedField| {
+        known.message == field.message || (field.path.is_some() && known.path == field.path)
+    };
+    (!known.any(is_related)).then(|| format!("it is {}, but {}", describe(first), describe(field)))
+}
+
 fn describe(field: &NamedField) -> String {
     let path = field.path.as_deref().unwrap_or("an undeclared field");
     format!("{path} in {}", field.message)
@@ -272,7 +287,7 @@ mod tests {
     use super::*;
 
     fn message(schema: u8, index: u8) -> MessageType {
-        MessageType::of(&[0, 0, 0, 0, schema, 2, 2 * index], None).unwrap()
+        MessageType::new(0, &[0, 0, 0, 0, schema, 2, 2 * index])
     }
 
     #[test]
@@ -303,6 +318,5 @@ mod tests {
         for (schema, index, is_related) in [(1, 0, true), (2, 1, true), (1, 1, false)] {
             assert_eq!(uses.add(&message(schema, index), None).is_ok(), is_related);
         }
-        assert_eq!(MessageType::of(&[0, 0, 0, 0, 1, 0], None), Some(message(1, 0)));
     }
 }

@@ -49,9 +49,10 @@ impl Gather<'_> {
         }
     }
 
-    /// Returns how many members may share a split partition: `elastic.slices.max`, or one if the split has to end.
+    /// Returns how many members may share a split partition: `elastic.slices.max`, or one if it ends or is kept whole.
     pub(super) fn slices_allowed(&self, place: Place, view: &TopicView) -> u32 {
         match self.mode(place, view) {
+            _ if self.snapshot.kept_whole.contains(&place) => 1,
             Mode::Slices => view.settings.slices_max,
             Mode::Queues | Mode::Off => 1,
         }

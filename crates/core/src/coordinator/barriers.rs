@@ -1,0 +1,120 @@
+//! Records whose key the broker does not know. `elastic::delivery::barriers` has the rules.
+
+use super::Coordinator;
+use super::pauses::Initiator;
+use crate::cursor::{Cursor, SliceId};
+use crate::elastic::Snapshot;
+use crate::elastic::delivery::TopicMessages;
+use crate::elastic::enabled::is_enabled;
+use crate::elastic::slot_schemes::slot_scheme;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::step::Step;
+use crate::group::{CountWanted, Topics};
+use crate::ids::{Now, TopicId};
+use crate::ordering::{Barrier, KeyCheck, MessageType, SlotScheme};
+
+impl Coordinator {
+    /// Returns which records are barriers to a group's slices of a topic, if they have this scheme.
+    pub fn key_check(
+        &self,
+        topics: &dyn Topics,
+        group: &str,
+        topic: TopicId,
+        scheme: &SlotScheme,
+    ) -> KeyCheck {
+        let elastic = self.elastic();
+        let barriers = &elastic.delivery.barriers;
+        barriers.check(group, topics, &elastic.ownership, topic, scheme)
+    }
+
+    /// Notes that a read for a chain has found no record before a barrier.
+    pub fn barrier_reached(
+        &mut self,
+        now: Now,
+        group: &str,
+        key: TopicPartition,
+        chain: SliceId,
+        barrier: &Barrier,
+    ) {
+        let (model, elastic) = self.inner.parts_mut();
+        let barriers = &mut elastic.delivery.barriers;
+        barriers.reached(model.view(group), key, chain, barrier, now.mono_ms);
+    }
+
+    /// Notes the barriers among the records of a slice that were just reserved, or are about to be recalled.
+    pub fn barriers_delivered(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        slice: SliceId,
+        span: &Barrier,
+    ) {
+        let ((), effects) = self.edit(now, topics, group, |elastic, group| {
+            let barriers = &mut elastic.delivery.barriers;
+            barriers.delivered(group, &mut elastic.ownership, key, slice, span);
+        });
+        debug_assert!(effects.changes.is_empty(), "barriers are volatile");
+    }
+
+    /// Returns the barrier at which the slices of a partition have to stop until they have merged, if one is known.
+    pub fn barrier_ahead(&self, group: &str, key: TopicPartition) -> Option<&Barrier> {
+        let barriers = &self.elastic().delivery.barriers;
+        barriers.ahead_of_slices(self.model().view(group), key)
+    }
+
+    /// Returns whether a count needs [`crate::group::Counts::first_barriers`]: it may lead to a split of a partition that
+    /// one member has, in a group that stops at records without their key.
+    pub fn looks_for_barriers(&self, topics: &dyn Topics, wanted: &CountWanted) -> bool {
+        let tp = (wanted.topic, wanted.partition);
+        let is_whole = |group: &GroupView<'_>| match group.cursor(tp) {
+            Some(Cursor::Plain(unsplit)) => unsplit.offset.max(topics.log_start(tp.0, tp.1)) == wanted.from,
+            Some(Cursor::Divided(_)) => group.sharers(tp).is_none_or(|sharers| sharers.len() == 1),
+            None => false,
+        };
+        self.model().views().filter(is_whole).any(|group| {
+            is_enabled(group, topics)
+                && self.key_check(topics, group.id, tp.0, &slot_scheme(group, topics, tp)) != KeyCheck::Off
+        })
+    }
+
+    /// Iterates over the groups and topics with the Protobuf messages that were met in them.
+    pub fn message_types(&self) -> impl Iterator<Item = (&str, TopicId, &TopicMessages)> {
+        self.elastic().delivery.barriers.messages.iter()
+    }
+
+    /// Lets a group's slices pass the records of one of [`Self::message_types`].
+    pub fn approve_message(&mut self, group: &str, topic: TopicId, message: &MessageType) {
+        let barriers = &mut self.inner.parts_mut().1.delivery.barriers;
+        barriers.messages.approve(group, topic, message);
+    }
+
+    /// Merges the slices that have done their work before a barrier. Returns whether any merge has begun.
+    pub(super) fn merge_at_barriers(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        snapshot: &Snapshot,
+    ) -> bool {
+        let (model, elastic) = self.inner.parts_mut();
+        let stall_ms = elastic.delivery.stall_after_ms(step.now.mono_ms, group);
+        let barriers = &mut elastic.delivery.barriers;
+        let due = barriers.due_merges(model.view(group), &elastic.ownership, snapshot, stall_ms);
+        if due.is_empty() {
+            return false;
+        }
+        self.change_for(Initiator::Planner, step, group, |elastic, group| {
+            let mut rebalance = Rebalance::NotNeeded;
+            for merge in &due {
+                rebalance |= elastic
+                    .delivery
+                    .barriers
+                    .merge(group, &mut elastic.ownership, merge);
+            }
+            rebalance
+        });
+        true
+    }
+}

@@ -1,0 +1,378 @@
+//! What a group does at a [`Barrier`]: its slices wait there, merge, and may be split again after it.
+//!
+//! ```text
+//! slice 1  ---------|
+//! slice 2  ---------| merge |-- barrier --| split |------
+//! slice 3  ---------|                             |------
+//! ```
+//!
+//! Order does not depend on this module: the engine ends each read at a barrier, and the cursor keeps slots from passing
+//! one that is uncommitted. This module lets the records flow again, and prevents splits that would soon have to end. It
+//! hears of barriers from fetches and from the planner's counts, so a restart loses nothing.
+
+mod merge;
+
+use std::collections::BTreeMap;
+
+use super::message_types::MessageTypes;
+use crate::cursor::{ChainState, Fault, SliceId};
+use crate::elastic::caveats::keyless_hint;
+use crate::elastic::ownership::Ownership;
+use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::slot_schemes::slot_scheme;
+use crate::elastic::{Mode, Reading, RecordOrder, SignKind, Snapshot};
+use crate::group::Topics;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Sharing;
+use crate::ids::{Offset, TopicId};
+use crate::limits::BARRIER_WORK_MS;
+use crate::ordering::{Barrier, BarrierCause, KeyCheck, MessageType, SlotScheme};
+
+/// The barriers of all groups. Moments are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Barriers {
+    partitions: PartitionMap<PartitionBarriers>,
+    pub(crate) messages: MessageTypes,
+}
+
+#[derive(Debug, Default)]
+struct PartitionBarriers {
+    /// The first one that the group is not known to have passed.
+    next: Option<Barrier>,
+    /// The slice chains that have been delivered all their records before one.
+    waiting: BTreeMap<SliceId, Wait>,
+    /// The sum of the chains' positions while all of them wait, and since when it is that.
+    progress: Option<(i128, u64)>,
+    hold: Option<Hold>,
+    /// The earliest message in each alternative of the ordering key that has no approved one.
+    first_messages: BTreeMap<usize, (Offset, MessageType)>,
+}
+
+#[derive(Debug)]
+struct Wait {
+    barrier: Barrier,
+    fetched_ms: u64,
+}
+
+/// The latest time for which a partition is kept with one member.
+#[derive(Debug)]
+struct Hold {
+    cause: BarrierCause,
+    /// Whether it began soon after the one before. It then outlasts its barrier, since more are likely to come.
+    is_repeated: bool,
+    /// `None` while its barrier is ahead.
+    until_ms: Option<u64>,
+}
+
+impl Barriers {
+    /// Returns which records are barriers to a group's slices of a topic, if they have this scheme.
+    pub(crate) fn check(
+        &self,
+        group: &str,
+        topics: &dyn Topics,
+        ownership: &Ownership,
+        topic: TopicId,
+        scheme: &SlotScheme,
+    ) -> KeyCheck {
+        // A split by key goes on when the operator declares that no order is needed.
+        let needs_no_order =
+            || topics.record_order(group, topic) == RecordOrder::None && scheme.ordering_key().is_none();
+        if scheme.deferral().is_some()
+            || *scheme == SlotScheme::UNORDERED
+            || topics.accepts(group, SignKind::MissingKeys)
+            || needs_no_order()
+            || ownership.is_planted(Fault::MissingKeyPassed)
+        {
+            return KeyCheck::Off;
+        }
+        KeyCheck::On(self.messages.approved(group, topic, scheme.ordering_key()))
+    }
+
+    /// Notes that a read for a chain has ended at a barrier.
+    pub(crate) fn reached(
+        &mut self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        chain: SliceId,
+        barrier: &Barrier,
+        now_ms: u64,
+    ) {
+        self.found(group, tp, barrier);
+        let wait = Wait {
+            barrier: barrier.clone(),
+            fetched_ms: now_ms,
+        };
+        let state = self.partitions.get_or_default(group.id, tp);
+        state.waiting.insert(chain, wait);
+    }
+
+    /// Notes barriers that a member may have been delivered, and gives them to its cursor.
+    pub(crate) fn delivered(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        tp: TopicPartition,
+        slice: SliceId,
+        span: &Barrier,
+    ) {
+        ownership.edit_cursor(group, tp, |edit| edit.note_barriers(slice, span.offsets.clone()));
+        let view = group.view();
+        let is_recall = ownership.split(view, tp).is_some_and(|(split, live)| {
+            split
+                .chain_with(slice)
+                .is_some_and(|(chain, _)| live.is_blind(chain))
+        });
+        let mut span = span.clone();
+        if is_recall {
+            // A recall reaches far beyond what was delivered.
+            span.offsets.end = span.offsets.start.saturating_add(1);
+        }
+        self.found(view, tp, &span);
+        Barrier::extend(&mut self.partitions.get_or_default(group.id, tp).next, span);
+    }
+
+    fn found(&mut self, group: GroupView<'_>, tp: TopicPartition, barrier: &Barrier) {
+        if let Some(split) = group.split_cursor(tp) {
+            self.note_message(group.id, tp, split.slot_scheme(), barrier);
+        }
+        self.partitions.get_or_default(group.id, tp).learn(barrier);
+    }
+
+    fn note_message(&mut self, group: &str, tp: TopicPartition, scheme: &SlotScheme, barrier: &Barrier) {
+        if let (BarrierCause::Message(message), Some(key)) = (&barrier.cause, scheme.ordering_key())
+            && self.messages.met(group, tp.0, key, message)
+        {
+            let met = (barrier.offsets.start, message.clone());
+            let firsts = &mut self.partitions.get_or_default(group, tp).first_messages;
+            let first = firsts.entry(message.alternative()).or_insert_with(|| met.clone());
+            *first = met.min(first.clone());
+        }
+    }
+
+    /// Returns the barrier at which the slices of a partition have to stop, if one is known.
+    pub(crate) fn ahead_of_slices(&self, group: GroupView<'_>, tp: TopicPartition) -> Option<&Barrier> {
+        let state = self.partitions.get(group.id, tp)?;
+        let waits = state
+            .waiting
+            .iter()
+            .filter(|(chain, _)| is_read(group, tp, **chain));
+        let reached = waits.map(|(_, wait)| &wait.barrier);
+        let first = reached.min_by_key(|barrier| barrier.offsets.start);
+        first.or(state.next.as_ref().filter(|_| is_shared(group, tp)))
+    }
+
+    /// Returns whether a member has been delivered all its records of a partition before a barrier.
+    pub(crate) fn is_waiting(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+        let found = self
+            .partitions
+            .get(group.id, tp)
+            .zip(group.held_chain(tp, member_id));
+        found.is_some_and(|(state, (chain, _))| state.waiting.contains_key(&chain))
+    }
+
+    /// Learns from the planner's counts, forgets what is passed, and keeps the partitions of a snapshot whole that a
+    /// split would not help. `counted` gives the first barrier of each cause in a partition.
+    pub(in crate::elastic) fn describe(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        counted: &dyn Fn(TopicPartition, &SlotScheme) -> Vec<Barrier>,
+        record_us: Option<u64>,
+        snapshot: &mut Snapshot,
+    ) {
+        let view = group.view();
+        let topics = group.topics();
+        let may_split = |topic| {
+            let found = snapshot.topics.get(&topic);
+            found.is_some_and(|found| found.settings.mode == Mode::Slices)
+        };
+        self.messages.retain(view.id, may_split);
+        let mut found = Vec::new();
+        for tp in counted_partitions(snapshot).filter(|tp| may_split(tp.0)) {
+            let scheme = slot_scheme(view, topics, tp);
+            let lowest = ownership.positions(view).lowest(tp);
+            for barrier in counted(tp, &scheme) {
+                if Some(barrier.offsets.end) >= lowest
+                    && self.check_of(group, ownership, tp).stops_at(&barrier.cause)
+                {
+                    self.note_message(view.id, tp, &scheme, &barrier);
+                    found.push((tp, barrier));
+                }
+            }
+        }
+        self.approve_first_messages(view, ownership);
+        found.retain(|(tp, barrier)| self.check_of(group, ownership, *tp).stops_at(&barrier.cause));
+        let known = self.partitions.of_group(view.id).map(|(tp, _)| tp);
+        let all = known.chain(found.iter().map(|(tp, _)| *tp));
+        let checks = BTreeMap::from_iter(all.map(|tp| (tp, self.check_of(group, ownership, tp))));
+        let now_ms = snapshot.now.mono_ms;
+        for (&tp, check) in &checks {
+            let state = self.partitions.get_or_default(view.id, tp);
+            let start = topics.log_start(tp.0, tp.1);
+            let lowest = ownership.positions(view).lowest(tp).unwrap_or(start).max(start);
+            let holds = |barrier: &Barrier| {
+                check.stops_at(&barrier.cause) && barrier.offsets.start < topics.log_end(tp.0, tp.1)
+            };
+            // A client may commit a record when it begins it, so only a later commit shows that a barrier is done.
+            state
+                .next
+                .take_if(|next| !holds(next) || next.offsets.end < lowest);
+            state.hold.take_if(|hold| !check.stops_at(&hold.cause));
+            state.waiting.retain(|chain, wait| {
+                is_read(view, tp, *chain) && holds(&wait.barrier) && start < wait.barrier.offsets.end
+            });
+            for (_, barrier) in found.iter().filter(|(of, _)| *of == tp) {
+                state.learn(barrier);
+            }
+            let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
+                continue;
+            };
+            let is_near = state.next.as_ref().is_some_and(|next| {
+                let before = topics.records_between(tp.0, tp.1, lowest, next.offsets.start.max(lowest));
+                match record_us.filter(|_| topic.settings.adaptive.split_records) {
+                    Some(record_us) => before.saturating_mul(record_us) / 1_000 < BARRIER_WORK_MS,
+                    None => before < topic.settings.split_min_remaining,
+                }
+            });
+            let cause = state.review_hold(is_near && !is_shared(view, tp), now_ms);
+            if let Some((cause, partition)) = cause.zip(topic.partitions.get_mut(&tp.1)) {
+                partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));
+                snapshot.kept_whole.insert(tp);
+            }
+        }
+        self.partitions.retain(view.id, |tp, state| {
+            snapshot.topics.contains_key(&tp.0) && !state.is_empty()
+        });
+    }
+
+    fn check_of(&self, group: &GroupEdit<'_, '_>, ownership: &Ownership, tp: TopicPartition) -> KeyCheck {
+        let scheme = slot_scheme(group.view(), group.topics(), tp);
+        self.check(group.id, group.topics(), ownership, tp.0, &scheme)
+    }
+
+    /// Approves the message that a topic's unprocessed records begin with. After a restart its slices may wait at
+    /// another one, so all shared partitions have to be recalled and to agree. Otherwise they merge first.
+    fn approve_first_messages(&mut self, group: GroupView<'_>, ownership: &Ownership) {
+        let mut firsts = BTreeMap::<(TopicId, usize), Vec<(bool, MessageType)>>::new();
+        for (tp, state) in self.partitions.of_group(group.id) {
+            for (alternative, (_, message)) in &state.first_messages {
+                let of_topic = firsts.entry((tp.0, *alternative)).or_default();
+                of_topic.push((is_shared(group, tp), message.clone()));
+            }
+        }
+        for ((topic, alternative), mut messages) in firsts {
+            let mut splits = ownership.splits(group).filter(|(tp, ..)| tp.0 == topic);
+            if splits.any(|(_, split, live)| !split.recall_wanted(live).is_empty()) {
+                continue;
+            }
+            messages.sort_by_key(|(is_shared, _)| !is_shared);
+            if let Some((_, first)) = messages.first()
+                && messages
+                    .iter()
+                    .all(|(is_shared, other)| !is_shared || other == first)
+            {
+                self.messages.approve(group.id, topic, first);
+                self.partitions.retain(group.id, |tp, state| {
+                    state
+                        .first_messages
+                        .retain(|of, _| (tp.0, *of) != (topic, alternative));
+                    true
+                });
+            }
+        }
+    }
+
+    pub(crate) fn forget_group(&mut self, group: &str) {
+        self.partitions.remove_group(group);
+        self.messages.retain(group, |_| false);
+    }
+}
+
+impl PartitionBarriers {
+    fn is_empty(&self) -> bool {
+        self.next.is_none()
+            && self.waiting.is_empty()
+            && self.hold.is_none()
+            && self.first_messages.is_empty()
+    }
+
+    fn learn(&mut self, barrier: &Barrier) {
+        let is_first = |next: &Barrier| barrier.offsets.start < next.offsets.start;
+        if self.next.as_ref().is_none_or(is_first) {
+            self.next = Some(barrier.clone());
+        }
+    }
+
+    /// Begins or ends the hold. Returns its cause while it lasts.
+    fn review_hold(&mut self, is_near: bool, now_ms: u64) -> Option<&BarrierCause> {
+        let is_forgotten = |until_ms: u64| until_ms.saturating_add(BARRIER_WORK_MS) < now_ms;
+        self.hold.take_if(|hold| hold.until_ms.is_some_and(is_forgotten));
+        if let Some(next) = self.next.as_ref().filter(|_| is_near) {
+            let before = self.hold.as_ref();
+            self.hold = Some(Hold {
+                cause: next.cause.clone(),
+                is_repeated: before.is_some_and(|hold| hold.is_repeated || hold.until_ms.is_some()),
+                until_ms: None,
+            });
+        } else if let Some(hold) = &mut self.hold {
+            let longer_ms = if hold.is_repeated { BARRIER_WORK_MS } else { 0 };
+            hold.until_ms.get_or_insert(now_ms.saturating_add(longer_ms));
+        }
+        let hold = self.hold.as_ref()?;
+        hold.until_ms
+            .is_none_or(|until_ms| now_ms < until_ms)
+            .then_some(&hold.cause)
+    }
+}
+
+fn is_shared(group: GroupView<'_>, tp: TopicPartition) -> bool {
+    group.sharers(tp).is_some_and(|sharers| sharers.len() > 1)
+}
+
+/// Returns whether a member holds a chain, and has not been asked to revoke it.
+fn is_read(group: GroupView<'_>, tp: TopicPartition, chain: SliceId) -> bool {
+    let found = group.split_cursor(tp).and_then(|split| split.chain(chain));
+    found.is_some_and(|chain| {
+        let sharing = group.sharers(tp).and_then(|sharers| sharers.get(chain.member()));
+        chain.state() == ChainState::Held && sharing == Some(&Sharing::Holds)
+    })
+}
+
+/// Iterates over the partitions of a snapshot whose records were counted.
+fn counted_partitions(snapshot: &Snapshot) -> impl Iterator<Item = TopicPartition> {
+    snapshot.topics.iter().flat_map(|(topic, view)| {
+        let counted = view
+            .partitions
+            .iter()
+            .filter(|(_, partition)| match &partition.reading {
+                Reading::Plain(unsplit) => unsplit.counts.is_some(),
+                Reading::Divided(split) => split.is_counted(),
+            });
+        counted.map(|(partition, _)| (*topic, *partition))
+    })
+}
+
+/// Returns why a partition is with one member. It names no offset, so that the decision log has it once.
+fn refusal(group: &str, cause: &BarrierCause, scheme: &SlotScheme) -> String {
+    let order = "keep their order only while one member has the whole partition";
+    match (cause, scheme.ordering_key()) {
+        (BarrierCause::NoKey, None) => format!(
+            "it has records without a key, which {order}; {}",
+            keyless_hint(group)
+        ),
+        (BarrierCause::NoKey, Some(key)) => format!(
+            "it has records without the ordering key {key}, which {order}; {}",
+            keyless_hint(group)
+        ),
+        (BarrierCause::Message(_), _) => format!(
+            "it has records of another Protobuf message, in which the ordering key {scheme} may mean something else. \
+             They {order}; {}",
+            keyless_hint(group)
+        ),
+        (BarrierCause::Unopened, _) => {
+            "it has a batch that the broker cannot open, which one member has to read with \
+             the whole partition; the batch is corrupt, or too large when it is decompressed"
+                .to_owned()
+        }
+    }
+}

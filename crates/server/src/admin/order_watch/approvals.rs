@@ -1,0 +1,136 @@
+//! Decides whether slices may pass a further Protobuf message of a topic, before they deliver any record of it.
+//!
+//! The core approves the first message, and stops slices at all others. This approves those that a schema registry shows
+//! to be related to an approved one. Without a registry it approves none: a new schema may be a new version or
+//! another message.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anabranch_core::group::elastic::TopicMessages;
+use anabranch_core::ids::TopicId;
+use anabranch_core::ordering::{MessageType, OrderingKey};
+use anabranch_registry::Registry;
+
+use super::message_types::{Discovery, difference, named_field};
+use crate::broker::Broker;
+
+/// A message that the registry could not name is looked up again after so long.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A message of a group's topic, with the ordering key and the first approved message that it was compared with.
+type Comparison = (String, TopicId, OrderingKey, MessageType, MessageType);
+
+/// The messages that were not approved.
+#[derive(Default)]
+pub(super) struct Approvals(BTreeMap<Comparison, Rejection>);
+
+#[derive(Clone, Copy)]
+enum Rejection {
+    Unrelated,
+    /// The registry failed at that time.
+    Unknown(Instant),
+}
+
+/// The result of comparing a message with the approved ones.
+enum Verdict {
+    Approved,
+    /// With a clause on the difference, and on what helps.
+    Unrelated(String),
+    /// With the registry's error.
+    Unknown(String),
+}
+
+impl Approvals {
+    /// Judges the messages that are new. May block.
+    pub(super) fn review(&mut self, broker: &Broker, registry: Option<&Registry>) -> Vec<Discovery> {
+        let topics = broker.with(|core| {
+            let all = core.node().groups().message_types();
+            let open = all.filter(|(_, _, messages)| !messages.unapproved.is_empty());
+            Vec::from_iter(open.filter_map(|(group, id, messages)| {
+                let name = core.node().topic_by_id(id)?.name.clone();
+                Some((group.to_owned(), id, name, messages.clone()))
+            }))
+        });
+        let before = std::mem::take(&mut self.0);
+        let mut discoveries = Vec::new();
+        for (group, id, topic, messages) in topics {
+            for message in &messages.unapproved {
+                let Some(first) = approved_beside(&messages, message).next() else {
+                    continue;
+                };
+                let comparison = (
+                    group.clone(),
+                    id,
+                    messages.key.clone(),
+                    first.clone(),
+                    message.clone(),
+                );
+                let earlier = before
+                    .get(&comparison)
+                    .copied()
+                    .filter(|rejection| match rejection {
+                        Rejection::Unrelated => true,
+                        Rejection::Unknown(at) => at.elapsed() < RETRY_INTERVAL,
+                    });
+                let rejection = earlier.or_else(|| match judge(registry, &topic, &messages, message) {
+                    Verdict::Approved => {
+                        broker.with(|core| core.engine.approve_message(&group, id, message));
+                        None
+                    }
+                    Verdict::Unrelated(why) => {
+                        discoveries.push(Discovery {
+                            group: group.clone(),
+                            topic: topic.clone(),
+                            key: messages.key.clone(),
+                            text: format!(
+                                "topic {topic} has a second Protobuf message type for the ordering key {}, and slices \
+                                 merge at its records: {why}",
+                                messages.key
+                            ),
+                        });
+                        Some(Rejection::Unrelated)
+                    }
+                    Verdict::Unknown(why) => {
+                        tracing::warn!(group, topic, "slices merge at {message} until the registry can name it: {why}");
+                        Some(Rejection::Unknown(Instant::now()))
+                    }
+                });
+                self.0.extend(rejection.map(|rejection| (comparison, rejection)));
+            }
+        }
+        discoveries
+    }
+}
+
+/// Iterates over the approved messages in the same alternative of the ordering key, oldest first.
+fn approved_beside<'a>(
+    messages: &'a TopicMessages,
+    message: &'a MessageType,
+) -> impl Iterator<Item = &'a MessageType> {
+    let approved = messages.approved.iter();
+    approved.filter(|approved| approved.alternative() == message.alternative())
+}
+
+fn judge(
+    registry: Option<&Registry>,
+    topic: &str,
+    messages: &TopicMessages,
+    message: &MessageType,
+) -> Verdict {
+    let Some(registry) = registry else {
+        return Verdict::Unrelated(format!(
+            "the broker cannot tell what the field is in {message}. With schema.registry.url it compares the names; or \
+             have the producers copy the id into a header, and order by that"
+        ));
+    };
+    let name = |message| named_field(registry, topic, &messages.key, message);
+    let known: Result<Vec<_>, _> = approved_beside(messages, message).map(name).collect();
+    match known.and_then(|known| Ok(difference(known.iter(), &name(message)?))) {
+        Ok(None) => Verdict::Approved,
+        Ok(Some(difference)) => Verdict::Unrelated(format!(
+            "{difference}. Have the producers copy the id into a header, and order by that"
+        )),
+        Err(why) => Verdict::Unknown(why),
+    }
+}

@@ -1,0 +1,91 @@
+//! A record whose key the broker cannot know keeps its order with all others, as on Kafka.
+//!
+//! Such a *barrier* is a record without its key, or one in a batch that cannot be opened. The first kind is not judged if
+//! the operator has accepted it, has declared that no order is needed, or has asked the group to defer.
+
+use anabranch_core::elastic::SignKind;
+
+use super::boundary::Side;
+use super::commits::Key;
+use super::progress::Facts;
+use super::truth::Barrier;
+use super::work::Worker;
+use super::{Oracles, Verdict, Violation};
+use crate::plan::Plan;
+use crate::record::BARRIER_IDS;
+use crate::sights::Sight;
+
+/// The sentence.
+pub const SENTENCE: &str = "a record of an unknown key is first delivered after all earlier records and before all later ones, and alone";
+
+impl Oracles {
+    /// Numbers the records of a run so that it has the barriers of its plan.
+    pub(crate) fn expect_barriers(&mut self, plan: &Plan) {
+        if plan.has_barriers {
+            self.ledger.base += BARRIER_IDS;
+            self.work.orders_missing_keys =
+                !plan.accepted.contains(&SignKind::MissingKeys) && !plan.broker.ignores_keys();
+        }
+    }
+
+    /// Checks the record at the log offset `at`, which a member begins in a slice.
+    pub(super) fn check_barriers(&mut self, worker: &Worker<'_>, key: &Key, at: i64, side: Side) -> Verdict {
+        let Some(records) = self
+            .replay
+            .truth()
+            .of(key.1)
+            .filter(|records| !records.barriers().is_empty())
+        else {
+            return Ok(());
+        };
+        let Facts { delivery, start, .. } = self.facts(records, key.1);
+        if at < start {
+            return Ok(());
+        }
+        let needs_keys = self.work.orders_missing_keys && !self.deferrals.watches(&key.0);
+        let first = match side {
+            Side::New(boundary) => boundary.max(start),
+            Side::Both | Side::Backlog => start,
+        };
+        let barriers = records.barriers().range(first..);
+        let barriers = barriers.filter(|(_, barrier)| needs_keys || **barrier == Barrier::Unopened);
+        let own = barriers
+            .clone()
+            .find(|(offset, _)| **offset == at)
+            .map(|(_, barrier)| *barrier);
+        let wrong = |what: String| {
+            let detail = format!(
+                "{key:?}: client {} begins the record at {at}, {what}",
+                worker.client
+            );
+            Err(Violation::new(SENTENCE, detail))
+        };
+        let mut earlier = barriers.clone().take_while(|(offset, _)| **offset < at);
+        if let Some((offset, barrier)) = earlier.find(|(offset, _)| !delivery.has(key, **offset)) {
+            return wrong(format!(
+                "and nobody was given the one at {offset}, which is {barrier:?}"
+            ));
+        }
+        let is_member = |member: &str| self.replay.is_member(worker.group, member);
+        for (client, offset, other_side) in self.work.others_in_hand(key, worker.client, is_member) {
+            let is_barrier = barriers.clone().any(|(barrier, _)| *barrier == offset);
+            if (own.is_some() || is_barrier) && offset >= start && !other_side.is_across(side) {
+                return wrong(format!("while client {client} has the one at {offset} in hand"));
+            }
+        }
+        let Some(own) = own else { return Ok(()) };
+        if let Some((offset, _)) = records
+            .range(first, at)
+            .find(|(offset, _)| !delivery.has(key, *offset))
+        {
+            return wrong(format!(
+                "which is {own:?}, and nobody was given the one at {offset}"
+            ));
+        }
+        self.sights.push(match own {
+            Barrier::Keyless => Sight::KeylessInMergedSlice,
+            Barrier::Unopened => Sight::UnopenedInMergedSlice,
+        });
+        Ok(())
+    }
+}
