@@ -7,7 +7,7 @@ use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLY_STEP_BYTES};
 use anabranch_core::log::AbortedRanges;
 use anabranch_core::slots::SlotSet;
 
-use super::{Counting, PackedBoundary, counted_scheme};
+use super::{Counting, counted_scheme};
 use crate::Engine;
 use crate::journal::Appender;
 use crate::slices::{self, CommittedOnly, ScanCache, Source, SourceError};
@@ -33,8 +33,7 @@ impl Counting {
         task: &LagTask,
     ) -> Result<u64, SourceError> {
         let source = CommittedOnly(source, &task.aborted);
-        let scheme = task.count.sieve.scheme();
-        let scheme = counted_scheme(scheme.ordinary().clone(), PackedBoundary::of(scheme));
+        let scheme = counted_scheme(task.count.sieve.scheme());
         let sieve = task.count.sieve.clone().with_scheme(scheme.clone());
         // A short range gets no tally, which would push out one of the planner's.
         let bytes = source.bytes_between(task.log, sieve.start(), sieve.to());
