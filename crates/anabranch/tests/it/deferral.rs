@@ -262,6 +262,36 @@ fn new_records_come_first_at_a_node() {
     new_records_come_first_and_both_lags_are_shown(true);
 }
 
+fn the_backlog_is_counted_with_a_hot_key(at_node: bool) {
+    let mut incident = Incident::start(at_node);
+    let hot = String::from_iter((BACKLOG + 1..=2 * BACKLOG).map(|value| format!("hot:{value}\n")));
+    cli(&incident.kafka, "produce jobs --input kv", &hot).expect(0);
+    incident.defer();
+    let keeper = incident.keepers().remove(0);
+    let worker = IDS.into_iter().find(|id| *id != keeper).unwrap();
+    incident.work_until(
+        "the count of what the other member has left",
+        |id| id == worker,
+        |incident| {
+            let left = 2 * BACKLOG + 1 - incident.processed.len();
+            left < 2 * BACKLOG - 500
+                && incident.get("groups/g/deferral")["backlog"] == left
+                && incident.metric("anabranch_group_deferred_records") == Some(left as f64)
+        },
+    );
+    incident.finish(2 * BACKLOG + 1);
+}
+
+#[test]
+fn the_backlog_is_counted_with_a_hot_key_on_the_own_log() {
+    the_backlog_is_counted_with_a_hot_key(false);
+}
+
+#[test]
+fn the_backlog_is_counted_with_a_hot_key_at_a_node() {
+    the_backlog_is_counted_with_a_hot_key(true);
+}
+
 fn plans_and_rejections_change_nothing_and_a_cancel_loses_nothing(at_node: bool) {
     let mut incident = Incident::start(at_node);
     has(

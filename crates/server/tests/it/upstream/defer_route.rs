@@ -66,3 +66,21 @@ async fn a_backlog_whose_offset_only_kafka_has_is_not_reported_as_no_lag() {
     let response = post(&node, "groups/g/defer", r#"{"min_lag":10}"#).await;
     assert!(response.contains("only Kafka has its offset"), "{response}");
 }
+
+#[tokio::test]
+async fn a_backlog_without_a_commit_is_named() {
+    let kafka = kafka().await;
+    let mut client = kafka.client().await;
+    client.create_topic("t", 2, &[("retention.ms", "-1")]).await;
+    client.produce("t", 0, numbered(0..100)).await;
+    client.produce("t", 1, numbered(0..30)).await;
+    let node = node(&kafka).await;
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    member.commit(40).await;
+    post(&node, "groups/g/enable", r#"{"accept":["unique-keys"]}"#).await;
+    let response = post(&node, "groups/g/defer", r#"{"min_lag":10}"#).await;
+    assert!(response.contains("t-1 has no committed offset"), "{response}");
+    let response = post(&node, "groups/g/defer", r#"{"min_lag":50}"#).await;
+    assert!(response.contains(r#""lag_max":30"#), "{response}");
+    assert!(response.contains("Its position in t-1 is unknown"), "{response}");
+}
