@@ -136,7 +136,7 @@ function unreadable(page) {
     const names = [...document.querySelectorAll("main :is(td:not(.preview), h1:not(.hidden-label), h3, .head)")].filter(isCut);
     const slivers = [...document.querySelectorAll("td:is(.name, .preview:not(.key))")].filter((cell) => cell.checkVisibility() && cell.clientWidth < 120);
     // On a laptop only columns without names may need scrolling.
-    const cells = [...document.querySelectorAll(innerWidth < 700 ? "td[data-title]" : "td.name")];
+    const cells = [...document.querySelectorAll("td")].filter((cell) => innerWidth < 700 || cell.textContent.includes("payments-platform"));
     const beyond = cells.filter((cell) => cell.getBoundingClientRect().right > cell.closest(".panel").getBoundingClientRect().right);
     const { scrollWidth } = document.documentElement;
     return [...[...names, ...slivers, ...beyond].map((element) => element.textContent), ...(scrollWidth > innerWidth ? [`a page of ${scrollWidth} px`] : [])];
