@@ -24,7 +24,7 @@ impl Coordinator {
     /// Forgets a connection. Call it for every one that closes. That can bring [`Coordinator::next_deadline`] nearer.
     pub fn connection_closed(&mut self, connection: Connection) {
         let (model, elastic) = self.inner.parts_mut();
-        elastic.clients.connection_closed(connection);
+        elastic.clients.connection_closed(model, connection);
         elastic.dead_letters.connection_closed(connection);
         elastic.delivery.connection_closed(connection);
         elastic.steering.connection_closed(model, connection);

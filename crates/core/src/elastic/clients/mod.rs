@@ -158,9 +158,10 @@ impl Clients {
         self.connection(connection);
     }
 
-    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+    pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {
         if let Some(mut state) = self.connections.remove(&connection) {
-            let fetchers = std::mem::take(&mut state.slice_holders);
+            let mut fetchers = std::mem::take(&mut state.slice_holders);
+            fetchers.retain(|by| model.view(by.group()).member(by.member_id()).is_some());
             let bound = state.bound.clone();
             self.forget(state);
             self.note_closed(&fetchers, bound);

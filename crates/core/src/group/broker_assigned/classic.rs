@@ -93,7 +93,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         if self.report_ownership(step, group, &id, report) {
             self.reconcile(step, group, &id, Some(&owned), false);
         }
+        let was_late = self.is_late(group, &id);
         self.joined(step.now.mono_ms, group, &id);
+        if was_late {
+            self.review_return(step, group, &id);
+        }
         self.emit(
             step,
             group,

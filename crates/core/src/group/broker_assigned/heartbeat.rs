@@ -173,7 +173,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.unbind_if_settled(group, &id);
         let released_before = before.as_ref().map(|state| &state.current);
+        let was_late = self.is_late(group, &id);
         self.watch_release_after(step.now.mono_ms, group, &id, released_before);
+        if was_late {
+            self.review_return(step, group, &id);
+        }
         let now = self.member(group, &id).map(|state| &state.current.assigned);
         let changed = before.as_ref().map(|old| &old.current.assigned) != now;
         self.answer(step.topics, (group, &id), changed || repeats, request)

@@ -149,6 +149,17 @@ impl<H: Hooks> GroupCoordinator<H> {
         true
     }
 
+    /// Assigns again if a member that was late has caught up, and was skipped for everything. One that has other work may begin
+    /// its next long batch, so it gets no more before the next epoch.
+    pub(super) fn review_return(&mut self, step: &mut Step<'_>, group: &str, id: &str) {
+        let is_idle = self
+            .member(group, id)
+            .is_some_and(|state| state.target.is_empty());
+        if is_idle && !self.is_late(group, id) {
+            self.rebalance(step, group);
+        }
+    }
+
     pub(super) fn is_late(&self, group: &str, id: &str) -> bool {
         let is_open = |kind| self.timers.get(&TimerKey::new(group, id, kind)) == Some(NEVER);
         DEADLINES.into_iter().any(is_open)

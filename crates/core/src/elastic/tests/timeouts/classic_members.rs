@@ -204,7 +204,7 @@ fn a_classic_member_is_removed_when_its_client_joins_under_a_new_id_or_an_operat
 }
 
 #[test]
-fn heartbeats_do_not_prolong_the_wait_of_a_member_that_does_not_rejoin() {
+fn heartbeats_do_not_prolong_the_wait_of_a_member_that_misses_a_change_of_the_members() {
     let mut group = Classic::after_batch("kgo 1.20.0", None, LONG_MS);
     let id = group.id.clone();
     let other = group.join(2, "");
@@ -215,6 +215,7 @@ fn heartbeats_do_not_prolong_the_wait_of_a_member_that_does_not_rejoin() {
         Some(&id),
         &[(other.as_str(), half(false))],
     ));
+    group.join(3, "");
     assert_eq!(
         group.beat_for(INTERVAL_MS + WAIT_MS),
         ErrorCode::RebalanceInProgress

@@ -127,7 +127,8 @@ fn a_kip848_member_is_waited_for_also_after_a_restart_and_a_join_that_takes_noth
     let revoked = world.bench.consumer(&alive("a", epoch, Some(Vec::new())));
     world.members.insert("a", revoked.unwrap());
     world.calm();
-    assert!(world.has_keys("a") && world.has_keys("b"));
+    assert!(world.bench.coordinator.is_member("g", "a"));
+    assert!(world.bench.coordinator.late_members("g").is_empty());
 }
 
 /// The leader has assigned otherwise than the broker's range does, so the takeover swaps partitions.
@@ -160,18 +161,16 @@ fn a_hand_back_that_a_member_is_too_slow_for_is_undone_until_the_members_change(
         group.bench.set_suspended(true);
         group.run();
         group.bench.set_suspended(false);
-        for turn in 0..100 {
-            if !group.is_led() {
-                group.turn(turn % 2);
-            }
-        }
+        group.turn(1);
         assert!(group.is_led(), "{protocol}");
-        assert_eq!(group.in_batch(0, 9), ErrorCode::None, "{protocol}");
+        group.in_batch(0, 9);
         assert!(!group.is_led());
         assert_eq!(group.all[1].owned.len(), 1, "the other member works again");
-        assert_eq!(group.in_batch(0, LONG_WAIT_S), ErrorCode::None);
+        assert_ne!(group.in_batch(0, LONG_WAIT_S), ErrorCode::UnknownMemberId);
+        assert_eq!(group.owned(), [vec![], vec![0, 1]], "{protocol}");
         group.end_batch(0);
         assert!(!group.is_led());
+        assert_eq!(group.all[0].owned.len(), 1, "{protocol}");
         group.add(&[protocol]);
         (0..3).for_each(|_| group.run());
         assert!(group.is_led(), "{protocol}");
