@@ -15,7 +15,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch group defer alerts --keepers 1              shows the plan
   anabranch group defer alerts --keepers 1 --execute
-  anabranch group defer alerts --keepers 2 --execute    one more keeper
+  anabranch group defer alerts --keepers 2 --execute    one more keeper, and boundaries where they are missing
   anabranch group defer alerts --cancel --execute
 
 A key's new records overtake its backlog, so a plain upsert ends with an old value.
@@ -209,7 +209,10 @@ fn print_deferral(deferral: &Deferral) -> Outcome {
         .iter()
         .any(|partition| partition.boundary.is_none())
     {
-        lines.push("A partition without a boundary had little lag, and goes whole to a keeper.".to_owned());
+        lines.push(
+            "A partition without a boundary goes whole to a keeper, or to another member while it lags."
+                .to_owned(),
+        );
     }
     print_lines(&lines)
 }

@@ -110,12 +110,16 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
             committed_records(before.repeated_records)
         );
         output::note(&warning, format);
-        let repeated = api
-            .force_release(group)
-            .map_err(unless_rejected)?
-            .repeated_records;
+        let forced = api.force_release(group).map_err(unless_rejected)?;
         await_release(&admin, api, url, args, format)?;
-        return print_released(group, repeated, &uncommitted(), args, format);
+        return print_released(group, &forced, &uncommitted(), args, format);
+    }
+    if before.dropped_records > 0 {
+        let warning = format!(
+            "no member reads one of its split topics, so Kafka will deliver about {} of it again",
+            committed_records(before.dropped_records)
+        );
+        output::note(&warning, format);
     }
     store_release(&admin, group)?;
     // Scripts rely on `group enable` alone to undo a release.
@@ -125,7 +129,11 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         output::note("resumed the group, which was paused", format);
     }
     let after = await_release(&admin, api, url, args, format)?;
-    print_released(group, after.repeated_records, &uncommitted(), args, format)
+    let repeats = Custody {
+        dropped_records: before.dropped_records,
+        ..after
+    };
+    print_released(group, &repeats, &uncommitted(), args, format)
 }
 
 /// Returns whether a group is suspended. None is at a node of a release without brakes.
@@ -328,12 +336,13 @@ pub(super) fn print_lines(lines: &[String]) -> Outcome {
 
 fn print_released(
     group: &str,
-    records: u64,
+    custody: &Custody,
     uncommitted: &[Uncommitted],
     args: &Args,
     format: Format,
 ) -> Outcome {
     let id = output::argument(group);
+    let records = custody.repeated_records.max(custody.dropped_records);
     if format == Format::Json {
         return output::print_json(
             &json!({"group": group, "repeated_records": records, "uncommitted_members": uncommitted}),
@@ -345,6 +354,10 @@ fn print_released(
             0 => "No committed record is repeated.".to_owned(),
             _ if args.force => format!(
                 "It resumes at its slowest slice, so about {} will be repeated.",
+                committed_records(records)
+            ),
+            _ if custody.repeated_records == 0 => format!(
+                "No member has merged the slices of a topic that they have dropped, so about {} of it will be repeated when it is read again.",
                 committed_records(records)
             ),
             _ => format!(

@@ -231,11 +231,8 @@ fn new_records_come_first_and_both_lags_are_shown(at_node: bool) {
     );
     let described = incident.run("group describe g --format json").expect(0).json();
     assert_eq!(described[0]["deferral"]["partitions"][0]["boundary"], new.start);
-    for line in [
-        "group split g jobs",
-        "group merge g jobs",
-        "group defer g --min-lag 5",
-    ] {
+    incident.run("group defer g --min-lag 5").expect(0);
+    for line in ["group split g jobs", "group merge g jobs"] {
         has(&incident.run(line).expect(1).err, "keepers");
     }
     has(

@@ -14,7 +14,7 @@ use crate::group::{Brakes, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 /// The most members that a sentence names.
-const NAMED_MAX: usize = 4;
+pub(super) const NAMED_MAX: usize = 4;
 
 impl Coordinator {
     /// Returns the brakes that are set on a group, which need not exist.

@@ -1,11 +1,14 @@
 //! Groups that move between Kafka's coordinator and this one, in upstream mode.
 
+use std::collections::BTreeSet;
+
 use anabranch_wire::slot::SLOTS;
 
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
 use crate::elastic::enabled::SplitModes;
 use crate::elastic::{self, MemberState, Mode, Plan, Snapshot};
+use crate::group::model::TopicPartition;
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
 use crate::group::{Counts, Effects, GroupChange, Observed, Topics, Uncounted};
@@ -170,16 +173,51 @@ impl Coordinator {
 
     /// Returns whether a group has state that Kafka cannot keep: a split, or a record that it has yet to skip.
     pub fn has_own_state(&self, group: &str) -> bool {
+        let consumer = self.model().view(group).consumer();
+        self.with_own_state(group).next().is_some() || consumer.is_some_and(|it| !it.shared.is_empty())
+    }
+
+    fn with_own_state<'a>(&'a self, group: &'a str) -> impl Iterator<Item = TopicPartition> {
         let view = self.model().view(group);
-        let mut skipped = view.state.into_iter().flat_map(|state| &state.skipped);
-        view.split_cursors().next().is_some()
-            || view
-                .consumer()
-                .is_some_and(|consumer| !consumer.shared.is_empty())
-            || skipped.any(|(tp, offsets)| {
-                self.resume_offset(group, *tp)
-                    .is_some_and(|at| Some(&at) <= offsets.last())
-            })
+        let skipped = view.state.into_iter().flat_map(|state| &state.skipped);
+        let skipped = skipped.filter(move |(tp, offsets)| {
+            self.resume_offset(group, **tp)
+                .is_some_and(|at| Some(&at) <= offsets.last())
+        });
+        let split = view.split_cursors().map(|(tp, _)| tp);
+        split.chain(skipped.map(|(tp, _)| *tp))
+    }
+
+    /// Returns the partitions with [own state](Self::has_own_state) in topics that the members of a group have dropped.
+    /// No member merges those. A group without members has none, since the next ones may read any topic.
+    pub fn dropped_with_own_state(&self, topics: &dyn Topics, group: &str) -> BTreeSet<TopicPartition> {
+        let view = self.model().view(group);
+        let is_dropped = |tp: &TopicPartition| {
+            let is_read = |topic| view.members().any(|state| state.reads(topic));
+            view.sharers(*tp).is_none() && topics.by_id(tp.0).is_some_and(|topic| !is_read(topic))
+        };
+        // A pattern matches nothing until it has a target assignment.
+        let is_assigned = view.members().any(|state| !state.target.is_empty());
+        self.with_own_state(group)
+            .filter(|tp| is_assigned && is_dropped(tp))
+            .collect()
+    }
+
+    /// Ends the own state of dropped topics, once nothing else keeps a released group from Kafka. Their splits end at the
+    /// slowest slice.
+    pub fn release_dropped(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
+        let dropped = self.dropped_with_own_state(topics, group);
+        let is_last = self.with_own_state(group).all(|tp| dropped.contains(&tp));
+        if dropped.is_empty() || !is_last {
+            return Effects::default();
+        }
+        self.edit(now, topics, group, |elastic, group| {
+            for tp in dropped {
+                elastic.ownership.leave_to_kafka(group, tp);
+            }
+            elastic.forget_ended_splits();
+        })
+        .1
     }
 
     /// Returns whether a group is to be Kafka's: it commits in transactions, is not enabled, or has the mode `off` in all

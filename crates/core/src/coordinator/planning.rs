@@ -96,8 +96,10 @@ impl Coordinator {
                 true => topics.elastic_group(group).interval_ms,
                 false => 0,
             };
-            let pause_left_ms = self.elastic().deferrals.pause_left_ms(group, now.mono_ms);
-            let wait_ms = wait_ms.min(pause_left_ms.unwrap_or(wait_ms));
+            let wait_ms = self
+                .elastic()
+                .deferrals
+                .next_round_ms(group, now.mono_ms, wait_ms);
             pass.wanted.extend(uncounted);
             let control = &mut self.inner.parts_mut().1.control;
             control.schedule(group, now.mono_ms.saturating_add(wait_ms));

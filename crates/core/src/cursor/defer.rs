@@ -116,6 +116,20 @@ impl Divided {
         })
     }
 
+    /// Returns the slots that may have uncommitted records before the boundary; none without a boundary.
+    pub(crate) fn backlog_left(&self, live: &Live) -> SlotSet {
+        let boundary = self.deferral().map(Deferral::boundary);
+        let mut left = SlotSet::empty();
+        for (_, slots) in self
+            .resume(live)
+            .iter()
+            .filter(|(from, _)| Some(*from) < boundary)
+        {
+            left.insert_all(slots);
+        }
+        left
+    }
+
     /// Checks that the deferral can end now, and returns it.
     pub(crate) fn check_end(&self, live: &Live, log_start: Offset) -> Result<&Deferral, DeferRefusal> {
         let deferral = self.deferral().ok_or(DeferRefusal::NotDeferred)?;

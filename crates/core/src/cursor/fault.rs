@@ -189,5 +189,7 @@ faults! {
         BoundaryStays,
         /// A change of its layout frees slots before their member has revoked them.
         KeeperNotAwaited,
+        /// After a cancel, a member keeps the slot of its last record without the other slots of those keys.
+        LastSlotLeavesKey,
     }
 }

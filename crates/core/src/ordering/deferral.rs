@@ -9,7 +9,8 @@
 //! | before it, and `s` is freed | `s - 1` |
 //! | otherwise | `s` |
 //!
-//! So each key has one slot before the boundary and one from it on, and no slot has records of both sides.
+//! So each key has one slot before the boundary and one from it on, and no slot has records of both sides. Both slots of a
+//! key are in the same one of 128 *classes*, whose number is `s mod 256 / 2`.
 
 use std::ops::Range;
 
@@ -23,6 +24,9 @@ use crate::slots::SlotSet;
 
 /// How many slots are freed for new records. Fixed for all time: they are stored in cursors.
 pub const FREED_SLOTS: usize = 256;
+
+/// The words of a [`SlotSet`] after which the classes repeat.
+const FREED_WORDS: usize = FREED_SLOTS / 64;
 
 /// The boundary of one partition of a group, and the slots of the records from it on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,7 +99,7 @@ impl Deferral {
     }
 
     /// Returns how many members are to read the new records. 0 means that the operator has cancelled the deferral:
-    /// its slots stay until the backlog has reached the boundary, but they are distributed like any others.
+    /// its slots stay until the backlog has reached the boundary, but each key's two slots are with one member.
     pub fn keepers(&self) -> u32 {
         self.keepers
     }
@@ -134,6 +138,38 @@ impl Deferral {
             .iter()
             .filter(|slot| slots.contains(self.place(*slot, self.boundary)))
             .collect()
+    }
+
+    /// Returns the numbers of the classes that have one of these slots.
+    pub(crate) fn classes_of(&self, slots: &SlotSet) -> SlotSet {
+        let mut folded = [0; FREED_WORDS];
+        for (index, word) in slots.difference(&self.freed).words().iter().enumerate() {
+            folded[index % FREED_WORDS] |= word;
+        }
+        let has_slot =
+            |rest: &usize| folded[rest / 64] >> (rest % 64) & 1 == 1 || slots.contains(self.table[*rest]);
+        let rests = (0..FREED_SLOTS).filter(has_slot);
+        rests.filter_map(|rest| Slot::new((rest / 2) as u16)).collect()
+    }
+
+    /// Returns the slots of these classes on both sides of the boundary.
+    pub(crate) fn slots_in(&self, classes: &SlotSet) -> SlotSet {
+        let mut folded = [0; FREED_WORDS];
+        let mut new = SlotSet::empty();
+        for rest in classes
+            .iter()
+            .flat_map(|class| [2 * class.index(), 2 * class.index() + 1])
+        {
+            folded[rest / 64] |= 1 << (rest % 64);
+            new.insert(self.table[rest]);
+        }
+        let ordinary = SlotSet::from_words(std::array::from_fn(|index| folded[index % FREED_WORDS]));
+        ordinary.difference(&self.freed).union(&new)
+    }
+
+    /// Returns these slots with all others of their classes. Whoever has those reads each of their keys in log order.
+    pub(crate) fn with_same_keys(&self, slots: &SlotSet) -> SlotSet {
+        self.slots_in(&self.classes_of(slots))
     }
 
     pub(super) fn put(&self, e: &mut Encoder) {

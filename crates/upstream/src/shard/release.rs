@@ -1,6 +1,7 @@
 //! Gives a held group back to Kafka while its members run, or while no node does.
 //!
-//! A group whose mode is `off` merges its slices. Its members then revoke their partitions and commit, and are removed.
+//! A group whose mode is `off` merges its slices, and splits that no member reads end at their slowest slice. Its
+//! members then revoke their partitions and commit, and are removed.
 //! They join again through the node once Kafka has the offsets. A *forced* release removes them at once, and forgets the
 //! splits when Kafka has their lowest offsets.
 
@@ -12,7 +13,7 @@ use anabranch_client::{Address, Config};
 use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
 use anabranch_core::group::history::EventKind;
-use anabranch_core::ids::{Lsn, Offset};
+use anabranch_core::ids::{Lsn, Offset, TopicId};
 use anabranch_core::node::{Node, Options};
 use anabranch_engine::Recovery;
 
@@ -38,7 +39,11 @@ const REJOIN_TIME: Duration = Duration::from_millis(3_500);
 /// of them are revoking.
 pub(super) fn update_returning(shard: &Shard<impl Host>, group: &str, entry: &Lock) -> bool {
     shard.host.with(|core| {
-        let is_due = entry.is_released.load(Ordering::Relaxed) && !core.node().groups().has_own_state(group);
+        let is_released = entry.is_released.load(Ordering::Relaxed);
+        if is_released && !entry.is_forced.load(Ordering::Relaxed) {
+            core.group(|groups, topics, now| groups.release_dropped(now, topics, group));
+        }
+        let is_due = is_released && !core.node().groups().has_own_state(group);
         core.group(|groups, topics, now| groups.set_returning(now, topics, group, is_due));
         is_due && core.node().groups().slow_to_revoke(group).next().is_none()
     })
@@ -202,6 +207,15 @@ pub struct Status {
     pub split_partitions: usize,
     /// About so many committed records are delivered again if the group resumes in Kafka now.
     pub repeated_records: u64,
+    /// So many of those are in topics that its members have dropped, and are repeated after a release too.
+    pub dropped_records: u64,
+}
+
+/// Estimates the committed records of a partition that Kafka would deliver again.
+fn repeats_in(node: &Node, group: &str, key: (TopicId, i32)) -> u64 {
+    let groups = node.groups();
+    let from = groups.resume_offset(group, key).unwrap_or(0);
+    groups.repeated_from(group, key, from).0
 }
 
 /// Returns the estimate of repeated records for each split partition of a group.
@@ -213,11 +227,7 @@ fn repeats<'a>(node: &'a Node, group: &'a str) -> impl Iterator<Item = u64> {
         .into_iter()
         .flat_map(|state| &state.cursors);
     let split = cursors.filter(|(_, cursor)| matches!(cursor, Cursor::Divided(_)));
-    split.map(move |(key, _)| {
-        groups
-            .repeated_from(group, *key, groups.resume_offset(group, *key).unwrap_or(0))
-            .0
-    })
+    split.map(move |(key, _)| repeats_in(node, group, *key))
 }
 
 /// Returns who coordinates a group. One that the shard does not know is `free`.
@@ -247,12 +257,18 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
             _ if stays.is_some() => ("held", stays),
             _ => ("returning", slow.as_deref()),
         };
+        let dropped = groups
+            .dropped_with_own_state(&node.partitions(), group)
+            .into_iter();
         Status {
             state,
             direct_members: passage.direct_members,
             obstacle: obstacle.map(str::to_owned),
             split_partitions: repeats(node, group).count(),
             repeated_records: repeats(node, group).fold(0, u64::saturating_add),
+            dropped_records: dropped
+                .map(|key| repeats_in(node, group, key))
+                .fold(0, u64::saturating_add),
         }
     })
 }

@@ -1,18 +1,23 @@
-//! The requests of `group defer`. `round` has its planning rounds, and [`crate::elastic::deferral`] the rules.
+//! The requests of `group defer`. `round` has its planning rounds, `pause` the changes of its slots, and
+//! [`crate::elastic::deferral`] the rules.
 
+mod pause;
 mod round;
 
 use std::collections::BTreeSet;
 
 use super::Coordinator;
+use super::brakes::NAMED_MAX;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
-use crate::elastic::deferral::{self, Authority, Goal, Sources, Start, boundaries, stored_keepers};
+use crate::elastic::deferral::{
+    self, Authority, Awaited, Goal, Occasion, Sources, Start, boundaries, stored_keepers,
+};
 use crate::elastic::gate::Revocation;
 use crate::group::Uncounted;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::history::{Event, EventKind};
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::group::step::Step;
 use crate::group::{Effects, Topics};
@@ -33,6 +38,29 @@ fn note(group: &mut GroupEdit<'_, '_>, text: String) {
 
 fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Returns the clause for something that a deferral waits for; `None` if its member has left.
+fn clause(group: GroupView<'_>, awaited: &Awaited) -> Option<String> {
+    let (id, what) = match awaited {
+        Awaited::Commit(id) => (
+            id,
+            "has received the rest of its backlog, and has not committed it",
+        ),
+        Awaited::Sign(id) => (
+            id,
+            "neither fetches nor commits, and a revocation would cancel its pause if it has paused",
+        ),
+        Awaited::Budget(id) => (id, "has revoked too often in the last minutes"),
+        Awaited::Retry(ms) => {
+            let seconds = ms.div_ceil(1_000);
+            return Some(format!(
+                "members were slow to revoke, and the next attempt is in {seconds} s"
+            ));
+        }
+    };
+    let client_id = &group.member(id)?.member.client_id;
+    Some(format!("member {id} (client id {client_id:?}) {what}"))
 }
 
 impl Coordinator {
@@ -58,7 +86,7 @@ impl Coordinator {
         }
     }
 
-    /// Starts a deferral, or changes the number of its keepers. Waits for no member.
+    /// Starts a deferral, or adds its missing boundaries and changes the number of its keepers. Waits for no member.
     pub fn defer(
         &mut self,
         now: Now,
@@ -90,14 +118,15 @@ impl Coordinator {
         if result.is_ok() && self.elastic().deferrals.is_starting(group) {
             let why = NotDeferred::Unfit("an operator has cancelled the start".to_owned());
             self.give_up_start(&mut step, group, why);
-        } else if result.is_ok() {
+        }
+        if result.is_ok() && self.is_deferring(group) {
             self.change_keepers(&mut step, group, 0);
         }
         (result, step.effects)
     }
 
     /// Returns the report of a group that [is deferring](Self::is_deferring).
-    pub fn deferral(&self, _now: Now, topics: &dyn Topics, group: &str) -> Option<DeferralReport> {
+    pub fn deferral(&self, now: Now, topics: &dyn Topics, group: &str) -> Option<DeferralReport> {
         let view = self.model().view(group);
         let mut report = deferral::report(self.lags(topics, group), &self.elastic().deferrals)?;
         if report.phase != DeferralPhase::Running {
@@ -108,6 +137,16 @@ impl Coordinator {
             });
             let ids = BTreeSet::from_iter(yielding.map(|(id, _)| id.as_str()));
             report.waits_for = self.awaited_members(group, ids.into_iter());
+        }
+        let deferrals = &self.elastic().deferrals;
+        if report.waits_for.is_none() && deferrals.pause(group).is_none() {
+            let awaited = deferrals.awaited(group, now.mono_ms);
+            let mut clauses = awaited.iter().filter_map(|awaited| clause(view, awaited));
+            let mut named = Vec::from_iter(clauses.by_ref().take(NAMED_MAX));
+            if let more @ 1.. = clauses.count() {
+                named.push(format!("and {more} more"));
+            }
+            report.waits_for = (!named.is_empty()).then(|| named.join("; "));
         }
         Some(report)
     }
@@ -163,9 +202,21 @@ impl Coordinator {
         if let Some(why) = sources.reason_to_cancel(&boundaries) {
             return Err(NotDeferred::Unfit(why));
         }
-        match (request.keepers, stored_keepers(view, &boundaries)) {
-            (None, present @ 1..) => Ok(Planned::Keepers(present)),
-            (asked, _) => sources.keepers_for(&deferred, asked).map(Planned::Keepers),
+        let keepers = sources.keepers_for(&boundaries.iter().copied().collect(), request.keepers)?;
+        if sources
+            .lagging_without_boundary(request.min_lag.max(1))
+            .is_empty()
+        {
+            return Ok(Planned::Keepers(keepers));
+        }
+        match sources.plan_start(request) {
+            // A partition that cannot get a boundary does not keep the operator from changing the keepers.
+            Err(_) if keepers != stored_keepers(view, &boundaries) => Ok(Planned::Keepers(keepers)),
+            Err(NotDeferred::NoLag { .. }) => {
+                sources.all_lags().check_commits(request.min_lag, &|_| false)?;
+                Ok(Planned::Keepers(keepers))
+            }
+            result => result.map(Planned::Start),
         }
     }
 
@@ -226,6 +277,11 @@ impl Coordinator {
         let start = match planned {
             Planned::Start(start) => start,
             Planned::Keepers(keepers) => {
+                self.inner
+                    .parts_mut()
+                    .1
+                    .deferrals
+                    .commanded(group, request.min_lag);
                 self.change_keepers(step, group, keepers);
                 return Ok(());
             }
@@ -233,7 +289,8 @@ impl Coordinator {
         self.check_led(step.topics, &start.lagging)?;
         let revocation = sources.revocation(start.lagging.iter().copied());
         let deferrals = &mut self.inner.parts_mut().1.deferrals;
-        deferrals.begin_pause(group, step.now.mono_ms, Some(start));
+        deferrals.commanded(group, request.min_lag);
+        deferrals.begin_pause(group, step.now.mono_ms, Occasion::Start(start));
         self.pause_for_operator(step, group, &snapshot, revocation);
         self.continue_pause(step, group);
         self.deferral_failure(group).cloned().map_or(Ok(()), Err)
@@ -261,7 +318,10 @@ impl Coordinator {
         let view = self.model().view(group);
         let boundaries = boundaries(view);
         let is_idle = view.brakes().is_suspended || self.elastic().deferrals.pause(group).is_some();
-        if keepers != stored_keepers(view, &boundaries) {
+        if boundaries
+            .iter()
+            .any(|tp| stored_keepers(view, &[*tp]) != keepers)
+        {
             let text = match keepers {
                 0 => "an operator has cancelled the deferral; each key is read in log order again".to_owned(),
                 _ => format!(
@@ -273,14 +333,17 @@ impl Coordinator {
         }
         if !is_idle {
             let snapshot = self.operators_snapshot(step, group);
-            let goal = Goal::during(&boundaries, keepers);
+            let goal = self.goal(step, group, &snapshot, &boundaries);
             self.lay_out(step, group, &snapshot, &goal, Authority::Operator);
         }
     }
 
+    /// Stores a number of keepers. A boundary that an earlier deferral has left in a topic without readers gets none.
     fn store_keepers(&mut self, step: &mut Step<'_>, group: &str, keepers: u16, text: String) {
+        let read = BTreeSet::from_iter(boundaries(self.model().view(group)));
         self.inner.with_hooks(step, group, |elastic, group| {
-            elastic.ownership.set_keepers(group, keepers.into());
+            let is_running = |tp, present| present > 0 || read.contains(&tp);
+            elastic.ownership.set_keepers(group, keepers.into(), is_running);
             elastic.deferrals.keepers_changed(group.id);
             elastic.control.plan_soon(group);
             note(group, text);

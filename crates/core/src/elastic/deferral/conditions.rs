@@ -1,10 +1,10 @@
 //! Which groups may defer, which partitions get a boundary, and when a deferral has to change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sources;
 use super::report::{DeferralRequest, NotDeferred};
-use crate::cursor::{Divided, Pieces};
+use crate::cursor::Divided;
 use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
 use crate::elastic::enabled::{SplitModes, lasting_exclusion};
 use crate::elastic::names::CONNECT_PREFIX;
@@ -24,8 +24,6 @@ pub(crate) struct Start {
     pub(crate) min_lag: u64,
     /// The partitions that get a boundary.
     pub(crate) lagging: BTreeSet<TopicPartition>,
-    /// Their uncommitted records.
-    pub(crate) backlog: u64,
     /// The members that become keepers.
     pub(crate) chosen: BTreeSet<MemberId>,
 }
@@ -55,7 +53,7 @@ pub(super) fn partitions_of(
 }
 
 /// Returns the partitions with a boundary that a group reads. The boundary of another topic rests until a member
-/// subscribes to it again.
+/// subscribes to it again, and loses its keepers when the deferral ends.
 pub(crate) fn boundaries(group: GroupView<'_>) -> Vec<TopicPartition> {
     let is_unassigned = || group.members().next().is_none() || group.brakes().is_suspended;
     let is_read = |tp: &TopicPartition| {
@@ -72,11 +70,12 @@ pub(super) fn deferral_of(group: GroupView<'_>, tp: TopicPartition) -> Option<&D
     group.split_cursor(tp)?.deferral()
 }
 
-/// Returns the number of keepers in these cursors. A crash can cut a change short, and then the lowest counts.
+/// Returns the number of keepers in these cursors. The highest counts, since a partition can be left from an
+/// earlier deferral, and a crash can cut a change short. A partition with none is read in the order of its keys.
 pub(crate) fn stored_keepers(group: GroupView<'_>, boundaries: &[TopicPartition]) -> u16 {
     let each = boundaries.iter().filter_map(|tp| deferral_of(group, *tp));
-    let lowest = each.map(Deferral::keepers).min().unwrap_or(0);
-    u16::try_from(lowest).unwrap_or(u16::MAX)
+    let highest = each.map(Deferral::keepers).max().unwrap_or(0);
+    u16::try_from(highest).unwrap_or(u16::MAX)
 }
 
 /// Gives the lags of a group's partitions. In one without a boundary all records count as new.
@@ -296,38 +295,39 @@ impl Sources<'_> {
         }
     }
 
-    /// Returns what a start would do now.
+    /// Returns what a start would do now. In a group that defers, it adds the missing boundaries.
     pub(crate) fn plan_start(&self, request: DeferralRequest) -> Result<Start, NotDeferred> {
         self.check_fit(&topics_read(self.group, self.topics))?;
         if let Some(why) = self.snapshot.members.keys().find_map(|id| self.objection(id)) {
             return Err(NotDeferred::Unfit(why));
         }
         let lagging = self.lagging(request.min_lag.max(1))?;
-        let deferred = lagging.iter().map(|tp| tp.0).collect();
-        let keepers = self.keepers_for(&deferred, request.keepers)?;
-        for &tp in &lagging {
+        let all = lagging.iter().copied().chain(boundaries(self.group)).collect();
+        let keepers = self.keepers_for(&all, request.keepers)?;
+        self.check_boundaries(&lagging)?;
+        Ok(Start {
+            keepers,
+            min_lag: request.min_lag,
+            chosen: self.first_keepers(&all, keepers),
+            lagging,
+        })
+    }
+
+    /// Checks that these partitions could get boundaries if their members revoked them now.
+    pub(super) fn check_boundaries(&self, partitions: &BTreeSet<TopicPartition>) -> Result<(), NotDeferred> {
+        for &tp in partitions {
             self.check_room(tp)?;
         }
         let positions = self.ownership.positions(self.group);
         let committed = Vec::from_iter(
-            lagging
+            partitions
                 .iter()
                 .copied()
                 .filter(|tp| positions.committed(*tp).is_some()),
         );
         self.ownership
             .check_boundaries(self.group, &committed)
-            .map_err(|(tp, why)| self.without_boundary(tp, &why))?;
-        Ok(Start {
-            keepers,
-            min_lag: request.min_lag,
-            backlog: lagging
-                .iter()
-                .map(|tp| self.all_lags().counted(*tp).total())
-                .sum(),
-            chosen: self.first_keepers(&lagging, keepers),
-            lagging,
-        })
+            .map_err(|(tp, why)| self.without_boundary(tp, &why))
     }
 
     /// Returns the error for a partition that cannot get a boundary.
@@ -352,21 +352,34 @@ impl Sources<'_> {
         }
     }
 
-    /// Returns the partitions that have at least this lag together with their siblings.
+    /// Returns the partitions that have no boundary, and at least this lag.
+    pub(crate) fn lagging_without_boundary(&self, min_lag: u64) -> BTreeSet<TopicPartition> {
+        let all = partitions_of(self.topics, topics_read(self.group, self.topics));
+        all.filter(|tp| deferral_of(self.group, *tp).is_none() && self.lags(*tp).total() >= min_lag)
+            .collect()
+    }
+
+    /// Returns whether the position of a group in a partition is certain.
+    pub(super) fn has_position(&self, tp: TopicPartition) -> bool {
+        let topics = self.topics;
+        let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
+        let committed = self.ownership.positions(self.group).committed(tp);
+        !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || committed.is_some())
+    }
+
+    /// Returns the partitions that have at least this lag together with their siblings, except those with a boundary.
     fn lagging(&self, min_lag: u64) -> Result<BTreeSet<TopicPartition>, NotDeferred> {
         let topics = self.topics;
         let read = topics_read(self.group, topics);
-        let positions = self.ownership.positions(self.group);
-        let has_position = |tp: &TopicPartition| {
-            let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
-            !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || positions.committed(*tp).is_some())
-        };
+        let has_position = |tp: &TopicPartition| self.has_position(*tp);
+        let lacks_boundary = |tp: &TopicPartition| deferral_of(self.group, *tp).is_none();
         let has_members = self.group.members().next().is_some();
         let mut lagging = BTreeSet::new();
-        let mut largest = 0;
-        for tp in partitions_of(topics, read.clone()).filter(has_position) {
+        let mut largest = BTreeMap::new();
+        for tp in partitions_of(topics, read.clone()).filter(|tp| lacks_boundary(tp) && has_position(tp)) {
             let lag = self.all_lags().counted(tp).total();
-            largest = largest.max(lag);
+            let of_topic = largest.entry(tp.0).or_insert(lag);
+            *of_topic = lag.max(*of_topic);
             if lag < min_lag || lagging.contains(&tp) {
                 continue;
             }
@@ -384,31 +397,12 @@ impl Sources<'_> {
                 );
                 return Err(self.without_boundary(tp, &why));
             }
-            lagging.extend(siblings);
+            lagging.extend(siblings.into_iter().filter(lacks_boundary));
         }
         if lagging.is_empty() {
             return Err(NotDeferred::NoLag { min_lag, largest });
         }
         Ok(lagging)
-    }
-
-    /// Returns whether every record before the boundaries was delivered.
-    pub(crate) fn is_backlog_delivered(&self, boundaries: &[TopicPartition]) -> bool {
-        boundaries.iter().all(|tp| {
-            let Some(((split, live), deferral)) = self
-                .ownership
-                .split(self.group, *tp)
-                .zip(deferral_of(self.group, *tp))
-            else {
-                return false;
-            };
-            let boundary = deferral.boundary();
-            let is_past = |pieces: &Pieces| pieces.lowest().is_none_or(|from| from >= boundary);
-            is_past(&split.grantable(live))
-                && split.view(live).iter().all(|chain| {
-                    is_past(&chain.movable) || split.searched_to(live, chain.chain) >= Some(boundary)
-                })
-        })
     }
 
     /// Returns whether the backlog is processed, and only lacks the commit of its last records because the members commit

@@ -11,7 +11,10 @@
 //! who holds which slots. Everything here is volatile. A restart in a pause is like its timeout: the members get back
 //! what they had.
 //!
+//! A repeated command pauses in the same way to add boundaries, and so does the broker for a new co-partitioned topic.
+//!
 //! - Here: the pause, and what the planning rounds have seen of both lags.
+//! - `waits`: when the broker may begin a pause, and what the end waits for.
 //! - `conditions`: which groups may defer, and which partitions get a boundary.
 //! - `layout`: who is to read which slots.
 //! - `sources` and `moves`: the layout's view of a group, and the moves that follow from it.
@@ -25,26 +28,32 @@ mod moves;
 pub(crate) mod report;
 mod sources;
 mod status;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use conditions::{Lags, Start, boundaries, stored_keepers};
 pub(crate) use sources::{Authority, Goal, Sources};
 pub(crate) use status::report;
+pub(crate) use waits::Awaited;
 
-use report::NotDeferred;
+use report::{MIN_LAG_DEFAULT, NotDeferred};
+use waits::Waits;
 
 use super::{MemberId, Snapshot};
+use crate::group::model::TopicPartition;
 
 /// A pause is given up after so long. [`NotDeferred::NotRevoked`] names this time.
 const PAUSE_MS_MAX: u64 = 15_000;
 
-/// The wait after an end that was given up. It doubles with each further one, up to [`RETRY_DOUBLINGS_MAX`] times.
-const RETRY_MS: u64 = 60_000;
-const RETRY_DOUBLINGS_MAX: u32 = 4;
+/// A partition without a boundary returns to the keepers when it has not lagged for so long. The lag of a busy one rises
+/// between any two commits, and must not move it back and forth.
+const LAGGING_MS: u64 = 60_000;
 
-/// The rest of a backlog may be delivered and uncommitted for so long before its members get new records too.
-const UNCOMMITTED_MS_MAX: u64 = 60_000;
+/// A round costs time for each boundary. While nothing is to move, the rounds of a group are one interval apart for so many
+/// of them, and at most [`INTERVALS_MAX`].
+const BOUNDARIES_PER_INTERVAL: usize = 50;
+const INTERVALS_MAX: usize = 5;
 
 /// The lag of the new records is compared between windows of this length.
 const WINDOW_MS: u64 = 10_000;
@@ -59,19 +68,41 @@ pub(crate) struct Deferrals {
 struct GroupDeferral {
     pause: Option<Pause>,
     failure: Option<NotDeferred>,
-    failed_ends: u32,
-    next_end_ms: u64,
-    /// The records of a backlog that is all delivered, and since when that number has not changed.
-    uncommitted: Option<(u64, u64)>,
+    /// The least lag of the latest command, in records.
+    min_lag: u64,
+    /// Until when each partition without a boundary counts as lagging.
+    lagging_until_ms: BTreeMap<TopicPartition, u64>,
+    /// The boundaries of the latest round if that had nothing to move, and otherwise 0.
+    settled_boundaries: usize,
+    waits: Waits,
     trend: Trend,
 }
 
 /// The wait until no member reads the partitions whose slot scheme is to change.
 #[derive(Clone, Debug)]
 pub(crate) struct Pause {
-    /// `None` at the end of a deferral.
-    pub(crate) start: Option<Start>,
+    pub(crate) occasion: Occasion,
+    since_ms: u64,
     pub(crate) until_ms: u64,
+}
+
+/// What a pause is for.
+#[derive(Clone, Debug)]
+pub(crate) enum Occasion {
+    /// An operator sets boundaries.
+    Start(Start),
+    /// Partitions that have become co-partitioned with a boundary get one at their committed offset.
+    Siblings,
+    End,
+}
+
+impl Pause {
+    pub(crate) fn start(&self) -> Option<&Start> {
+        match &self.occasion {
+            Occasion::Start(start) => Some(start),
+            Occasion::Siblings | Occasion::End => None,
+        }
+    }
 }
 
 /// Whether the lag of the new records grows. It rises between any two commits, so only its lowest values count.
@@ -101,61 +132,118 @@ impl Deferrals {
     }
 
     pub(crate) fn is_starting(&self, group: &str) -> bool {
-        self.pause(group).is_some_and(|pause| pause.start.is_some())
+        self.pause(group).is_some_and(|pause| pause.start().is_some())
     }
 
-    /// Returns the milliseconds after which a planning round has to give a pause up.
-    pub(crate) fn pause_left_ms(&self, group: &str, now_ms: u64) -> Option<u64> {
-        let left_ms = self.pause(group)?.until_ms.checked_sub(now_ms)?;
-        (left_ms > 0).then_some(left_ms)
+    /// Returns the milliseconds until a group's next planning round, given the usual ones. It has to give a pause up in time.
+    pub(crate) fn next_round_ms(&self, group: &str, now_ms: u64, usual_ms: u64) -> u64 {
+        let Some(state) = self.groups.get(group) else {
+            return usual_ms;
+        };
+        match &state.pause {
+            Some(pause) if now_ms < pause.until_ms => usual_ms.min(pause.until_ms - now_ms),
+            None if !state.waits.is_pause_due() => {
+                let intervals = (state.settled_boundaries / BOUNDARIES_PER_INTERVAL).clamp(1, INTERVALS_MAX);
+                usual_ms.saturating_mul(intervals as u64)
+            }
+            _ => usual_ms,
+        }
+    }
+
+    /// Notes the boundaries of a round that had nothing to move, or 0.
+    pub(crate) fn set_settled(&mut self, group: &str, boundaries: usize) {
+        self.group_mut(group).settled_boundaries = boundaries;
     }
 
     pub(crate) fn failure(&self, group: &str) -> Option<&NotDeferred> {
         self.groups.get(group)?.failure.as_ref()
     }
 
-    /// Begins a pause. One that is running keeps its deadline.
-    pub(crate) fn begin_pause(&mut self, group: &str, now_ms: u64, start: Option<Start>) {
+    /// Begins a pause, or notes that more members revoke for it. A start keeps its deadline. In a pause of the broker's
+    /// own, members revoke one by one, so its deadline moves until the pause is twice as long.
+    pub(crate) fn begin_pause(&mut self, group: &str, now_ms: u64, occasion: Occasion) {
         let state = self.group_mut(group);
-        let running = state.pause.as_ref().map(|pause| pause.until_ms);
-        let until_ms = running.unwrap_or(now_ms.saturating_add(PAUSE_MS_MAX));
-        state.pause = Some(Pause { start, until_ms });
+        let since_ms = state.pause.as_ref().map_or(now_ms, |pause| pause.since_ms);
+        let length_ms = PAUSE_MS_MAX << state.waits.doublings();
+        let until_ms = match (&occasion, &state.pause) {
+            (Occasion::Start(_), Some(running)) if running.start().is_some() => running.until_ms,
+            (Occasion::Start(_), _) => now_ms.saturating_add(PAUSE_MS_MAX),
+            (Occasion::Siblings | Occasion::End, _) => now_ms
+                .min(since_ms.saturating_add(length_ms))
+                .saturating_add(length_ms),
+        };
+        state.pause = Some(Pause {
+            occasion,
+            since_ms,
+            until_ms,
+        });
         state.failure = None;
     }
 
     /// Notes that a start was given up.
     pub(crate) fn start_failed(&mut self, group: &str, why: NotDeferred) {
-        *self.group_mut(group) = GroupDeferral {
-            failure: Some(why),
+        let state = self.group_mut(group);
+        state.pause = None;
+        state.failure = Some(why);
+    }
+
+    /// Notes that a pause of the broker's own was given up. Returns the milliseconds until the next attempt.
+    pub(crate) fn pause_failed(&mut self, group: &str, now_ms: u64) -> u64 {
+        let state = self.group_mut(group);
+        state.pause = None;
+        state.waits.pause_failed(now_ms)
+    }
+
+    /// Notes that a pause has changed the slots, so that all but the operator's least lag is outdated.
+    pub(crate) fn pause_ended(&mut self, group: &str) {
+        let state = self.group_mut(group);
+        *state = GroupDeferral {
+            min_lag: state.min_lag,
             ..GroupDeferral::default()
         };
     }
 
-    /// Notes that an end was given up. Returns the milliseconds until the next attempt.
-    pub(crate) fn end_failed(&mut self, group: &str, now_ms: u64) -> u64 {
+    /// Notes an operator's request that was accepted.
+    pub(crate) fn commanded(&mut self, group: &str, min_lag: u64) {
         let state = self.group_mut(group);
-        let wait_ms = RETRY_MS << state.failed_ends.min(RETRY_DOUBLINGS_MAX);
-        state.pause = None;
-        state.failed_ends = state.failed_ends.saturating_add(1);
-        state.next_end_ms = now_ms.saturating_add(wait_ms);
-        wait_ms
+        state.min_lag = min_lag;
+        state.failure = None;
     }
 
-    pub(crate) fn may_try_end(&self, group: &str, now_ms: u64) -> bool {
-        self.groups
-            .get(group)
-            .is_none_or(|state| state.next_end_ms <= now_ms)
+    /// Returns the lag with which a partition without a boundary leaves the keepers, in records.
+    pub(crate) fn min_lag(&self, group: &str) -> u64 {
+        let asked = self.groups.get(group).map_or(0, |state| state.min_lag);
+        asked.max(MIN_LAG_DEFAULT)
     }
 
-    /// Notes the size of a backlog that is all delivered, or `None`. Returns whether its members seem to commit it only
-    /// together with later records, as those do that commit by count.
-    ///
-    /// A wrong guess costs the keepers a little before the end. Without it such a deferral would never end.
-    pub(crate) fn awaits_later_records(&mut self, group: &str, now_ms: u64, backlog: Option<u64>) -> bool {
+    /// Completes a goal. `lagging` has the partitions without a boundary that have [`Self::min_lag`] now.
+    pub(crate) fn complete(
+        &mut self,
+        group: &str,
+        now_ms: u64,
+        mut goal: Goal,
+        lagging: BTreeSet<TopicPartition>,
+    ) -> Goal {
+        let needs_keepers = self.needs_keepers(group);
         let state = self.group_mut(group);
-        let unchanged = state.uncommitted.filter(|(before, _)| Some(*before) == backlog);
-        state.uncommitted = unchanged.or(backlog.map(|records| (records, now_ms)));
-        unchanged.is_some_and(|(_, since_ms)| now_ms.saturating_sub(since_ms) >= UNCOMMITTED_MS_MAX)
+        let until_ms = now_ms.saturating_add(LAGGING_MS);
+        state.lagging_until_ms.retain(|_, until_ms| now_ms < *until_ms);
+        state
+            .lagging_until_ms
+            .extend(lagging.into_iter().map(|tp| (tp, until_ms)));
+        goal.lagging = state.lagging_until_ms.keys().copied().collect();
+        goal.needs_help = needs_keepers || state.waits.is_long(now_ms);
+        goal
+    }
+
+    pub(crate) fn waits_mut(&mut self, group: &str) -> &mut Waits {
+        &mut self.group_mut(group).waits
+    }
+
+    /// Returns what the end of a deferral waits for, beside a backlog that has yet to be delivered.
+    pub(crate) fn awaited(&self, group: &str, now_ms: u64) -> Vec<Awaited> {
+        let state = self.groups.get(group);
+        state.map_or_else(Vec::new, |state| state.waits.awaited(now_ms))
     }
 
     /// Notes what a planning round has seen of the new records and their keepers.
@@ -197,25 +285,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delivered_backlog_awaits_later_records_after_a_minute_without_a_commit() {
+    fn only_a_large_group_with_nothing_to_move_has_fewer_rounds() {
         let mut deferrals = Deferrals::default();
-        // The second, the backlog if it is all delivered, and the result.
-        let table = [
-            (0, None, false),
-            (100, None, false),
-            (110, Some(40), false),
-            (160, Some(7), false),
-            (219, Some(7), false),
-            (220, Some(7), true),
-            (230, None, false),
-        ];
-        for (second, backlog, expected) in table {
-            assert_eq!(
-                deferrals.awaits_later_records("g", second * 1_000, backlog),
-                expected,
-                "{second}"
-            );
+        for (settled_boundaries, expected_ms) in [(0, 1_000), (99, 1_000), (100, 2_000), (9_000, 5_000)] {
+            deferrals.set_settled("g", settled_boundaries);
+            assert_eq!(deferrals.next_round_ms("g", 0, 1_000), expected_ms);
         }
+        deferrals.begin_pause("g", 0, Occasion::End);
+        assert_eq!(deferrals.next_round_ms("g", 0, 1_000), 1_000);
+        assert_eq!(deferrals.next_round_ms("g", 14_700, 1_000), 300);
     }
 
     #[test]

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Extent, Holders};
 use super::sources::{Authority, Goal, Sources, held_slots, holders, stays};
+use crate::cursor::Pieces;
 use crate::elastic::control::estimate;
 use crate::elastic::gate::Relayout;
-use crate::elastic::planner::Purpose;
+use crate::elastic::planner::{Aim, FoldInputs, FoldShare, Purpose};
 use crate::elastic::{
-    CommitEvidence, Decision, GrantInputs, How, Inputs, MemberId, Move, Outcome, PartitionRef, Receiver,
-    decide,
+    CommitEvidence, Decision, GrantInputs, How, Inputs, MemberId, Mode, Move, Outcome, PartitionRef,
+    Receiver, decide,
 };
 use crate::group::model::TopicPartition;
 use crate::slots::SlotSet;
@@ -20,6 +21,8 @@ pub(crate) struct Layout {
     pub(crate) keepers: BTreeSet<MemberId>,
     /// The unsplit partitions that stay where they are.
     pub(crate) placed: Vec<(TopicPartition, MemberId)>,
+    /// How many partitions have a boundary.
+    pub(crate) boundaries: usize,
     /// Each is made whole or not at all.
     pub(crate) proposals: Vec<Relayout>,
 }
@@ -63,6 +66,7 @@ impl Sources<'_> {
                 .filter_map(|(tp, it)| Some((*tp, it.holders.keys().next()?.clone())))
                 .collect(),
             keepers: roles.keepers,
+            boundaries: goal.deferred.len(),
             proposals,
         }
     }
@@ -115,7 +119,7 @@ impl Sources<'_> {
         moves
     }
 
-    /// Leaves the slots of its last record with a member that may still be processing it, if it stays on that side.
+    /// Leaves the slots of its last record with a member that may still be processing it, as far as its role allows.
     fn keep_last_slots(&self, tp: TopicPartition, wanted: &mut Holders) {
         if self.topics.commit_evidence(self.group.id, tp.0) == CommitEvidence::Latest {
             return;
@@ -124,7 +128,7 @@ impl Sources<'_> {
             let Some(last) = self.ownership.last_slots(self.group.id, tp, &id) else {
                 continue;
             };
-            let kept = self.ownership.on_side_of(self.group, tp, last, &wanted[&id]);
+            let kept = self.ownership.kept_slots(self.group, tp, last, &wanted[&id]);
             wanted.values_mut().for_each(|slots| slots.remove_all(&kept));
             wanted.entry(id).or_default().insert_all(&kept);
         }
@@ -156,34 +160,58 @@ impl Sources<'_> {
         moves
     }
 
-    /// Returns the entry of the decision log for a move of slots that have no owner; `None` for any other move.
+    /// Returns the entry of the decision log for a move of slots; `None` if they stay, or are a whole partition.
     pub(crate) fn decision(&self, one: &Move) -> Option<Decision> {
         let tp = (one.of.topic, one.of.partition);
         let (split, live) = self.ownership.split(self.group, tp)?;
-        let pieces = split.grantable(live).restricted(&one.slots);
-        if one.how != How::Grant || pieces.slots() != one.slots {
-            return None;
-        }
-        let inputs = Inputs::Grant(Box::new(GrantInputs {
-            of: one.of.clone(),
-            slots: one.slots.clone(),
-            remaining: estimate(
-                split.slot_scheme(),
-                &pieces,
-                self.topics.log_end(tp.0, tp.1),
-                None,
-            ),
-            weights: None,
-            for_ms: 0,
-            receivers: vec![Receiver {
-                id: one.to.clone(),
-                load: 0,
-                slots: 0,
-            }],
-            sharers: 0,
-            slices_max: self.slices_allowed(tp) as u32,
-            split_min_remaining: 1,
-        }));
+        let end = self.topics.log_end(tp.0, tp.1);
+        let remaining = |pieces: &Pieces| estimate(split.slot_scheme(), pieces, end, None);
+        let inputs = match (one.how, &one.from) {
+            (How::Grant, _) => {
+                let pieces = split.grantable(live).restricted(&one.slots);
+                if pieces.slots() != one.slots {
+                    return None;
+                }
+                Inputs::Grant(Box::new(GrantInputs {
+                    of: one.of.clone(),
+                    slots: one.slots.clone(),
+                    remaining: remaining(&pieces),
+                    weights: None,
+                    for_ms: 0,
+                    receivers: vec![Receiver {
+                        id: one.to.clone(),
+                        load: 0,
+                        slots: 0,
+                    }],
+                    sharers: 0,
+                    slices_max: self.slices_allowed(tp) as u32,
+                    split_min_remaining: 1,
+                }))
+            }
+            (How::Regrant, Some(from)) if *from != one.to => {
+                let source = FoldShare {
+                    member: from.clone(),
+                    slots: one.slots.clone(),
+                    remaining: remaining(&split.resume(live).restricted(&one.slots)),
+                    takes: false,
+                };
+                let receiver = FoldShare {
+                    member: one.to.clone(),
+                    slots: SlotSet::empty(),
+                    remaining: 0,
+                    takes: true,
+                };
+                Inputs::Fold(Box::new(FoldInputs {
+                    aim: Aim::Deferral,
+                    of: one.of.clone(),
+                    shares: vec![source, receiver],
+                    quiet_for_ms: Some(0),
+                    merge_delay_ms: 0,
+                    mode: Mode::Slices,
+                }))
+            }
+            _ => return None,
+        };
         let Outcome::Change(change) = decide(&inputs) else {
             return None;
         };

@@ -1,5 +1,7 @@
 //! What operators ask of a deferral, and what they are told.
 
+use std::collections::BTreeMap;
+
 use crate::ids::{Offset, TopicId};
 
 /// The least lag, in records, with which a partition gets a boundary unless the operator names another.
@@ -27,7 +29,7 @@ pub struct DeferralReport {
     pub partitions: Vec<DeferralPartition>,
     /// Whether the keepers are behind, and the lag of the new records has been growing.
     pub needs_keepers: bool,
-    /// A clause that names the members which have yet to revoke.
+    /// A clause that names the members which have yet to revoke, or says what else the end waits for.
     pub waits_for: Option<String>,
 }
 
@@ -92,7 +94,7 @@ pub enum DeferralRole {
     Keeper,
     /// The backlog only.
     Backlog,
-    /// Both, in log order: it is alone, or the deferral was cancelled.
+    /// Both, in log order: it is alone, it has finished its backlog and helps, or the deferral was cancelled.
     Both,
     /// Nothing.
     Idle,
@@ -115,7 +117,7 @@ impl DeferralRole {
 pub struct DeferralPartition {
     /// The topic and the partition's number.
     pub key: (TopicId, i32),
-    /// The offset of the first new record; `None` if a keeper reads the whole partition.
+    /// The offset of the first new record; `None` if one member reads the whole partition.
     pub boundary: Option<Offset>,
     /// The uncommitted records before the boundary.
     pub backlog: u64,
@@ -142,14 +144,15 @@ pub enum NotDeferred {
     Suspended,
     /// No partition would get a boundary.
     #[error(
-        "no partition with a committed offset has a lag of {min_lag} records; the largest is {largest}, and --min-lag \
-         sets the limit"
+        "no partition with a committed offset has a lag of {min_lag} records; the largest is {}, and --min-lag \
+         sets the limit",
+        largest.values().max().unwrap_or(&0)
     )]
     NoLag {
         /// The lag that a partition needs, in records.
         min_lag: u64,
-        /// The largest that one has.
-        largest: u64,
+        /// The largest that one has, by topic.
+        largest: BTreeMap<TopicId, u64>,
     },
     /// No member would be left for the backlog.
     #[error("{asked} keepers would leave none of its {members} members for the backlog; lower --keepers")]
@@ -171,6 +174,15 @@ pub enum NotDeferred {
 }
 
 impl NotDeferred {
+    /// Returns it without the figures of the topics that a user may not see.
+    #[must_use]
+    pub fn restricted(mut self, is_visible: impl Fn(TopicId) -> bool) -> Self {
+        if let Self::NoLag { largest, .. } = &mut self {
+            largest.retain(|topic, _| is_visible(*topic));
+        }
+        self
+    }
+
     /// Returns its code in JSON, which never changes.
     pub fn code(&self) -> &'static str {
         match self {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::conditions::{deferral_of, partitions_of};
-use super::layout::{Holders, Movable, Partition, Problem, Reader, Readiness};
+use super::conditions::{boundaries, deferral_of, partitions_of, stored_keepers};
+use super::layout::{Holders, Partition, Problem, Reader, Readiness};
 use super::report::{MIN_LAG_DEFAULT, NotDeferred};
 use crate::cursor::{ChainState, Divided, Fault};
 use crate::elastic::clients::Clients;
@@ -47,13 +47,17 @@ pub(crate) enum Authority {
 }
 
 /// What a layout is for.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Goal {
     /// The partitions that have a boundary, or have just lost it.
-    deferred: BTreeSet<TopicPartition>,
+    pub(super) deferred: BTreeSet<TopicPartition>,
     keepers: u16,
     /// After the end: so many members share a partition that keeps up.
     width_at_end: Option<usize>,
+    /// The partitions that lag and have no boundary.
+    pub(super) lagging: BTreeSet<TopicPartition>,
+    /// Whether the members without a backlog are to help with the new records.
+    pub(super) needs_help: bool,
 }
 
 impl Goal {
@@ -62,6 +66,8 @@ impl Goal {
             deferred: boundaries.iter().copied().collect(),
             keepers,
             width_at_end: None,
+            lagging: BTreeSet::new(),
+            needs_help: false,
         }
     }
 
@@ -147,6 +153,7 @@ impl<'a> Sources<'a> {
             partitions: BTreeMap::new(),
             deferred_topics,
             keepers: keepers.into(),
+            needs_help: false,
         }
     }
 
@@ -171,13 +178,21 @@ impl<'a> Sources<'a> {
         Revocation::new(owners.collect(), topics)
     }
 
-    /// Returns the number of keepers for a request: by default half of the members.
+    /// Returns the revocation of the paused partitions that still have an owner.
+    pub(crate) fn rest_of_pause(&self) -> Revocation {
+        Revocation::new(self.ownership.paused_owners(self.group), BTreeSet::new())
+    }
+
+    /// Returns the number of keepers for a request: by default the present one, or else half of the members.
     pub(crate) fn keepers_for(
         &self,
-        deferred: &BTreeSet<TopicId>,
+        deferred: &BTreeSet<TopicPartition>,
         asked: Option<u16>,
     ) -> Result<u16, NotDeferred> {
-        let problem = self.readers(deferred.clone(), 0, Authority::Limit);
+        if let (None, present @ 1..) = (asked, stored_keepers(self.group, &boundaries(self.group))) {
+            return Ok(present);
+        }
+        let problem = self.readers(deferred.iter().map(|tp| tp.0).collect(), 0, Authority::Limit);
         let sizes = problem
             .deferring_pools()
             .into_iter()
@@ -222,6 +237,7 @@ impl<'a> Sources<'a> {
 
     pub(super) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
         let mut problem = self.readers(goal.topics(), goal.keepers, authority);
+        problem.needs_help = goal.needs_help;
         let around = self.topics_around(goal.deferred.iter().copied());
         let group = self.group;
         let letters = self.topics.dead_letter_topic(group.id);
@@ -254,10 +270,10 @@ impl<'a> Sources<'a> {
         let deferral = deferral_of(group, tp);
         let holders = self.holders_at_work(tp);
         let lag = siblings.iter().map(|tp| self.lags(*tp).total()).sum();
-        let freed = |tp: &TopicPartition| deferral_of(group, *tp).map(Deferral::freed);
+        let sides = |tp: &TopicPartition| deferral_of(group, *tp).map(|it| (it.freed(), it.keepers() > 0));
         let are_alike = siblings
             .iter()
-            .all(|sibling| goal.deferred.contains(sibling) && freed(sibling) == freed(&tp));
+            .all(|sibling| goal.deferred.contains(sibling) && sides(sibling) == sides(&tp));
         let widest = (STANDING_SLICES_MAX / goal.deferred.len().max(1)).max(2);
         let keeps_up = lag < MIN_LAG_DEFAULT && !self.snapshot.settings.is_standing;
         let wanted = match goal.width_at_end {
@@ -271,20 +287,30 @@ impl<'a> Sources<'a> {
         let views = siblings.iter().filter_map(|tp| self.snapshot.partition(*tp));
         let ids_left = views.map(|view| view.ids_left as usize).min().unwrap_or(0);
         let lacks_ids = group.is_split(tp) && ids_left < width.min(self.snapshot.members.len()) + 2;
-        let movable = if (lacks_ids || !is_around) && holders.len() <= allowed {
-            Movable::None
-        } else if siblings.iter().all(|tp| self.has_reached(*tp)) {
-            Movable::NotForBacklog
-        } else {
-            Movable::All
-        };
+        let mut backlog = SlotSet::empty();
+        for sibling in siblings {
+            backlog.insert_all(&self.backlog_left(goal, *sibling));
+        }
         let is_mixed = self.ownership.planted().is(Fault::SidesMixed);
         Partition {
             deferral,
+            is_movable: (is_around && !lacks_ids) || holders.len() > allowed,
             holders,
             width: if is_mixed { 1 } else { width },
             lag,
-            movable,
+            backlog,
+        }
+    }
+
+    /// Returns the slots of a partition that a keeper must not get.
+    fn backlog_left(&self, goal: &Goal, tp: TopicPartition) -> SlotSet {
+        let boundary = deferral_of(self.group, tp).map(Deferral::boundary);
+        match self.ownership.split(self.group, tp) {
+            Some((split, live)) if boundary > Some(self.topics.log_start(tp.0, tp.1)) => {
+                split.backlog_left(live)
+            }
+            _ if goal.lagging.contains(&tp) => SlotSet::all(),
+            _ => SlotSet::empty(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::conditions::{Lags, deferral_of, partitions_of, topics_read};
 use super::report::{DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRole};
 use super::sources::{holders, stays};
-use super::{Deferrals, Start, boundaries, stored_keepers};
+use super::{Deferrals, Occasion, Pause, Start, boundaries, stored_keepers};
 use crate::elastic::MemberId;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::steering::ReadPosition;
@@ -27,7 +27,7 @@ struct Sides {
 pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralReport> {
     let group = lags.group;
     let pause = deferrals.pause(group.id);
-    if let Some(start) = pause.and_then(|pause| pause.start.as_ref()) {
+    if let Some(start) = pause.and_then(Pause::start) {
         return Some(DeferralReport {
             phase: DeferralPhase::Starting,
             ..start.report(lags)
@@ -39,7 +39,7 @@ pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralRe
     }
     let keepers = stored_keepers(group, &boundaries);
     let is_read = group.members().next().is_some() && !group.brakes().is_suspended;
-    let phase = if pause.is_some() {
+    let phase = if pause.is_some_and(|pause| matches!(pause.occasion, Occasion::End)) {
         DeferralPhase::Ending
     } else if keepers == 0 {
         DeferralPhase::Cancelled

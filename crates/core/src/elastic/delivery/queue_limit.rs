@@ -168,40 +168,51 @@ fn extra_ms(state: &MemberState, estimator: Option<&Estimator>) -> f64 {
     poll_cost_ms.saturating_mul(POLLS_AHEAD) as f64 - UNFETCHED_MS
 }
 
-/// Returns the group, the member and the demand of a verdict that reads a slice. Notes in it whether that is a repeat.
-fn demand_of<'a>(
+/// Returns the group and the member of a verdict that reads a slice. Notes in it whether that is a repeat.
+fn reader_of<'a>(
     model: &'a Model,
-    topics: &dyn Topics,
     ownership: &Ownership,
     verdict: &mut FetchVerdict,
-) -> Option<(GroupView<'a>, &'a MemberState, SliceDemand)> {
+) -> Option<(GroupView<'a>, &'a MemberState)> {
     let Some(SliceFetch::Read(read)) = &verdict.slice else {
         return None;
     };
     let tp = verdict.request.key;
     let group = model.view(model.groups().get_key_value(&read.group)?.0);
     let split = group.split_cursor(tp)?;
-    let chain = split.chain(read.plan.chain)?;
-    let state = group.member(chain.member())?;
+    let state = group.member(split.chain(read.plan.chain)?.member())?;
+    let positions = ownership.positions(group);
+    verdict.is_repeated = positions.with_live(tp, |live| split.is_repeated(live, &read.plan));
+    Some((group, state))
+}
+
+/// Returns the demand of a verdict that reads a slice of a group.
+fn demand_of(
+    group: GroupView<'_>,
+    topics: &dyn Topics,
+    ownership: &Ownership,
+    verdict: &FetchVerdict,
+) -> Option<SliceDemand> {
+    let Some(SliceFetch::Read(read)) = &verdict.slice else {
+        return None;
+    };
+    let tp = verdict.request.key;
+    let split = group.split_cursor(tp)?;
     // A client that goes back has dropped what it had of the slice.
-    let uncommitted = ownership.positions(group).with_live(tp, |live| {
-        verdict.is_repeated = split.is_repeated(live, &read.plan);
-        if verdict.is_repeated {
-            0
-        } else {
-            split.outstanding(live, read.plan.chain)
-        }
-    });
+    let uncommitted = if verdict.is_repeated {
+        0
+    } else {
+        ownership.positions(group).uncommitted(tp, read.plan.chain)
+    };
     let unread = read.plan.scan_from..topics.log_end(tp.0, tp.1).max(read.plan.scan_from);
     let of_one_slot = unread.end.abs_diff(unread.start);
-    let slots = chain.tail().pieces.slots();
+    let slots = split.chain(read.plan.chain)?.tail().pieces.slots();
     let weight = split.slot_scheme().weigh(&slots, unread, i64::abs_diff);
-    let demand = SliceDemand {
+    Some(SliceDemand {
         tp,
         uncommitted,
         undelivered: weight.max(of_one_slot) as f64 / SLOTS as f64,
-    };
-    Some((group, state, demand))
+    })
 }
 
 impl Delivery {
@@ -229,10 +240,10 @@ impl Delivery {
     ) {
         let mut by_member = BTreeMap::new();
         for verdict in verdicts {
-            if let Some((group, state, demand)) = demand_of(model, step.topics, ownership, verdict) {
+            if let Some((group, state)) = reader_of(model, ownership, verdict) {
                 let key = (group.id, state.member.member_id.as_str());
                 let (_, requests) = by_member.entry(key).or_insert((state, Vec::new()));
-                requests.push(SliceRequest { verdict, demand });
+                requests.push(verdict);
             }
         }
         let now_ms = step.now.mono_ms;
@@ -241,9 +252,7 @@ impl Delivery {
             let is_withheld =
                 |tp| limits.is_some_and(|limits| limits.withholds(now_ms, model.view(group), state, tp));
             let mut is_separating = false;
-            for SliceRequest { verdict, .. } in
-                requests.extract_if(.., |request| is_withheld(request.demand.tp))
-            {
+            for verdict in requests.extract_if(.., |verdict| is_withheld(verdict.request.key)) {
                 verdict.withhold(fetch.caller, Limiter::Separation);
                 verdict.fills_queue = true;
                 verdict.retry_ms = Some(fetch.real_ms.saturating_add(RETRY_MS));
@@ -261,6 +270,10 @@ impl Delivery {
                 }
                 continue;
             }
+            let requests = Vec::from_iter(requests.into_iter().filter_map(|verdict| {
+                let demand = demand_of(model.view(group), step.topics, ownership, verdict)?;
+                Some(SliceRequest { verdict, demand })
+            }));
             let Some(queue) = self.fetched_queue(now_ms, model.view(group), state, &requests) else {
                 continue;
             };

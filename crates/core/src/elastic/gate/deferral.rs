@@ -1,6 +1,6 @@
 //! What a deferral proposes: the pause at either end, and changes of its layout.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Permitted, Proposal};
 use crate::elastic::planner::{Interruption, Purpose};
@@ -8,7 +8,7 @@ use crate::elastic::{Change, Kind, MemberId, Move, Snapshot, Why};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
 
-/// All members revoke the partitions of some topics, and get none until the pause is lifted.
+/// These owners revoke their partitions, and no member gets one of these topics until the pause is lifted.
 #[derive(Clone, Debug)]
 pub(crate) struct Revocation {
     pub(in crate::elastic) owners: Vec<(TopicPartition, MemberId)>,
@@ -21,6 +21,25 @@ impl Revocation {
         topics: BTreeSet<TopicId>,
     ) -> Self {
         Self { owners, topics }
+    }
+
+    /// Returns a revocation for each member and partition, so that the gate judges each by itself. `first` returns the
+    /// partition that stands for its siblings. Owners for which `is_left` is false are left out.
+    pub(crate) fn into_parts(
+        self,
+        first: impl Fn(TopicPartition) -> TopicPartition,
+        is_left: impl Fn(TopicPartition, &MemberId) -> bool,
+    ) -> Vec<Self> {
+        if self.owners.is_empty() {
+            return vec![self];
+        }
+        let mut parts: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (tp, id) in self.owners.into_iter().filter(|(tp, id)| is_left(*tp, id)) {
+            parts.entry((first(tp), id.clone())).or_default().push((tp, id));
+        }
+        let each = parts.into_values();
+        each.map(|owners| Self::new(owners, self.topics.clone()))
+            .collect()
     }
 }
 

@@ -28,7 +28,7 @@ impl Ownership {
     }
 
     /// Gives partitions that no member reads their boundaries, and splits those that are unsplit. All slots are loose
-    /// afterwards. The caller names all siblings of a partition or none.
+    /// afterwards. The caller names all siblings of a partition that lack a boundary, or none.
     pub(crate) fn set_boundaries(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -104,11 +104,18 @@ impl Ownership {
         Ok(())
     }
 
-    /// Sets the number of keepers in every partition with a boundary. 0 cancels the deferral.
-    pub(crate) fn set_keepers(&mut self, group: &mut GroupEdit<'_, '_>, keepers: u32) {
+    /// Sets the number of keepers in those partitions with a boundary that `selects` picks, given their present number.
+    /// 0 cancels their deferral.
+    pub(crate) fn set_keepers(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        keepers: u32,
+        selects: impl Fn(TopicPartition, u32) -> bool,
+    ) {
         let splits = group.view().split_cursors();
-        let deferred = splits.filter_map(|(tp, split)| split.deferral().map(|_| tp));
-        for tp in Vec::from_iter(deferred) {
+        let present = splits.filter_map(|(tp, split)| Some((tp, split.deferral()?.keepers())));
+        let changed = present.filter(|(tp, present)| *present != keepers && selects(*tp, *present));
+        for (tp, _) in Vec::from_iter(changed) {
             let result = self.edit_cursor(group, tp, |edit| edit.set_keepers(keepers));
             debug_assert_eq!(result, Some(Ok(())));
         }
@@ -119,7 +126,8 @@ impl Ownership {
         self.last_records.get(group, tp)?.by_member.get(member_id)
     }
 
-    /// Chooses slots that a partition and its siblings among `partitions` can all free.
+    /// Chooses slots that a partition and its siblings among `partitions` can all free. If another sibling has a boundary,
+    /// they must be its slots.
     fn slots_to_free(
         &self,
         group: GroupView<'_>,
@@ -129,10 +137,16 @@ impl Ownership {
         let unsplit = Live::default();
         let mut freeable = SlotSet::all();
         let siblings = self.siblings.of(group.id, tp);
-        for sibling in siblings
-            .into_iter()
-            .filter(|sibling| partitions.contains(sibling))
-        {
+        for sibling in siblings {
+            if let Some(deferral) = group.split_cursor(sibling).and_then(Divided::deferral)
+                && sibling != tp
+            {
+                freeable = freeable.intersection(deferral.freed());
+                continue;
+            }
+            if !partitions.contains(&sibling) {
+                continue;
+            }
             let cursor = group.cursor(sibling).ok_or((sibling, DeferRefusal::NoPosition))?;
             let live = self.split(group, sibling).map_or(&unsplit, |(_, live)| live);
             freeable = freeable.intersection(&cursor.freeable(live).map_err(|why| (sibling, why))?);

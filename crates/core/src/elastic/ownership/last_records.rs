@@ -97,8 +97,7 @@ impl Ownership {
         if commit_means_done || pending.is_empty() {
             return;
         }
-        // One slot of the backlog would make a new keeper read through all of it.
-        let kept = self.on_side_of(view, tp, &kept, &pending);
+        let kept = self.kept_slots(view, tp, &kept, &pending);
         for sibling in self.siblings.of(group.id, tp) {
             self.grants.add(group.id, sibling, member_id, &kept);
             self.handovers.leave_out(group.id, sibling, &kept);

@@ -4,18 +4,20 @@
 //!   had, so lifting the pause restores the group. A restart lifts it too.
 //! - While a partition has keepers, a member gets only the slots that were granted to it. The assignor would give it both
 //!   sides of the boundary.
+//! - After a cancel, no member gets the new records of a key without all that is left of its backlog.
 
 use std::collections::BTreeSet;
 
 use super::sibling_moves::start_if_empty;
 use super::{Ownership, places_by_load};
-use crate::cursor::Fault;
+use crate::cursor::{ChainState, Fault};
 use crate::elastic::gate::{Permitted, Revocation};
 use crate::elastic::{How, Move};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::TopicId;
+use crate::ordering::Deferral;
 use crate::slots::SlotSet;
 
 /// The volatile rules of one group.
@@ -31,6 +33,12 @@ pub(super) fn is_separated(group: GroupView<'_>, tp: TopicPartition) -> bool {
     deferral.is_some_and(|deferral| deferral.keepers() > 0)
         && group.members().nth(1).is_some()
         && group.never_split().is_none()
+}
+
+/// Returns the deferral of a partition if it has no keepers any more.
+fn cancelled(group: GroupView<'_>, tp: TopicPartition) -> Option<&Deferral> {
+    let deferral = group.split_cursor(tp)?.deferral();
+    deferral.filter(|deferral| deferral.keepers() == 0)
 }
 
 impl Ownership {
@@ -86,7 +94,7 @@ impl Ownership {
         rebalance
     }
 
-    /// Begins a pause, or adds topics to it.
+    /// Begins a pause, or adds topics or owners to it.
     pub(crate) fn pause(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -94,25 +102,33 @@ impl Ownership {
     ) -> Rebalance {
         let layout = self.layouts.entry(group.id.to_owned()).or_default();
         layout.paused.extend(&revocation.topics);
-        self.revoke_paused(group)
+        self.revoke_owners(group, &revocation.owners)
     }
 
     /// Has each owner yield its paused partitions. A client that leads the group may have assigned some since the last call.
     pub(crate) fn revoke_paused(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        self.revoke_owners(group, &self.paused_owners(group.view()))
+    }
+
+    fn revoke_owners(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        owners: &[(TopicPartition, String)],
+    ) -> Rebalance {
         let mut rebalance = Rebalance::NotNeeded;
-        for (tp, member_id) in self.paused_owners(group.view()) {
+        for &(tp, ref member_id) in owners {
             let view = group.view();
-            if view.sharers(tp).and_then(|sharers| sharers.get(&member_id)) == Some(&Sharing::Yields) {
+            if view.sharers(tp).and_then(|sharers| sharers.get(member_id)) == Some(&Sharing::Yields) {
                 continue;
             }
-            let held = view.held_chain(tp, &member_id).map(|(_, chain)| chain.slots());
+            let held = view.held_chain(tp, member_id).map(|(_, chain)| chain.slots());
             let own = if view.is_split(tp) {
                 held.unwrap_or_default()
             } else {
                 SlotSet::all()
             };
-            let kept = own.difference(&self.grants.of_others(group.id, tp, &member_id));
-            rebalance |= self.regrant(group, tp, &member_id, &kept);
+            let kept = own.difference(&self.grants.of_others(group.id, tp, member_id));
+            rebalance |= self.regrant(group, tp, member_id, &kept);
         }
         rebalance
     }
@@ -175,19 +191,61 @@ impl Ownership {
         partitions.iter().for_each(|tp| start_if_empty(group, *tp));
     }
 
-    /// Returns those of `slots` that are on a side of the boundary which `own` has slots of; all without a boundary.
-    pub(in crate::elastic) fn on_side_of(
+    /// Returns what a member keeps for the slots of its last record, beside the slots that it gets anyway (`own`).
+    ///
+    /// One slot of the backlog would make a new keeper read through all of it. After a cancel, one slot of new records
+    /// would go on overtaking its backlog, so the member keeps whole classes, unless it would have to wait for those.
+    pub(in crate::elastic) fn kept_slots(
         &self,
         group: GroupView<'_>,
         tp: TopicPartition,
-        slots: &SlotSet,
+        last: &SlotSet,
         own: &SlotSet,
     ) -> SlotSet {
-        match group.split_cursor(tp).and_then(|split| split.deferral()) {
-            Some(deferral) if own.is_subset(deferral.freed()) => slots.intersection(deferral.freed()),
-            Some(deferral) if own.is_disjoint(deferral.freed()) => slots.difference(deferral.freed()),
-            _ => slots.clone(),
+        let Some((split, deferral)) = group.split_cursor(tp).and_then(|it| Some((it, it.deferral()?))) else {
+            return last.clone();
+        };
+        if deferral.keepers() == 0 && !self.planted.is(Fault::LastSlotLeavesKey) {
+            let mut kept = deferral.with_same_keys(last);
+            for (_, chain) in split.chains().filter(|(_, it)| it.state() == ChainState::Held) {
+                let sharing = group.sharers(tp).and_then(|sharers| sharers.get(chain.member()));
+                if sharing == Some(&Sharing::Holds) && group.is_owner(tp, chain.member()) {
+                    kept.remove_all(&deferral.with_same_keys(&chain.slots()));
+                }
+            }
+            kept
+        } else if own.is_subset(deferral.freed()) {
+            last.intersection(deferral.freed())
+        } else if own.is_disjoint(deferral.freed()) {
+            last.difference(deferral.freed())
+        } else {
+            last.clone()
         }
+    }
+
+    /// Returns those of the offered slots that a member can read without passing a record that another has yet to
+    /// commit. That leaves some out only after a cancel. Siblings leave out the same.
+    pub(super) fn in_key_order(
+        &self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        member_id: &str,
+        offered: SlotSet,
+    ) -> SlotSet {
+        let Some(deferral) = cancelled(group, tp).filter(|_| !self.planted.is(Fault::LastSlotLeavesKey))
+        else {
+            return offered;
+        };
+        let mut elsewhere = SlotSet::empty();
+        let siblings = self.siblings.of(group.id, tp).into_iter();
+        for (split, live) in siblings.filter_map(|tp| self.split(group, tp)) {
+            elsewhere.insert_all(&split.backlog_left(live));
+        }
+        elsewhere.remove_all(&offered);
+        if let Some((_, chain)) = group.held_chain(tp, member_id) {
+            elsewhere.remove_all(&chain.slots());
+        }
+        offered.difference(&deferral.with_same_keys(&elsewhere).intersection(deferral.freed()))
     }
 
     /// Frees the slots of a layout's sources before they have revoked, if a simulator has planted that fault.

@@ -197,6 +197,12 @@ impl Ownership {
         }
     }
 
+    /// Ends the split of a partition that no member reads, as [`Self::end_splits`] does, and forgets its skipped records.
+    pub(crate) fn leave_to_kafka(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
+        group.set_skipped(tp, [].into());
+        self.end_split(group, tp, "the group is released, and no member reads the topic");
+    }
+
     /// Ends the splits that no living member has read, where that repeats no record.
     pub(crate) fn end_level_splits(&mut self, group: &mut GroupEdit<'_, '_>) {
         let split = Vec::from_iter(group.view().split_cursors().map(|(tp, _)| tp));
@@ -336,6 +342,7 @@ impl Ownership {
         epoch: i32,
         slots: &SlotSet,
     ) -> Option<Refusal> {
+        let slots = &self.in_key_order(group.view(), tp, member_id, slots.clone());
         let floor = self
             .splits
             .get(group.id, tp)

@@ -246,7 +246,9 @@ impl Ownership {
                 continue;
             }
             let own = own.unwrap_or_default();
-            let free = split.grantable(live).restricted(pending);
+            let free = split
+                .grantable(live)
+                .restricted(&self.grantable(view, tp, member_id));
             let is_complete = free.slots() == pending.difference(&own);
             if free.lowest().is_some_and(|from| is_complete || from < log_end)
                 && !self.grants.awaits_source(view, member_id)
@@ -314,7 +316,7 @@ impl Ownership {
         match group.cursor(tp) {
             Some(Cursor::Divided(split)) if !pending.is_empty() => {
                 let free = self.positions(group).with_live(tp, |live| split.grantable(live));
-                pending.intersection(&free.slots())
+                self.in_key_order(group, tp, member_id, pending.intersection(&free.slots()))
             }
             _ => pending,
         }

@@ -110,7 +110,7 @@ impl Ownership {
     }
 
     /// Makes a member revoke a partition and get its slots again. No slot's position changes.
-    pub(in crate::elastic) fn assign_again(
+    pub(crate) fn assign_again(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         slice: &Permitted<Reassignment>,

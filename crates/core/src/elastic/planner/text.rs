@@ -68,6 +68,13 @@ impl Decision {
                     )
                 }
             }
+            Kind::Fold if matches!(&self.inputs, Inputs::Fold(inputs) if inputs.aim == super::Aim::Deferral) =>
+            {
+                format!(
+                    "moved {} of {of} from {owner} to {to}, for the layout of the deferral",
+                    slots(change)
+                )
+            }
             Kind::Fold if self.is_for_keepers() => format!(
                 "moved {} of {of} from {} to {to}, so that no member reads both a backlog and quiet partitions",
                 slots(change),

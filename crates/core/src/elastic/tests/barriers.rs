@@ -48,7 +48,7 @@ impl World {
         let position = self.position(member);
         let slots = self.slots(member);
         let all = (position.offset()..barrier.offsets.start).map(|offset| (offset, slot_of(offset)));
-        let own = Vec::from_iter(all.filter(|(_, slot)| slots.contains(slot(*slot))));
+        let own = Vec::from_iter(all.filter(|(_, number)| slots.contains(slot(*number))));
         let end = own.last().map_or(position.offset(), |(offset, _)| offset + 1);
         if !own.is_empty() {
             self.read(position, &own, end);

@@ -87,13 +87,6 @@ impl<'a> Target<'a> {
         let refreshed = broker.backend.refresh_settings().await;
         refreshed.map_err(|why| unavailable("unavailable", &why))?;
         let checked = broker.with(|core| core.node().deferral_request(request.keepers, request.min_lag))?;
-        if request.min_lag.is_some() && broker.with(|core| core.node().groups().is_deferring(self.group)) {
-            let text = format!(
-                "group {:?} has its boundaries already, so a least lag changes nothing; leave it out to change the keepers",
-                self.group
-            );
-            return Err(refused(StatusCode::CONFLICT, "deferring", &text).into());
-        }
         let min_lag = request.min_lag.unwrap_or(MIN_LAG_DEFAULT);
         let in_kafka = broker.backend.stored_offsets(self.group).await;
         let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
@@ -190,9 +183,9 @@ impl<'a> Target<'a> {
 
     fn rejection(&self, why: &NotDeferred) -> Rejection {
         let group = self.group;
-        let mut reason = why.to_string();
-        self.broker
-            .with(|core| self.visible.redact(core.node(), group, &mut reason));
+        let reason = self
+            .broker
+            .with(|core| report::reason(core.node(), self.visible, group, why));
         let (status, text) = match why {
             NotDeferred::NotHeld(_) => {
                 return not_held(NotHeld::Pending(format!(

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::group::Brakes;
-use anabranch_core::group::deferral::{DeferralPhase, DeferralReport, DeferralRole};
+use anabranch_core::group::deferral::{
+    DeferralPhase, DeferralReport, DeferralRole, MIN_LAG_DEFAULT, NotDeferred,
+};
 use anabranch_core::ids::Now;
 use anabranch_core::node::Node;
 
@@ -35,16 +37,12 @@ pub(in crate::admin) async fn current(broker: &Arc<Broker>, visible: &Visibility
         if let Some(deferral) = node.groups().deferral(now, &node.partitions(), group) {
             return document(node, now, visible, group, &deferral);
         }
-        let mut failure = node.groups().deferral_failure(group).map(ToString::to_string);
-        if let Some(text) = &mut failure {
-            visible.redact(node, group, text);
-        }
         Deferral {
             group: group.to_owned(),
             phase: Deferral::NONE.to_owned(),
             summary: format!("Group {group} does not defer."),
             warning: WARNING.to_owned(),
-            failure,
+            failure: failure(node, visible, group),
             ..Deferral::default()
         }
     })
@@ -61,9 +59,31 @@ pub(super) fn of_plan(broker: &Broker, visible: &Visibility, group: &str, plan: 
         };
         Deferral {
             roles: roles(&plan, &client_ids(node, now, group), Mood::Plan),
+            waits_for: None,
+            failure: None,
             ..document(node, now, visible, group, &plan)
         }
     })
+}
+
+/// Returns a reason without the names and figures of hidden topics.
+pub(super) fn reason(node: &Node, visible: &Visibility, group: &str, why: &NotDeferred) -> String {
+    let is_visible = |id| {
+        node.topic_by_id(id)
+            .is_some_and(|topic| visible.topic(&topic.name))
+    };
+    let mut text = why.clone().restricted(is_visible).to_string();
+    visible.redact(node, group, &mut text);
+    text
+}
+
+fn failure(node: &Node, visible: &Visibility, group: &str) -> Option<String> {
+    Some(reason(
+        node,
+        visible,
+        group,
+        node.groups().deferral_failure(group)?,
+    ))
 }
 
 fn client_ids(node: &Node, now: Now, group: &str) -> BTreeMap<String, String> {
@@ -93,6 +113,7 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
     if let Some(text) = &mut waits_for {
         visible.redact(node, group, text);
     }
+    let missing = missing_boundary(deferral.phase, &partitions);
     Deferral {
         group: group.to_owned(),
         phase: deferral.phase.name().to_owned(),
@@ -107,10 +128,10 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
         summary: summary(group, deferral, backlog, new_records) + &unknown_positions(&partitions),
         partitions,
         roles: roles(deferral, &client_ids(node, now, group), Mood::Fact),
-        advice: advice(deferral, node.groups().brakes(group)),
+        advice: missing.or_else(|| advice(deferral, node.groups().brakes(group))),
         warning: WARNING.to_owned(),
         waits_for,
-        failure: None,
+        failure: failure(node, visible, group),
     }
 }
 
@@ -195,6 +216,18 @@ fn members_in(deferral: &DeferralReport, role: DeferralRole) -> Vec<String> {
     members.map(|member| member.member_id.clone()).collect()
 }
 
+/// Returns the advice for a partition that lags and has no boundary.
+fn missing_boundary(phase: DeferralPhase, partitions: &[DeferralPartition]) -> Option<String> {
+    let mut lacking = partitions.iter().filter(|partition| partition.boundary.is_none());
+    let lagging = lacking.find(|partition| partition.new_records >= MIN_LAG_DEFAULT)?;
+    (phase == DeferralPhase::Running).then(|| {
+        format!(
+            "{}-{} has no boundary, so its new records wait behind its lag: repeat `anabranch group defer`.",
+            lagging.topic, lagging.partition
+        )
+    })
+}
+
 /// Returns what helps if new records wait although the group defers.
 fn advice(deferral: &DeferralReport, brakes: Brakes) -> Option<String> {
     let members = deferral.members.len();
@@ -276,6 +309,27 @@ mod tests {
         assert_eq!(advice(&deferral(1, &[Idle, Idle]), suspended), None);
         assert_eq!(advice(&deferral(1, &[]), Brakes::default()), None);
         assert_eq!(advice(&deferral(0, &[Both, Both]), Brakes::default()), None);
+    }
+
+    #[test]
+    fn a_partition_that_lags_without_a_boundary_is_named() {
+        let advice_for = |boundary, new_records| {
+            let partition = DeferralPartition {
+                topic: "orders".to_owned(),
+                partition: 1,
+                boundary,
+                backlog: 0,
+                new_records,
+                lag_max: None,
+            };
+            missing_boundary(DeferralPhase::Running, &[partition])
+        };
+        assert!(
+            advice_for(None, 500)
+                .unwrap()
+                .starts_with("orders-1 has no boundary")
+        );
+        assert_eq!([advice_for(None, 499), advice_for(Some(7), 500)], [None, None]);
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub(super) fn diagnose(health: &mut Health, deferral: &Deferral, speed_up: &str)
     };
     health.summary = format!("{}{outlook}", deferral.summary);
     health.action = match &deferral.waits_for {
+        Some(why) if !deferral.is_pending() => Some(format!("Its end waits because {why}.")),
         Some(members) => Some(format!("It waits because {members}.")),
         None if health.condition == "hot-key" => health.action.take(),
         None => (deferral.phase == "running" && deferral.backlog > 0).then(|| speed_up.to_owned()),

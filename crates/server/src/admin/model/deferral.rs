@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Starts a deferral, changes its number of keepers, or cancels it.
+/// Starts a deferral, adds its missing boundaries and changes its number of keepers, or cancels it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -10,7 +10,7 @@ pub struct DeferRequest {
     /// The members that read new records: at least 1, and at most all but one. If absent, half of them, or as many as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<u16>,
-    /// A partition with less lag gets no boundary, and goes whole to a keeper: 500 if absent. Only for a start.
+    /// A partition with less lag gets no boundary, and goes whole to a keeper: 500 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_lag: Option<u64>,
     /// Cancel the deferral. The group stays enabled.
@@ -50,10 +50,10 @@ pub struct Deferral {
     pub advice: Option<String>,
     /// What a deferral does to the order of records, with an example.
     pub warning: String,
-    /// The members that have yet to revoke their partitions, as a clause; absent if there is none.
+    /// The members that have yet to revoke their partitions, or what else the end waits for, as a clause; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// In the phase `none`: why the latest start was given up; absent if it was not, or the broker has restarted since.
+    /// Why the latest request for boundaries was given up; absent if it was not, or the broker has restarted since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -76,7 +76,7 @@ pub struct DeferralPartition {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// The log offset of the first new record; `None` if a keeper reads the whole partition. In a plan it is the present end.
+    /// The log offset of the first new record; `None` if one member reads the whole partition. In a plan it is the present end.
     pub boundary: Option<i64>,
     /// The uncommitted records before the boundary.
     pub backlog: u64,

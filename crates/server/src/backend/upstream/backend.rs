@@ -308,6 +308,7 @@ impl Backend for Shard {
             obstacle: status.obstacle,
             split_partitions: status.split_partitions,
             repeated_records: status.repeated_records,
+            dropped_records: status.dropped_records,
         })
     }
 

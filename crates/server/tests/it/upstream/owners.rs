@@ -160,7 +160,7 @@ async fn hand_over_unwritable(spreads: bool) {
     let first = start(link.address).await.unwrap();
     assert_eq!(leaders(&first, &["t"]).await, [port(&first)]);
     let second = start(link.bypass()).await.unwrap();
-    until(async || second.owned_shards().len() == usize::from(options.spreads)).await;
+    until(async || second.owned_shards().len() == usize::from(spreads)).await;
     link.set(|faults| faults.rejects_writes = true);
     let http = first.http_address().unwrap();
     let unready = (503, "the node cannot write its journal\n");

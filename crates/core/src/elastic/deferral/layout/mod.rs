@@ -1,8 +1,9 @@
 //! Who reads which slots while a group defers: a pure function of who has them now. No speed is estimated.
 //!
-//! 1. `roles` chooses the keepers.
+//! 1. `roles` chooses the keepers, and the *helpers*: members that have committed their backlog, and read new records too.
 //! 2. Each partition becomes *lots*, which are sets of slots with the members that may have them. One with a boundary
-//!    has a lot for the keepers and one for the others. One without is a single lot for the keepers.
+//!    has a lot for the keepers and one for the others. One without is a single lot: for the others if it lags, and
+//!    otherwise for the keepers.
 //! 3. `lots` gives each lot its receivers, and each receiver an equal part.
 //!
 //! A member keeps what it may keep, so the layout of a layout is the same one, and a restart moves nothing. Where the
@@ -47,16 +48,6 @@ pub(super) struct Reader {
     pub(super) may_yield: bool,
 }
 
-/// Which of a partition's slots may leave a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Movable {
-    All,
-    /// Those on the wrong side, and those of new records. Evening out a backlog that is done would help nobody.
-    NotForBacklog,
-    /// None, as when slice ids are short.
-    None,
-}
-
 /// A partition, which also stands for its co-partitioned siblings.
 #[derive(Clone, Debug)]
 pub(super) struct Partition<'a> {
@@ -67,7 +58,10 @@ pub(super) struct Partition<'a> {
     pub(super) width: usize,
     /// Its uncommitted records.
     pub(super) lag: u64,
-    pub(super) movable: Movable,
+    /// The slots that have a backlog left. Without a boundary they are all or none.
+    pub(super) backlog: SlotSet,
+    /// Whether slots may leave a member. None may while slice ids are short.
+    pub(super) is_movable: bool,
 }
 
 /// Everything that a layout depends on.
@@ -79,6 +73,8 @@ pub(super) struct Problem<'a> {
     pub(super) deferred_topics: BTreeSet<TopicId>,
     /// The number of keepers in each [`Pool`] with such a topic.
     pub(super) keepers: usize,
+    /// Whether the members without a backlog are to become helpers.
+    pub(super) needs_help: bool,
 }
 
 /// Members that are connected by their subscriptions. Most groups are one pool.
@@ -142,8 +138,13 @@ impl Problem<'_> {
             .iter()
             .filter(|(_, reader)| reader.topics.contains(&tp.0));
         let subscribers = Vec::from_iter(subscribers.map(|(id, _)| id));
-        let (keepers, others): (Vec<_>, Vec<_>) =
-            subscribers.iter().partition(|id| roles.keepers.contains(**id));
+        let with_role = |role: &BTreeSet<MemberId>| {
+            Vec::from_iter(subscribers.iter().copied().filter(|id| role.contains(*id)))
+        };
+        let keepers = with_role(&roles.keepers);
+        let mut helpers = with_role(&roles.helpers);
+        let mut others = subscribers.clone();
+        others.retain(|id| !roles.keepers.contains(*id) && !roles.helpers.contains(*id));
         let lot = |slots: SlotSet, candidates, width| Lot {
             tp,
             holders: restricted(&partition.holders, &slots),
@@ -151,22 +152,31 @@ impl Problem<'_> {
             candidates,
             width,
             lag: partition.lag,
-            may_even: partition.movable != Movable::None,
+            may_even: partition.is_movable,
             keys_of: None,
         };
-        if partition.movable == Movable::None {
+        if !partition.is_movable {
             let width = partition.holders.len().max(1);
             return vec![lot(SlotSet::all(), subscribers, width)];
         }
         // While a role is vacant its slots wait, and do not go to the other side.
         let is_vacant = roles.vacant_topics.contains(&tp.0);
         let Some(deferral) = partition.deferral else {
-            let has_keepers = !keepers.is_empty() || (is_vacant && !partition.holders.is_empty());
-            let candidates = if has_keepers { keepers } else { subscribers };
+            let candidates = if !partition.backlog.is_empty() && !others.is_empty() {
+                others
+            } else if !keepers.is_empty() || (is_vacant && !partition.holders.is_empty()) {
+                [keepers, helpers].concat()
+            } else {
+                subscribers
+            };
             return vec![lot(SlotSet::all(), candidates, partition.width)];
         };
+        let has_others = !others.is_empty();
+        if !has_others {
+            others.clone_from(&helpers);
+        }
         let has_both_roles = is_vacant || !(keepers.is_empty() || others.is_empty());
-        if !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
+        if deferral.keepers() == 0 || !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
             // Its backlog would delay the other new records of a keeper.
             let candidates = if others.is_empty() { keepers } else { others };
             return vec![Lot {
@@ -176,11 +186,39 @@ impl Problem<'_> {
         }
         let proportional = partition.width.saturating_mul(keepers.len()) / subscribers.len();
         let for_keepers = proportional.min(keepers.len()).clamp(1, partition.width - 1);
-        let backlog = Lot {
-            may_even: partition.movable == Movable::All,
-            ..lot(deferral.backlog_slots(), others, partition.width - for_keepers)
+        let mut for_others = partition.width - for_keepers;
+        // A helper keeps its slots of the backlog and gets no more, so the partition needs no further sharer.
+        let mut slots = deferral.backlog_slots();
+        let has_part = |id: &&MemberId| {
+            partition
+                .holders
+                .get(*id)
+                .is_some_and(|own| !own.is_disjoint(&slots))
         };
-        vec![lot(deferral.freed().clone(), keepers, for_keepers), backlog]
+        helpers.retain(has_part);
+        helpers.truncate(for_others - usize::from(has_others && !partition.backlog.is_empty()));
+        let mut lots = Vec::new();
+        if has_others && helpers.len() < for_others {
+            for id in &helpers {
+                let own = partition.holders[*id].intersection(&slots);
+                slots.remove_all(&own);
+                lots.push(lot(own, vec![*id], 1));
+            }
+            for_others -= helpers.len();
+        } else if has_others {
+            others.clone_from(&helpers);
+        }
+        // Evening out a backlog that is done would help nobody.
+        lots.push(Lot {
+            may_even: !partition.backlog.is_empty(),
+            ..lot(slots, others, for_others)
+        });
+        let width = for_keepers + helpers.len();
+        lots.insert(
+            0,
+            lot(deferral.freed().clone(), [keepers, helpers].concat(), width),
+        );
+        lots
     }
 }
 

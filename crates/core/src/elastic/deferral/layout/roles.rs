@@ -1,9 +1,9 @@
-//! Which members are keepers. That follows from who holds which slots, and is stored nowhere else.
+//! Which members are keepers and helpers. That follows from who holds which slots, and is stored nowhere else.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Pool, Problem, Reader, Readiness};
+use super::{Problem, Reader, Readiness};
 use crate::elastic::MemberId;
 use crate::ids::TopicId;
 
@@ -11,6 +11,8 @@ use crate::ids::TopicId;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::elastic::deferral) struct Roles {
     pub(in crate::elastic::deferral) keepers: BTreeSet<MemberId>,
+    /// The members that have no backlog left, and read new records beside the keepers.
+    pub(super) helpers: BTreeSet<MemberId>,
     /// The topics of the pools that have too few or too many keepers, until a member can change its role.
     pub(super) vacant_topics: BTreeSet<TopicId>,
 }
@@ -22,8 +24,10 @@ struct Tally {
     new: usize,
     backlog: usize,
     both: usize,
-    /// Its partitions without a boundary.
+    /// Its partitions that have neither a boundary nor a backlog.
     whole: usize,
+    /// Whether one of its slots has a backlog left.
+    has_backlog: bool,
 }
 
 /// A member that is, or could become, a keeper.
@@ -49,6 +53,10 @@ impl Candidate<'_> {
         self.reader.readiness != Readiness::Absent && (self.reader.may_yield || self.backlog_slots() == 0)
     }
 
+    fn is_helper(&self, needs_help: bool) -> bool {
+        !self.tally.has_backlog && self.backlog_slots() > 0 && (needs_help || self.tally.both > 0)
+    }
+
     fn must_stay_keeper(&self) -> bool {
         self.tally.new > 0 && !self.reader.may_yield
     }
@@ -65,39 +73,31 @@ impl Problem<'_> {
             if wanted == 0 {
                 continue;
             }
-            let keepers = self.keepers_of(&pool, &tallies, wanted);
+            let candidates = || {
+                pool.members.iter().map(|id| Candidate {
+                    id,
+                    reader: &self.readers[*id],
+                    tally: tallies.get(id).copied().unwrap_or_default(),
+                })
+            };
+            let keepers = keepers_among(candidates(), wanted);
             if keepers.len() != wanted {
                 roles.vacant_topics.extend(&pool.topics);
             }
+            let helpers =
+                candidates().filter(|it| it.is_helper(self.needs_help) && !keepers.contains(&it.id));
+            roles.helpers.extend(helpers.map(|it| it.id.clone()));
             roles.keepers.extend(keepers.into_iter().cloned());
         }
+        // A backlog that has lost its last member needs the helpers back.
+        for ((topic, _), _) in self.partitions.iter().filter(|(_, it)| !it.backlog.is_empty()) {
+            let subscribes = |id: &MemberId| self.readers[id].topics.contains(topic);
+            let is_other = |id: &MemberId| !roles.keepers.contains(id) && !roles.helpers.contains(id);
+            if !self.readers.keys().any(|id| subscribes(id) && is_other(id)) {
+                roles.helpers.retain(|id| !subscribes(id));
+            }
+        }
         roles
-    }
-
-    fn keepers_of<'a>(
-        &'a self,
-        pool: &Pool<'a>,
-        tallies: &BTreeMap<&MemberId, Tally>,
-        wanted: usize,
-    ) -> Vec<&'a MemberId> {
-        let candidates = pool.members.iter().map(|id| Candidate {
-            id,
-            reader: &self.readers[*id],
-            tally: tallies.get(id).copied().unwrap_or_default(),
-        });
-        let (mut keepers, mut others): (Vec<_>, Vec<_>) = candidates.partition(Candidate::is_keeper);
-        keepers.sort_by_key(|it| {
-            (
-                Reverse((it.must_stay_keeper(), it.tally.new, it.tally.whole)),
-                it.id,
-            )
-        });
-        let staying = keepers.iter().filter(|it| it.must_stay_keeper()).count();
-        keepers.truncate(wanted.max(staying));
-        others.retain(Candidate::may_become_keeper);
-        others.sort_by_key(|it| (it.reader.readiness, it.backlog_slots(), it.id));
-        others.truncate(wanted.saturating_sub(keepers.len()));
-        keepers.iter().chain(&others).map(|it| it.id).collect()
     }
 
     fn tallies(&self) -> BTreeMap<&MemberId, Tally> {
@@ -105,8 +105,10 @@ impl Problem<'_> {
         for partition in self.partitions.values() {
             for (id, slots) in &partition.holders {
                 let tally = tallies.entry(id).or_default();
+                let has_backlog = !slots.is_disjoint(&partition.backlog);
+                tally.has_backlog |= has_backlog;
                 match partition.deferral {
-                    None => tally.whole += 1,
+                    None => tally.whole += usize::from(!has_backlog),
                     Some(deferral) if slots.is_subset(deferral.freed()) => tally.new += slots.len(),
                     Some(deferral) if slots.is_disjoint(deferral.freed()) => tally.backlog += slots.len(),
                     Some(_) => tally.both += slots.len(),
@@ -115,4 +117,27 @@ impl Problem<'_> {
         }
         tallies
     }
+}
+
+fn keepers_among<'a>(candidates: impl Iterator<Item = Candidate<'a>>, wanted: usize) -> Vec<&'a MemberId> {
+    let (mut keepers, mut others): (Vec<_>, Vec<_>) = candidates.partition(Candidate::is_keeper);
+    keepers.sort_by_key(|it| {
+        (
+            Reverse((it.must_stay_keeper(), it.tally.new, it.tally.whole)),
+            it.id,
+        )
+    });
+    let staying = keepers.iter().filter(|it| it.must_stay_keeper()).count();
+    keepers.truncate(wanted.max(staying));
+    others.retain(Candidate::may_become_keeper);
+    others.sort_by_key(|it| {
+        (
+            it.reader.readiness,
+            it.tally.has_backlog,
+            it.backlog_slots(),
+            it.id,
+        )
+    });
+    others.truncate(wanted.saturating_sub(keepers.len()));
+    keepers.iter().chain(&others).map(|it| it.id).collect()
 }

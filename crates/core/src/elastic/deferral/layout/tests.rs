@@ -15,7 +15,8 @@ fn partition(deferral: Option<&Deferral>, width: usize) -> Partition<'_> {
         holders: Holders::new(),
         width,
         lag: 1_000,
-        movable: Movable::All,
+        backlog: deferral.map(Deferral::backlog_slots).unwrap_or_default(),
+        is_movable: true,
     }
 }
 
@@ -257,8 +258,83 @@ fn nothing_leaves_a_member_while_slice_ids_are_short() {
     problem
         .partitions
         .values_mut()
-        .for_each(|it| it.movable = Movable::None);
+        .for_each(|it| it.is_movable = false);
     problem.join("b", T);
     problem.settle();
     assert_eq!(problem.text((T, 0)), "a:4096");
+}
+
+#[test]
+fn a_stray_slot_of_new_records_returns_to_its_keys_after_a_cancel() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 1, "abc", 1);
+    problem.keepers = 0;
+    problem.settle();
+    let holders = &mut problem.partitions.get_mut(&(T, 0)).unwrap().holders;
+    let stray = holders["b"].intersection(deferral.freed()).iter().nth(1).unwrap();
+    holders.get_mut("b").unwrap().remove(stray);
+    holders.get_mut("a").unwrap().insert(stray);
+    assert!(problem.apply(Extent::Necessary));
+    for slots in problem.partitions[&(T, 0)].holders.values() {
+        assert!(deferral.ordinary_after(slots) == deferral.ordinary_before(slots));
+    }
+}
+
+#[test]
+fn a_keeper_that_may_have_paused_gets_no_backlog_after_a_cancel() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 1, "abc", 1);
+    problem.keepers = 0;
+    problem.pause("a");
+    problem.settle();
+    assert_eq!(problem.text((T, 0)), "a:256n b:1920b c:1920b");
+}
+
+#[test]
+fn a_partition_that_lags_without_a_boundary_goes_to_no_keeper() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 1, "abc", 1);
+    problem.partitions.insert((T, 1), partition(None, 1));
+    for (backlog, expected) in [
+        (SlotSet::empty(), "a"),
+        (SlotSet::all(), "b"),
+        (SlotSet::empty(), "a"),
+    ] {
+        problem.partitions.get_mut(&(T, 1)).unwrap().backlog = backlog;
+        problem.settle();
+        assert_eq!(problem.text((T, 1)), format!("{expected}:4096"));
+        assert_eq!(problem.text((T, 0)), "a:256n b:1920b c:1920b");
+    }
+}
+
+#[test]
+fn members_without_a_backlog_help_until_a_backlog_needs_them() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 1, "abcd", 1);
+    let partition = problem.partitions.get_mut(&(T, 0)).unwrap();
+    partition.backlog = partition.holders["d"].clone();
+    assert!(!problem.apply(Extent::Even));
+    problem.needs_help = true;
+    problem.settle();
+    assert_eq!(problem.text((T, 0)), "a:86n b:1365 c:1365 d:1280b");
+    problem.needs_help = false;
+    assert!(!problem.apply(Extent::Even));
+    problem.leave("d");
+    problem.settle();
+    assert_eq!(problem.text((T, 0)), "a:256n b:1920b c:1920b");
+}
+
+#[test]
+fn helpers_keep_within_the_width_of_a_partition() {
+    let deferral = deferral();
+    let mut problem = laid_out(&deferral, 1, "abcd", 1);
+    problem.partitions.values_mut().for_each(|it| it.width = 2);
+    problem.settle();
+    problem
+        .partitions
+        .values_mut()
+        .for_each(|it| it.backlog = SlotSet::empty());
+    problem.needs_help = true;
+    problem.settle();
+    assert_eq!(problem.text((T, 0)), "a:128n b:3968");
 }

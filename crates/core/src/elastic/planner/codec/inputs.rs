@@ -438,6 +438,9 @@ fn get_balance(r: &mut Reader<'_>) -> Read<BalanceInputs> {
     Ok(inputs)
 }
 
+/// The quiet time that is stored for a move of a deferral. No other merge has it.
+const DEFERRAL_QUIET_MS: u64 = u64::MAX;
+
 fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
     put_partition(w, &inputs.of);
     w.list(&inputs.shares, |w, share| {
@@ -446,7 +449,11 @@ fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
         w.e.uvar(share.remaining);
         w.e.bool(share.takes);
     });
-    put_quiet(w, inputs.quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
+    let quiet_for_ms = match inputs.aim {
+        Aim::Deferral => Some(DEFERRAL_QUIET_MS),
+        Aim::Load | Aim::Keepers => inputs.quiet_for_ms,
+    };
+    put_quiet(w, quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
 }
 
 /// The format has no field for the aim. A move for keepers has no delay, and slices that only give.
@@ -463,11 +470,20 @@ fn get_fold(r: &mut Reader<'_>) -> Read<FoldInputs> {
     let (quiet_for_ms, merge_delay_ms, mode) = get_quiet(r)?;
     let is_immediate = mode == Mode::Slices && quiet_for_ms == Some(0) && merge_delay_ms == 0;
     let is_for_keepers = is_immediate && shares.iter().any(|slice| !slice.takes);
+    let aim = match quiet_for_ms {
+        Some(DEFERRAL_QUIET_MS) if merge_delay_ms == 0 => Aim::Deferral,
+        _ if is_for_keepers => Aim::Keepers,
+        _ => Aim::Load,
+    };
     Ok(FoldInputs {
-        aim: if is_for_keepers { Aim::Keepers } else { Aim::Load },
+        aim,
         of,
         shares,
-        quiet_for_ms,
+        quiet_for_ms: if aim == Aim::Deferral {
+            Some(0)
+        } else {
+            quiet_for_ms
+        },
         merge_delay_ms,
         mode,
     })

@@ -22,6 +22,7 @@ pub(super) const FIRST: Offset = 10;
 
 pub(super) struct Incident {
     pub(super) bench: Bench,
+    /// The topics that the members subscribe to.
     names: Vec<&'static str>,
     assignor: &'static str,
     pub(super) members: BTreeSet<&'static str>,
@@ -31,6 +32,8 @@ pub(super) struct Incident {
     pub(super) frozen: Vec<&'static str>,
     /// Whether one key has every second record.
     pub(super) has_hot_key: bool,
+    /// The members that fetch and process records, and commit none.
+    pub(super) uncommitting: Vec<&'static str>,
     /// Each processed record, in order, with its member and the offset that the member saw.
     pub(super) processed: Vec<(&'static str, TopicPartition, SliceOffset)>,
 }
@@ -63,6 +66,7 @@ impl Incident {
             paused: Vec::new(),
             frozen: Vec::new(),
             has_hot_key: false,
+            uncommitting: Vec::new(),
             processed: Vec::new(),
         };
         members.iter().for_each(|name| incident.join(name));
@@ -103,6 +107,18 @@ impl Incident {
         };
         self.bench.consumer(&request).unwrap();
         self.members.insert(name);
+    }
+
+    /// Has all members subscribe to these topics. The first stays the same.
+    pub(super) fn subscribe(&mut self, names: &[&'static str]) {
+        self.names = names.to_vec();
+        for name in self.members.clone() {
+            let request = ConsumerHeartbeat {
+                topic_names: modern(name, names).topic_names,
+                ..alive(name, self.view().member(name).unwrap().current.epoch, None)
+            };
+            self.bench.consumer(&request).unwrap();
+        }
     }
 
     pub(super) fn leave(&mut self, name: &str) {
@@ -166,7 +182,7 @@ impl Incident {
         own.map(|event| event.text).collect()
     }
 
-    fn awake(&self) -> Vec<&'static str> {
+    pub(super) fn awake(&self) -> Vec<&'static str> {
         let all = self.members.iter().copied();
         all.filter(|name| !self.frozen.contains(name)).collect()
     }
@@ -244,7 +260,7 @@ impl Incident {
     }
 
     /// Has a member process and commit up to so many records of each of its partitions.
-    fn work(&mut self, name: &'static str, most: usize) {
+    pub(super) fn work(&mut self, name: &'static str, most: usize) {
         let current = self.view().member(name).unwrap().current.clone();
         for tp in current.partitions() {
             let Some(at) = self.position(name, tp) else {
@@ -256,7 +272,7 @@ impl Incident {
                 let offsets = at.offset()..self.bench.topics.log_end(tp.0, tp.1);
                 offsets.take(most).filter_map(SliceOffset::from_wire).collect()
             };
-            if let Some(last) = records.last() {
+            if let Some(last) = records.last().filter(|_| !self.uncommitting.contains(&name)) {
                 let topic = self.bench.topics.by_id(tp.0).unwrap().name.to_owned();
                 let code = self
                     .bench

@@ -137,7 +137,7 @@ fn the_plan_and_the_least_lag_go_by_the_counted_records_of_a_split() {
         .plan_deferral(bench.now, &bench.topics, "g", request);
     let expected = NotDeferred::NoLag {
         min_lag: left + 1,
-        largest: left,
+        largest: [(incident.tp(0).0, left)].into(),
     };
     assert_eq!(refused, Err(expected));
 }

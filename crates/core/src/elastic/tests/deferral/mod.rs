@@ -2,6 +2,7 @@
 
 mod fixture;
 mod lags;
+mod rules;
 
 use crate::elastic::Mode;
 use crate::group::deferral::{DeferralPhase, NotDeferred};
@@ -63,7 +64,7 @@ fn keepers_read_the_new_records_while_the_others_drain_the_backlog() {
     assert_eq!(
         incident.history(),
         [
-            "an operator has deferred a backlog of about 4500 records in 2 partitions, with 1 keeper",
+            "an operator has deferred the backlog, with 1 keeper",
             "the deferral has ended, because the backlog has reached the boundaries"
         ]
     );
