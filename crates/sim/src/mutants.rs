@@ -226,6 +226,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         | Fault::DeferralEndsAtBoundary
         | Fault::SidesMixed
         | Fault::BoundaryStays
+        | Fault::LastSlotLeavesKey
         | Fault::KeeperNotAwaited => return plan.broker.deferring.is_some(),
         // Only `seamless` has releases, fences and transits.
         _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),

@@ -27,6 +27,9 @@ const UNOPENED_EVERY: u64 = 70;
 const CODEC_BYTE: usize = 22;
 const CHECKSUM: std::ops::Range<usize> = 17..21;
 
+/// In a run with a hot key, the numbers of records have this bit.
+pub(crate) const HOT_IDS: RecordId = 1 << 28;
+
 /// How many keys there are.
 const KEYS: u64 = 80;
 
@@ -106,7 +109,7 @@ fn with_codec(batch: &[u8], codec: Compression) -> Bytes {
     batch.into()
 }
 
-/// The key of a record, if it has one.
+/// The key of a record, if it has one. A hot key is on half of those that have one.
 pub fn key(id: RecordId) -> Option<&'static [u8]> {
     static ALL: LazyLock<Vec<String>> =
         LazyLock::new(|| (0..KEYS).map(|number| format!("key-{number}")).collect());
@@ -114,7 +117,13 @@ pub fn key(id: RecordId) -> Option<&'static [u8]> {
         true => Rng::new(!id).below(KEYLESS_EVERY) != 0,
         false => !id.is_multiple_of(3),
     };
-    has_key.then(|| ALL[key_number(Rng::new(id).bits()) as usize].as_bytes())
+    let is_hot = id & HOT_IDS != 0 && Rng::new(id.reverse_bits()).percent(50);
+    let number = if is_hot {
+        0
+    } else {
+        key_number(Rng::new(id).bits())
+    };
+    has_key.then(|| ALL[number as usize].as_bytes())
 }
 
 /// Returns the entity of a record in a run with an ordering key. One record in 13 has none, unless the run has barriers.

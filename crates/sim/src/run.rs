@@ -161,6 +161,9 @@ impl Run {
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         crate::entity::arrange(seed, &mut plan, &mut oracle);
         oracle.expect_barriers(&plan);
+        if plan.broker.deferring.is_some_and(|operator| operator.has_hot_key) {
+            oracle.ledger.base |= crate::record::HOT_IDS;
+        }
         if keep == Keep::Whole {
             oracle.story.keep();
         }

@@ -23,6 +23,8 @@ const KEEPERS_PERCENT: u64 = 25;
 pub struct Deferring {
     /// All the operator's choices follow from this, and take nothing from the run's randomness.
     pub(crate) seed: u64,
+    /// Whether half of the run's records have one key.
+    pub(crate) has_hot_key: bool,
 }
 
 impl Deferring {
@@ -59,7 +61,7 @@ impl Process {
         operator.schedule(ctx, life);
     }
 
-    /// Looks at the plan, and then starts a deferral or changes its keepers.
+    /// Looks at the plan, and then starts a deferral, or adds boundaries and changes its keepers.
     fn request_deferral(&mut self, ctx: &mut Ctx<'_>, group: &str, rng: &mut Rng) {
         let keepers = rng
             .pick(&[None, Some(1), Some(1), Some(2), Some(3)])
@@ -81,7 +83,8 @@ impl Process {
         ));
         if result.is_ok() && was_deferring {
             ctx.oracle.deferrals.meets(Some(group), Sight::KeepersChanged);
-        } else if result.is_ok() {
+        }
+        if result.is_ok() {
             // A node has a placeholder for an end that Kafka has not told it yet, also in an empty log.
             let truth = ctx.oracle.replay.truth();
             let ends = self.node().logs().map(|log| {

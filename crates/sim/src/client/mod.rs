@@ -18,6 +18,17 @@ use crate::net::{CallId, Line};
 use crate::run::Ctx;
 use crate::world::Event;
 
+/// What makes a deferral hard for the broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hardship {
+    /// Each record is a call of so many microseconds, during which the member looks as if it had paused.
+    LongCalls(u64),
+    /// Now and then the member pauses all partitions, and gets no record done.
+    Outages,
+    /// The member commits only in its first topic.
+    Uncommitted,
+}
+
 /// What all clients can do.
 pub trait Client {
     /// Begins, or begins again after a death.
@@ -45,6 +56,8 @@ pub trait Client {
 
     /// Makes a member's batches outlast this rebalance timeout, in milliseconds.
     fn outlast(&mut self, _rebalance_ms: i32) {}
+    /// Gives a member with an ordinary application a hardship, until faults have healed.
+    fn burden(&mut self, _hardship: Hardship) {}
     /// Its group, while it is a member.
     fn group(&self) -> Option<&str> {
         None

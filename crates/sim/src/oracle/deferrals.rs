@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_core::cursor::{Cursor, Live, Pieces};
+use anabranch_core::cursor::{Cursor, Live, Pieces, SliceId};
 use anabranch_core::group::state::{Group, Member};
 use anabranch_core::log::Log;
 use anabranch_core::node::Node;
@@ -25,8 +25,10 @@ pub const COMMANDED: &str =
 /// The sentence about the start and the end.
 pub const UNCHANGED: &str = "setting and removing a boundary leave the same records to be done";
 /// The sentence about roles.
-pub const ONE_SIDE: &str =
-    "with two members or more, no member gets records of both sides of a boundary under one assignment";
+pub const ONE_SIDE: &str = "with two members or more, no member gets records of both sides of a boundary, unless it has finished its backlog";
+/// The sentence about a cancel.
+pub const IN_ORDER_AGAIN: &str =
+    "in the slices that members get after a cancel, no record passes an undone one of its key";
 /// The sentence about the end.
 pub const ENDS: &str = "once faults have healed, every boundary goes";
 
@@ -39,6 +41,35 @@ struct Running {
     /// The step at which it became durable.
     since: u64,
     has_met_fault: bool,
+    cancel: Option<Cancel>,
+}
+
+/// The loss of a partition's keepers.
+#[derive(Debug)]
+struct Cancel {
+    /// The step at which it became durable.
+    step: u64,
+    /// The slices of the chains from before it. Their members have yet to revoke.
+    old_slices: BTreeSet<SliceId>,
+}
+
+impl Running {
+    fn observe(&mut self, cursor: &Cursor, step: u64) {
+        let Cursor::Divided(split) = cursor else { return };
+        if !has_no_keepers(cursor) {
+            self.cancel = None;
+            return;
+        }
+        let cancel = self.cancel.get_or_insert_with(|| Cancel {
+            step,
+            old_slices: split.chains().map(|(name, _)| name).collect(),
+        });
+        for (name, chain) in split.chains() {
+            if cancel.old_slices.contains(&name) {
+                cancel.old_slices.extend(chain.ids());
+            }
+        }
+    }
 }
 
 /// A client's latest assignment of a partition.
@@ -49,6 +80,8 @@ struct Assignment {
     previous: u64,
     /// The sides of the records that the client has begun, until it revokes the partition.
     sides: Vec<Side>,
+    /// The slice of the latest record of the backlog among them.
+    backlog_slice: Option<SliceId>,
 }
 
 /// What operators have asked for, and what has come of it.
@@ -129,6 +162,18 @@ impl Deferrals {
         let fitting = commands
             .iter()
             .position(|ends| ends.get(tp) <= Some(&after.offset));
+        // A co-partitioned topic joins a running deferral at its committed offset, which breaks no order.
+        let mut others = node
+            .groups()
+            .groups()
+            .get(group)
+            .into_iter()
+            .flat_map(|it| it.cursors.values());
+        let is_running = others.any(|other| Boundary::of(other).is_some() && !has_no_keepers(other));
+        let is_neutral = former.and_then(|cursor| resume(cursor).lowest()) == Some(after.offset);
+        if fitting.is_none() && before.is_none() && is_running && is_neutral {
+            return Ok(());
+        }
         let Some(used) = fitting.filter(|_| before.is_none() && is_in_log) else {
             let detail = format!(
                 "{key:?} ends at {end:?}; its boundary goes from {:?} to {}, after commands at {:?}",
@@ -147,10 +192,12 @@ impl Deferrals {
     /// Notes a partition's durable cursor.
     pub(super) fn stored(&mut self, key: &Key, cursor: &Cursor, step: u64, is_whole: bool) {
         if Boundary::of(cursor).is_some() {
-            self.running.entry(key.clone()).or_insert(Running {
+            let running = self.running.entry(key.clone()).or_insert(Running {
                 since: step,
                 has_met_fault: false,
+                cancel: None,
             });
+            running.observe(cursor, step);
             self.sights.insert(Sight::DeferralStarted);
         } else if let Some(ended) = self.running.remove(key) {
             // An edit drops a boundary with the split, as for a reset or a seek.
@@ -160,6 +207,24 @@ impl Deferrals {
                 (true, true) => Sight::DeferralEndedAfterFault,
             });
         }
+    }
+
+    /// Checks a record that overtakes the backlog of its key, in a slice that has been there since a step. After the end
+    /// there is no boundary, and `work` allows no overtaking at all.
+    pub(super) fn check_overtaking(&self, key: &Key, offset: i64, since: Option<u64>) -> Verdict {
+        let cancel = self.running.get(key).and_then(|running| running.cancel.as_ref());
+        let Some((cancel, slice)) = cancel.zip(super::slice_of(offset)) else {
+            return Ok(());
+        };
+        if since <= Some(cancel.step) || cancel.old_slices.contains(&slice) {
+            return Ok(());
+        }
+        let detail = format!(
+            "{key:?}: the record at {} overtakes in {slice:?}, after the cancel of step {}",
+            super::log_offset(offset),
+            cancel.step
+        );
+        Err(Violation::new(IN_ORDER_AGAIN, detail).about(key))
     }
 
     /// Notes after a durable change whether a group may give one member both sides. `must_merge` says whether a client
@@ -229,7 +294,7 @@ impl Deferrals {
         *assignment = Assignment {
             step,
             previous: assignment.step,
-            sides: Vec::new(),
+            ..Assignment::default()
         };
     }
 
@@ -243,16 +308,26 @@ impl Deferrals {
     }
 
     /// Checks the side of a record that a member begins. Returns the exemption that it needs.
+    ///
+    /// A member that has finished its backlog may help with new records. It gets those in another slice, and no backlog
+    /// after them.
     pub(super) fn begins(
         &mut self,
         client: usize,
         key: &Key,
         side: Side,
+        slice: Option<SliceId>,
     ) -> Result<Option<Exemption>, Violation> {
         let own = self.assignments.get_mut(&(client, key.clone()));
-        let Some(own) = own.filter(|own| side != Side::Both && !own.sides.contains(&side)) else {
+        let Some(own) = own.filter(|_| side != Side::Both) else {
             return Ok(None);
         };
+        if side == Side::Backlog {
+            own.backlog_slice = slice;
+        }
+        if own.sides.contains(&side) {
+            return Ok(None);
+        }
         own.sides.push(side);
         let chosen_since = |key: &Key, assignment: &Assignment| {
             let boundary = self.running.get(key).map_or(0, |running| running.since);
@@ -264,7 +339,8 @@ impl Deferrals {
             if *of != client || !assignment.sides.iter().any(|had| had.is_across(side)) {
                 continue;
             }
-            if self.mixed_until.get(&key.0) < Some(&own.min(chosen_since(other, assignment))) {
+            let may_help = side != Side::Backlog && (other != key || assignment.backlog_slice != slice);
+            if !may_help && self.mixed_until.get(&key.0) < Some(&own.min(chosen_since(other, assignment))) {
                 let detail =
                     format!("{key:?}: client {client} begins {side:?}, and has {assignment:?} of {other:?}");
                 return Err(Violation::new(ONE_SIDE, detail));

@@ -139,6 +139,7 @@ impl Oracles {
         if verdict == Ok(true) {
             self.exemptions.note(Exemption::OrderAcrossBoundary);
             self.deferrals.sights.insert(Sight::NewRecordFirst);
+            self.judge(self.deferrals.check_overtaking(&key, offset, since));
         }
         self.judge(verdict.map(drop).map_err(|violation| violation.about(&key)));
         if counts && slice_of(offset).is_some() {
@@ -191,7 +192,7 @@ impl Oracles {
             self.exemptions.note(Exemption::SeamlessMove);
         }
         self.sights.extend(seen);
-        match self.deferrals.begins(worker.client, key, side) {
+        match self.deferrals.begins(worker.client, key, side, slice_of(offset)) {
             Ok(None) => {}
             Ok(Some(exemption)) => self.exemptions.note(exemption),
             Err(_) if self.replay.truth().has_unopened_batch() => {

@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::broker::deferring::Deferring;
+use crate::client::Hardship;
 use crate::rng::Rng;
 
 /// How many of a hundred runs whose groups are enabled, and that have no focus, have the operator.
@@ -13,6 +14,10 @@ const SALT: u64 = 0x6465_6665;
 /// The faults last so much longer, since a deferral needs a backlog first. In milliseconds.
 const LONGER_MS: u64 = 8_000;
 
+/// How many of a hundred such runs have a hot key, and how many have each [`Hardship`].
+const HOT_KEY_PERCENT: u64 = 25;
+const HARDSHIP_PERCENT: u64 = 15;
+
 impl Plan {
     /// Draws the operator, and leaves the run's randomness as it is.
     pub(super) fn draw_deferrals(&mut self, rng: &Rng) {
@@ -20,11 +25,20 @@ impl Plan {
         if !self.broker.is_declared() || self.broker.focus.is_some() || !rng.percent(PERCENT) {
             return;
         }
-        self.broker.deferring = Some(Deferring { seed: rng.bits() });
+        let seed = rng.bits();
+        let mut of_hardships = Rng::new(seed ^ SALT);
+        let has_hot_key = of_hardships.percent(HOT_KEY_PERCENT);
+        self.broker.deferring = Some(Deferring { seed, has_hot_key });
         self.chaos_ms += LONGER_MS;
         if rng.percent(70) {
             for client in &mut self.clients {
                 client.slow_down(rng.between(20_000, 120_000));
+            }
+        }
+        let long_calls = Hardship::LongCalls(of_hardships.between(1_200_000, 2_400_000));
+        for hardship in [long_calls, Hardship::Outages, Hardship::Uncommitted] {
+            if of_hardships.percent(HARDSHIP_PERCENT) {
+                self.clients.iter_mut().for_each(|client| client.burden(hardship));
             }
         }
     }

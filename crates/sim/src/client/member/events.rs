@@ -6,7 +6,7 @@ use super::{
     BEAT, COME_BACK, COMMIT, Call, DISCONNECT, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE,
     TAKE, TRANSACT, Then, WHIM, WORK,
 };
-use crate::client::{Client, Seat};
+use crate::client::{Client, Hardship, Seat};
 use crate::message::Answer;
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
@@ -124,6 +124,23 @@ impl Client for Member {
 
     fn outlast(&mut self, rebalance_ms: i32) {
         self.lengthen_batches(rebalance_ms);
+    }
+
+    fn burden(&mut self, hardship: Hardship) {
+        let habits = &mut self.habits;
+        if !matches!(habits.application, super::Application::Ordinary) || habits.slow_until_ms > 0 {
+            return;
+        }
+        match hardship {
+            // It would not catch up afterwards with one record in a batch.
+            Hardship::LongCalls(_) if habits.library.one_line && habits.manual => {}
+            Hardship::LongCalls(work_us) => {
+                habits.work_us = work_us;
+                habits.batch_max = 1;
+            }
+            Hardship::Outages => habits.whims.push(super::Whim::Outage),
+            Hardship::Uncommitted => habits.application = super::Application::DefersCommits,
+        }
     }
 
     fn seat(&self) -> &Seat {

@@ -97,7 +97,7 @@ pub enum Whim {
     HandBack,
     /// Pauses one partition for a while: processes what it has fetched, and fetches no more.
     Pause,
-    /// Pauses all partitions and gets no record done for a while, in runs that have this focus.
+    /// Pauses all partitions and gets no record done for a while, in runs that have this focus or deferrals.
     Outage,
     /// Commits the offset of a record that it has processed, so that the group gets it again.
     RewindByCommit,
