@@ -26,7 +26,7 @@ impl World {
         for name in self.members.keys() {
             self.bench
                 .coordinator
-                .connection_closed(Bench::caller_of(name).connection);
+                .connection_closed(model, Bench::caller_of(name).connection);
         }
     }
 
@@ -112,7 +112,7 @@ fn the_holder_of_a_slice_is_not_told_a_log_offset_while_it_reconnects() {
     for name in ["a", &a] {
         room.bench
             .coordinator
-            .connection_closed(Bench::caller_of(name).connection);
+            .connection_closed(model, Bench::caller_of(name).connection);
     }
     assert_eq!(room.who(&lookalike(), None), "UnstableOffsetCommit");
 }
@@ -128,7 +128,7 @@ fn a_member_that_was_cut_off_before_it_fetched_its_slice_is_not_told_a_log_offse
     for name in ["a", &a] {
         elastic
             .clients
-            .connection_closed(Bench::caller_of(name).connection);
+            .connection_closed(model, Bench::caller_of(name).connection);
     }
     for now_ms in [0, MEMBER_RECONNECT_MS] {
         elastic.clients.note_absences(model.view("g"), now_ms);
