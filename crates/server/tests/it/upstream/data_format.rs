@@ -1,7 +1,10 @@
 //! A deployment stays at its data format until it is finalized.
 
 use anabranch_upstream::journal::{Follower, Kind, StateTopic};
+use anabranch_wire::msg::sync_group::SyncGroupRequestAssignment;
+use anabranch_wire::msg::{JoinGroupRequest, SyncGroupRequest};
 use bytes::Bytes;
+use serde_json::{Value, json};
 
 use super::restrictions::{STATE, cluster, until_both_serve};
 use super::spread::{get, spreading, with_delay};
@@ -90,4 +93,55 @@ async fn only_what_an_older_release_would_not_honour_waits_for_the_finalization(
         }
         finalize(&node).await;
     }
+}
+
+/// Joins the nodes' group as its leader, and keeps the shard at node 77. Returns the number of nodes.
+async fn lead_nodes(client: &mut Client, request: &mut JoinGroupRequest) -> usize {
+    let joined = client.call(3, &*request).await;
+    request.member_id.clone_from(&joined.member_id);
+    let members = joined.members.iter();
+    let announced: Vec<Value> = members
+        .map(|member| serde_json::from_slice(&member.metadata).unwrap())
+        .collect();
+    let placement = json!({
+        "nodes": Vec::from_iter(announced.iter().map(|member| &member["node"])),
+        "owners": [77],
+        "formats": Vec::from_iter(announced.iter().map(|member| [&member["node"]["id"], &member["format"]])),
+    });
+    let assignments = joined.members.iter().map(|member| SyncGroupRequestAssignment {
+        member_id: member.member_id.clone(),
+        assignment: placement.to_string().into(),
+    });
+    let sync = SyncGroupRequest {
+        group_id: request.group_id.clone(),
+        generation_id: joined.generation_id,
+        member_id: joined.member_id.clone(),
+        assignments: assignments.collect(),
+        ..Default::default()
+    };
+    client.call(2, &sync).await;
+    announced.len()
+}
+
+#[tokio::test]
+async fn a_node_does_not_start_beside_one_of_release_0_5_0_and_names_it() {
+    let kafka = upgraded().await;
+    let upstream = in_front_of(kafka.address());
+    let older = json!({"id": 77, "listeners": [["127.0.0.1", 1]], "http": null, "shards": 1});
+    let metadata = json!({"node": older, "owned": [0], "generation": 1, "format": 7}).to_string();
+    let mut request = JoinGroupRequest {
+        protocol_type: "anabranch".to_owned(),
+        ..crate::common::group::join(&upstream.nodes_group(), "", "shards-1", metadata.into())
+    };
+    let mut client = kafka.client().await;
+    assert_eq!(lead_nodes(&mut client, &mut request).await, 1);
+    let (started, ()) = tokio::join!(
+        Node::start(node_config(), upstream),
+        until(async || lead_nodes(&mut client, &mut request).await == 2)
+    );
+    let error = started.err().unwrap().to_string();
+    assert!(
+        error.contains("node 77 at 127.0.0.1:1") && error.contains("stop all older nodes"),
+        "{error}"
+    );
 }
