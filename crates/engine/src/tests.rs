@@ -29,7 +29,6 @@ pub(super) fn at(ms: u64) -> Now {
 pub(super) fn open(disk: &Arc<SimDisk>) -> Tested {
     let mut recovery = Recovery::new(Options {
         node_id: 1,
-        cluster_id: "test".to_owned(),
         started: at(0),
         ..Options::default()
     })

@@ -1,5 +1,7 @@
 //! Groups within the node: their journal, their topics, their settings.
 
+use anabranch_wire::ErrorCode;
+
 use super::tests::{apply_all, at, create, fresh, node, options};
 use super::*;
 use crate::group::{Caller, CommitPartition, ConsumerHeartbeat, Effects, OffsetCommit};

@@ -69,12 +69,11 @@ use crate::compaction::Change;
 use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Values};
 use crate::group::{self, Coordinator, GroupSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
-use crate::log::{FetchBounds, Log};
+use crate::log::Log;
 use crate::meta::{Command, Resource, State, Topic};
 use crate::queues::Watch;
 use crate::share::ShareGroups;
 use crate::txn::Transactions;
-use anabranch_wire::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, Range};
 
@@ -83,8 +82,6 @@ use std::ops::{Bound, Range};
 pub struct Options {
     /// The id of the broker in Metadata.
     pub node_id: i32,
-    /// The id of the cluster: made once per data folder.
-    pub cluster_id: String,
     /// Broker configurations from the file, the environment and the command line.
     pub configs: Values,
     /// The moment of the start.
@@ -204,11 +201,6 @@ impl Node {
     /// The id of the broker.
     pub fn node_id(&self) -> i32 {
         self.options.node_id
-    }
-
-    /// The id of the cluster.
-    pub fn cluster_id(&self) -> &str {
-        &self.options.cluster_id
     }
 
     /// What the broker goes by at present.
@@ -387,14 +379,6 @@ impl Node {
                 log.commit_start(*offset);
             }
         }
-    }
-
-    /// What a fetch from `offset` may see. UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE.
-    pub fn fetch_bounds(&self, log: LogId, offset: Offset) -> Result<FetchBounds, ErrorCode> {
-        self.logs
-            .get(&log)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?
-            .fetch_bounds(offset)
     }
 
     fn layers(&self) -> Layers<'_> {

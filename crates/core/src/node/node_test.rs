@@ -1,8 +1,10 @@
 //! The node as a whole; helpers for the tests of its parts.
 
+use anabranch_wire::ErrorCode;
+
 use super::*;
 use crate::limits;
-use crate::log::{Append, AppendError, BatchFacts};
+use crate::log::{Append, AppendError, BatchFacts, FetchBounds};
 
 /// A moment, `ms` after the start.
 pub(super) fn at(ms: u64) -> Now {
@@ -19,7 +21,6 @@ pub(super) fn options(configs: &[(&str, &str)]) -> Options {
         .collect();
     Options {
         node_id: 1,
-        cluster_id: "test-cluster".to_owned(),
         configs,
         started: at(0),
         lifts_budgets: false,
@@ -118,7 +119,7 @@ fn append_commit_fetch() {
     node.appended(log, Lsn(17));
     assert_eq!(node.log(log).map(Log::last_append), Some(Lsn(17)));
     assert_eq!(
-        node.fetch_bounds(log, 0),
+        node.log(log).unwrap().fetch_bounds(0),
         Ok(FetchBounds {
             start: 0,
             high_watermark: 0
@@ -126,24 +127,24 @@ fn append_commit_fetch() {
     );
     assert!(node.committed(Lsn(17), &[(log, 3), (LogId(999), 7)]).is_empty());
     assert_eq!(
-        node.fetch_bounds(log, 3),
+        node.log(log).unwrap().fetch_bounds(3),
         Ok(FetchBounds {
             start: 0,
             high_watermark: 3
         })
     );
-    assert_eq!(node.fetch_bounds(log, 4), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(
-        node.fetch_bounds(logs[0], 0),
+        node.log(log).unwrap().fetch_bounds(4),
+        Err(ErrorCode::OffsetOutOfRange)
+    );
+    assert_eq!(
+        node.log(logs[0]).unwrap().fetch_bounds(0),
         Ok(FetchBounds {
             start: 0,
             high_watermark: 0
         })
     );
-    assert_eq!(
-        node.fetch_bounds(LogId(999), 0),
-        Err(ErrorCode::UnknownTopicOrPartition)
-    );
+    assert!(node.log(LogId(999)).is_none());
     assert_eq!(
         node.append(at(0), LogId(999), &batch(1)),
         Err(AppendError::UnknownLog)

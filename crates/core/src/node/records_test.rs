@@ -45,7 +45,7 @@ fn records_are_deleted_up_to_the_high_watermark_and_no_further() {
 fn a_start_is_shown_once_its_deletion_is_durable_and_further_ones_go_by_what_is_decided() {
     let mut node = node(&[]);
     let log = filled(&mut node);
-    let shown = |node: &Node| node.fetch_bounds(log, 20).map(|bounds| bounds.start);
+    let shown = |node: &Node| node.log(log).unwrap().fetch_bounds(20).map(|bounds| bounds.start);
     let starts = |node: &Node| node.log(log).map(|log| (log.start(), log.decided_start()));
     for (lsn, offset) in [(10, 5), (12, 9)] {
         let (commands, low) = node.delete_records(log, offset).unwrap();
@@ -54,7 +54,10 @@ fn a_start_is_shown_once_its_deletion_is_durable_and_further_ones_go_by_what_is_
         node.journaled(Lsn(lsn), effects);
     }
     assert_eq!((shown(&node), starts(&node)), (Ok(0), Some((0, 9))));
-    assert!(node.fetch_bounds(log, 0).is_ok(), "the records are still there");
+    assert!(
+        node.log(log).unwrap().fetch_bounds(0).is_ok(),
+        "the records are still there"
+    );
     assert_eq!(
         node.delete_records(log, 7).unwrap(),
         (Vec::new(), 9),

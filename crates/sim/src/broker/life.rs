@@ -38,7 +38,6 @@ pub fn node_options(settings: &Settings, started: anabranch_core::ids::Now) -> N
     let configs = elastic.chain([session]);
     NodeOptions {
         node_id: 1,
-        cluster_id: "simulated".to_owned(),
         configs: configs.map(|(key, value)| (key.to_owned(), value)).collect(),
         started,
         // A run that shortens the cooldown wants many moves.

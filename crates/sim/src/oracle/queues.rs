@@ -235,7 +235,6 @@ mod tests {
     fn a_batch_that_is_stored_elsewhere_or_comes_twice_is_noticed() {
         let options = Options {
             node_id: 1,
-            cluster_id: "c".to_owned(),
             configs: BTreeMap::new(),
             started: Now::default(),
             lifts_budgets: false,

@@ -1,5 +1,7 @@
 //! Test help: a node with a topic in queue mode, its journal, and what the owner of a node does.
 
+use anabranch_wire::ErrorCode;
+
 use super::tests::{apply_all, at, fresh, node, options, wish};
 use super::*;
 use crate::group::{Caller, CommitPartition, ConsumerHeartbeat, OffsetCommit};
