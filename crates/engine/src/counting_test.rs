@@ -15,6 +15,7 @@ fn task(from: Offset) -> CountTask {
             scheme: SlotScheme::BY_KEY,
         },
         lists_records: false,
+        finds_barriers: false,
         log: LogId::default(),
         log_start: 0,
         high_watermark: 100,

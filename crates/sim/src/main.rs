@@ -12,7 +12,7 @@ use anabranch_sim::broker::deferring::Deferring;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
-use anabranch_sim::plan::{Backend, Layout};
+use anabranch_sim::plan::{Backend, Layout, has_barriers};
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::workloads::{letters, placement, share};
 use anabranch_sim::world::Keep;
@@ -50,6 +50,9 @@ struct Args {
     /// Runs only seeds in which an operator defers backlogs, so many of them.
     #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
     deferred: bool,
+    /// Runs only seeds with rare records without a key and batches that cannot be opened, so many of them.
+    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
+    barriers: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
@@ -225,7 +228,9 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let has_all_kinds = args.focus.is_none() && args.declaration.is_none() && !args.braked && !args.deferred;
+    let has_all_kinds = args.focus.is_none()
+        && args.declaration.is_none()
+        && !(args.braked || args.deferred || args.barriers);
     let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
     } else {
@@ -292,6 +297,7 @@ fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> a
     });
     let seeds = seeds.filter(|seed| !args.braked || Braking::is_in(*seed, args.backend()));
     let seeds = seeds.filter(|seed| !args.deferred || Deferring::is_in(*seed, args.backend()));
+    let seeds = seeds.filter(|seed| !args.barriers || has_barriers(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {

@@ -8,6 +8,7 @@ mod long_batches;
 mod signs;
 
 use anabranch_core::elastic::SignKind;
+pub use barriers::has_barriers;
 
 use crate::broker::brakes::Braking;
 use crate::broker::{Intrusion, Settings, Upstream};

@@ -44,8 +44,13 @@ impl Coordinator {
     pub fn members_for_keys<'a>(&'a self, group: &'a str, topic: TopicId) -> impl Iterator<Item = u64> + 'a {
         let positions = self.elastic().ownership.positions(self.model().view(group));
         let counted = self.elastic().control.traffic.hottest(group, topic);
-        let current = counted.filter(move |(tp, (_, until))| positions.lowest(*tp) < Some(*until));
-        current.map(|(_, (share, _))| Workload::members_max(share))
+        let whole = BTreeSet::from_iter(self.elastic().delivery.barriers.kept_whole(group, topic));
+        let for_whole = std::iter::repeat_n(1, whole.len());
+        let current = counted
+            .filter(move |(tp, (_, until))| !whole.contains(tp) && positions.lowest(*tp) < Some(*until));
+        current
+            .map(|(_, (share, _))| Workload::members_max(share))
+            .chain(for_whole)
     }
 
     /// Measures what splitting would gain in the topics that a group does not split. Changes nothing durable. Returns the records to count.

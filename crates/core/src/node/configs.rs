@@ -312,9 +312,9 @@ impl Node {
     }
 }
 
-/// Checks the settings that a broker is started with. A simulator may accept signs for all its groups.
-pub(super) fn check_fixed(configs: &Values) -> Result<(), Refused> {
-    for (name, value) in configs {
+/// Checks the settings that a broker is started with, and adds its id. A simulator may accept signs for all its groups.
+pub(super) fn complete_fixed(options: &mut super::Options) -> Result<(), Refused> {
+    for (name, value) in &options.configs {
         let is_for_groups = cfg!(feature = "planted-faults") && name == crate::elastic::SignKind::SETTING;
         let scope = if is_for_groups {
             Scope::Group
@@ -322,6 +322,11 @@ pub(super) fn check_fixed(configs: &Values) -> Result<(), Refused> {
             Scope::Broker
         };
         find(scope, name)?.check(value)?;
+    }
+    for name in ["node.id", "broker.id"] {
+        options
+            .configs
+            .insert(name.to_owned(), options.node_id.to_string());
     }
     Ok(())
 }

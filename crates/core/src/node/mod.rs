@@ -163,10 +163,7 @@ impl Node {
         logs: BTreeMap<LogId, Log>,
         groups: Coordinator,
     ) -> Result<Self, Refused> {
-        configs::check_fixed(&options.configs)?;
-        let node_id = options.node_id.to_string();
-        options.configs.insert("node.id".to_owned(), node_id.clone());
-        options.configs.insert("broker.id".to_owned(), node_id);
+        configs::complete_fixed(&mut options)?;
         let settings = BrokerSettings::new(layers(&options, &state));
         let producers_total = logs.values().map(Log::producer_count).sum();
         let mut node = Self {

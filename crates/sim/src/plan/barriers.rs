@@ -4,8 +4,9 @@
 
 use anabranch_core::elastic::SignKind;
 
-use super::Plan;
+use super::{Backend, Plan};
 use crate::rng::Rng;
+use crate::world::{Keep, World};
 
 /// How many of a hundred runs whose groups are enabled, and that have no focus and no lasting backlog, have barriers.
 const PERCENT: u64 = 20;
@@ -15,6 +16,11 @@ const ACCEPTED_PERCENT: u64 = 20;
 
 /// Keeps this draw apart from others that start at the same state.
 const SALT: u64 = 0x6261_7272;
+
+/// Returns whether the run of a seed has barriers.
+pub fn has_barriers(seed: u64, backend: Backend) -> bool {
+    Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend).has_barriers
+}
 
 impl Plan {
     /// Draws whether the run has barriers, and leaves its randomness as it is.

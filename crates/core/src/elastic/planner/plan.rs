@@ -309,7 +309,8 @@ fn useful_members(snapshot: &Snapshot) -> u32 {
             .values()
             .any(|member| member.topics.contains(topic) && member.eligibility != Eligibility::Yes);
         let whole = blocked || view.excluded.is_some() || view.settings.mode != Mode::Slices;
-        for partition in view.partitions.values() {
+        for (number, partition) in &view.partitions {
+            let whole = whole || snapshot.kept_whole.contains(&(*topic, *number));
             let parts =
                 partition.remaining() / part_records(record_us, &view.settings, partition.remaining());
             let parts = u32::try_from(parts)

@@ -44,6 +44,8 @@ struct PartitionBarriers {
     /// The sum of the chains' positions while all of them wait, and since when it is that.
     progress: Option<(i128, u64)>,
     hold: Option<Hold>,
+    /// Whether the latest snapshot has kept it with one member.
+    is_kept_whole: bool,
     /// The earliest message in each alternative of the ordering key that has no approved one.
     first_messages: BTreeMap<usize, (Offset, MessageType)>,
 }
@@ -161,6 +163,14 @@ impl Barriers {
         first.or(state.next.as_ref().filter(|_| is_shared(group, tp)))
     }
 
+    /// Iterates over the partitions of a topic that one member has to read for now.
+    pub(crate) fn kept_whole(&self, group: &str, topic: TopicId) -> impl Iterator<Item = TopicPartition> {
+        let partitions = self.partitions.of_topic(group, topic);
+        partitions
+            .filter(|(_, state)| state.is_kept_whole)
+            .map(|(tp, _)| tp)
+    }
+
     /// Returns whether a member has been delivered all its records of a partition before a barrier.
     pub(crate) fn is_waiting(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
         let found = self
@@ -239,6 +249,7 @@ impl Barriers {
                 partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));
                 snapshot.kept_whole.insert(tp);
             }
+            state.is_kept_whole = snapshot.kept_whole.contains(&tp);
         }
         self.partitions.retain(view.id, |tp, state| {
             snapshot.topics.contains_key(&tp.0) && !state.is_empty()

@@ -366,7 +366,9 @@ impl<'a> Gather<'a> {
                     Some(_) if reading.without_position => continue,
                     // It will be split, and moving it first would only delay that.
                     Some((_, member))
-                        if self.will_be_split(*topic, view, member) && reading.remaining / 5 * 4 > even =>
+                        if self.will_be_split(*topic, view, member)
+                            && !self.snapshot.kept_whole.contains(&place)
+                            && reading.remaining / 5 * 4 > even =>
                     {
                         continue;
                     }
