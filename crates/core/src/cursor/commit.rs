@@ -285,7 +285,7 @@ impl Step<'_> {
     fn undone_in(&self, name: SliceId, chain: &Chain, mut front: usize, mut pos: Offset) -> (usize, Offset) {
         loop {
             let slice = &chain.slices[front];
-            let undone = self.live.first_undone(name, slice, pos);
+            let undone = self.live.resume_point(name, slice, pos);
             match (undone, chain.slices.get(front + 1)) {
                 (Some(undone), _) => return (front, pos.max(undone)),
                 (None, None) => return (front, pos),

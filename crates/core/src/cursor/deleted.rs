@@ -123,8 +123,8 @@ impl Step<'_> {
             })
         };
         let needed = match found.unrecalled.filter(is_passed) {
-            Some(until) => self.live.first_undone(name, front, from.max(until)).or(front.to),
-            None => self.live.first_undone(name, front, from),
+            Some(until) => self.live.resume_point(name, front, from.max(until)).or(front.to),
+            None => self.live.resume_point(name, front, from),
         };
         if let Some(offset) = needed.map(|needed| needed.min(delivered))
             && offset >= log_start

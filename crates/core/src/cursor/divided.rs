@@ -180,7 +180,7 @@ impl Chain {
         for (at, slice) in self.slices.iter().enumerate() {
             let start = if at == 0 { self.pos } else { slice.start };
             // What was searched in vain is not searched again, and outsiders have seen it as done.
-            let undone = live.first_undone(name, slice, start).or(slice.to);
+            let undone = live.resume_point(name, slice, start).or(slice.to);
             let floor = undone.unwrap_or(start);
             for (from, slots) in slice.pieces.restricted(&left).iter() {
                 let from = from.max(floor);

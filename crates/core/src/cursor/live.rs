@@ -1,11 +1,11 @@
 //! The volatile half of a divided cursor: what was handed out and may still be in work.
 
 use std::collections::{BTreeMap, VecDeque, vec_deque};
-use std::ops::Range;
 use std::sync::OnceLock;
 
 use anabranch_wire::slot::Slot;
 
+use super::barriers::BarrierSpan;
 use super::divided::{Chain, Divided, Slice};
 use super::fault::{Fault, Planted};
 use super::offset::{Position, SliceId};
@@ -63,9 +63,7 @@ pub(super) struct HandedOut {
     /// Records in rising order of offset.
     pub(super) records: VecDeque<Record>,
     pub(super) block: Option<Block>,
-    /// From the first barrier among them to the end of the last. No slot is past these offsets until a commit is: they
-    /// may have a record of any key, or a batch within which the member commits.
-    pub(super) barriers: Range<Offset>,
+    pub(super) barriers: BarrierSpan,
     /// Where a reader has searched in vain last, wherever that was: a slice loses records and never gains any.
     pub(super) searched: Option<(Offset, Offset)>,
     /// The end of the part that was deleted before it could be recalled.
@@ -195,8 +193,17 @@ impl Live {
             None => Some(known),
         };
         let next = left.next().map(|record| record.offset).or(beyond);
-        let barrier = found.has_barrier(from).then(|| found.barriers.start.max(from));
-        next.into_iter().chain(barrier).min()
+        next.into_iter().chain(found.barriers.first_unlisted(from)).min()
+    }
+
+    /// Returns where the slots of a slice go on: at [`Self::first_undone`], or at an earlier barrier in any slot.
+    pub(super) fn resume_point(&self, name: SliceId, slice: &Slice, from: Offset) -> Option<Offset> {
+        let found = self.slice(name, slice.id);
+        let barrier = found.and_then(|found| found.barriers.first(found.unsearched(from)));
+        self.first_undone(name, slice, from)
+            .into_iter()
+            .chain(barrier)
+            .min()
     }
 
     /// The table of a slice, made when it is first wanted.
@@ -279,7 +286,7 @@ impl LiveChain {
             } else {
                 Offset::MIN
             };
-            if slice.block.is_some_and(|block| block.until > from) || slice.has_barrier(from) {
+            if slice.block.is_some_and(|block| block.until > from) || slice.barriers.first(from).is_some() {
                 return SlotSet::all();
             }
             for record in slice.at_or_after(from) {
@@ -321,7 +328,7 @@ impl LiveChain {
             if slice.block.is_some_and(|block| block.until <= sure.offset) {
                 slice.block = None;
             }
-            slice.barriers.start = slice.barriers.start.max(sure.offset);
+            slice.barriers.forget_below(sure.offset);
         }
         self.slices.retain(|id, slice| {
             let in_work = *id >= sure.slice && slice.has(Offset::MIN);
@@ -352,7 +359,7 @@ impl HandedOut {
             is_known: true,
             records: VecDeque::new(),
             block: None,
-            barriers: 0..0,
+            barriers: BarrierSpan::default(),
             searched: None,
             unrecalled: None,
             was_out_of_range: false,
@@ -383,11 +390,7 @@ impl HandedOut {
         let last = self.records.back().map(|record| record.offset);
         last.is_some_and(|last| last >= from)
             || self.block.is_some_and(|block| block.until > from)
-            || self.has_barrier(from)
-    }
-
-    fn has_barrier(&self, from: Offset) -> bool {
-        self.barriers.start.max(from) < self.barriers.end
+            || self.barriers.first(from).is_some()
     }
 
     /// Whether anything was ever handed out.

@@ -65,8 +65,10 @@
 //! `successor` where a chain's next slice begins · `seek` positions set by applications ·
 //! `last_offset` commits without the + 1 · `transactions` commits with their output ·
 //! `early_ids` ids that return beside a frozen member · `in_hand` what a member has not committed ·
+//! `barriers` records of unknown keys ·
 //! `defer` a boundary between backlog and new records · `view` for the planner · `fault` planted faults.
 
+mod barriers;
 mod change;
 mod codec;
 mod commit;

@@ -1,8 +1,6 @@
 //! Reading a slice: where a fetch reads, what it hands out, what it searched in vain, and what is recalled after a
 //! restart.
 
-use std::ops::Range;
-
 use super::change::Edit;
 use super::divided::{Chain, ChainState};
 use super::fault::Fault;
@@ -199,27 +197,6 @@ impl Step<'_> {
         }
         self.reached(plan.slice, end);
         Ok(Reserved { end })
-    }
-
-    /// Notes the offsets from the first barrier to the end of the last, among the records of a slice that were just
-    /// reserved or are about to be recalled.
-    pub(crate) fn note_barriers(&mut self, slice: SliceId, offsets: Range<Offset>) {
-        let name = self
-            .divided()
-            .ok()
-            .and_then(|split| Some(split.chain_with(slice)?.0));
-        let is_dropped = self.live.is_broken(Fault::BarrierUnnoted);
-        let chain = name.and_then(|name| self.live.chains.get_mut(&name));
-        if let Some(found) = chain
-            .and_then(|chain| chain.slices.get_mut(&slice))
-            .filter(|_| !is_dropped)
-        {
-            let known = &found.barriers;
-            found.barriers = match known.is_empty() {
-                true => offsets,
-                false => known.start.min(offsets.start)..known.end.max(offsets.end),
-            };
-        }
     }
 
     /// The ceiling that must be durable before an answer up to `end` leaves; `None` if the present one will do.

@@ -27,7 +27,7 @@ impl Divided {
     /// other slots does not know of that search, and outsiders have seen the range as done.
     pub(super) fn behind_searched(&self, name: SliceId, live: &Live, place: Offset) -> Offset {
         let tail = self.chain(name).map(Chain::tail);
-        tail.and_then(|tail| live.first_undone(name, tail, place))
+        tail.and_then(|tail| live.resume_point(name, tail, place))
             .unwrap_or(place)
     }
 

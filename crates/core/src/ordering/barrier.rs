@@ -24,16 +24,20 @@ pub enum BarrierCause {
 pub struct Barrier {
     /// The log offsets.
     pub offsets: Range<Offset>,
-    /// The cause of the first.
+    /// The cause of the first, or [`BarrierCause::Unopened`] if any has that.
     pub cause: BarrierCause,
 }
 
 impl Barrier {
     /// Makes `span` reach to the end of a later barrier, or sets it to that one.
     pub fn extend(span: &mut Option<Self>, later: Self) {
-        match span {
-            Some(span) => span.offsets.end = span.offsets.end.max(later.offsets.end),
-            None => *span = Some(later),
+        let Some(span) = span else {
+            *span = Some(later);
+            return;
+        };
+        span.offsets.end = span.offsets.end.max(later.offsets.end);
+        if later.cause == BarrierCause::Unopened {
+            span.cause = later.cause;
         }
     }
 }

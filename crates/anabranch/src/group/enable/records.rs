@@ -12,8 +12,8 @@ use crate::failure::Outcome;
 
 /// What no sample can show of an ordering key with Protobuf field numbers.
 const LATER_MESSAGES: &str = "the ordering key has Protobuf field numbers, and a message type that comes later may use them \
-    for other fields, so that its records are misordered. The broker reports such a type only if it is in the same schema, \
-    or if the broker has schema.registry.url. Order by a header if a topic may get another type";
+    for other fields. No slice passes a record of such a type unless the broker has schema.registry.url and finds the same \
+    fields in it, so its partition may stay whole. Order by a header if a topic may get another type";
 
 /// What a sample is taken for.
 #[derive(Clone, PartialEq, Eq)]

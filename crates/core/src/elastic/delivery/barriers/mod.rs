@@ -117,7 +117,7 @@ impl Barriers {
         slice: SliceId,
         span: &Barrier,
     ) {
-        ownership.edit_cursor(group, tp, |edit| edit.note_barriers(slice, span.offsets.clone()));
+        ownership.edit_cursor(group, tp, |edit| edit.note_barriers(slice, span));
         let view = group.view();
         let is_recall = ownership.split(view, tp).is_some_and(|(split, live)| {
             split
