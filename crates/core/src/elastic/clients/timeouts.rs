@@ -1,11 +1,10 @@
 //! What a leave or a missed deadline shows of a member's application.
 //!
 //! When a batch outlasts `max.poll.interval.ms`, a client may leave, stop its heartbeats or do nothing, and that changes from one
-//! version to the next. So any departure may be a timeout, unless the member has polled shortly before. A timeout that is taken
+//! version to the next. So any departure may be a timeout, unless the member is known to have just polled. A timeout that is taken
 //! for something else lets two members work on one key. The opposite mistake makes keys wait.
 
 use super::Family;
-use crate::group::hooks::RemovalCause;
 use crate::group::model::client::Version;
 use crate::group::state::Member;
 
@@ -36,18 +35,11 @@ impl Member {
         matches!(self.habits().family, Family::JavaClassic | Family::JavaConsumer)
     }
 
-    /// Returns whether a departure is of the kind that a member's timeout brings. Only groups without long batches ask.
-    pub(in crate::elastic) fn may_time_out_by(&self, cause: RemovalCause) -> bool {
-        match cause {
-            RemovalCause::RebalanceTimeout => true,
-            // A dynamic member of the classic protocol leaves instead.
-            RemovalCause::SessionTimeout { .. } => self.instance_id.is_some() || !self.is_classic(),
-            RemovalCause::Leave => {
-                let client = self.recognised();
-                self.is_classic()
-                    || client.family != Family::Librdkafka
-                    || client.version < Some(LEAVES_IN_CALL_SINCE)
-            }
-        }
+    /// Returns whether its leave shows that its application polls.
+    pub(in crate::elastic) fn leaves_in_polls(&self) -> bool {
+        let client = self.recognised();
+        !self.is_classic()
+            && client.family == Family::Librdkafka
+            && client.version >= Some(LEAVES_IN_CALL_SINCE)
     }
 }

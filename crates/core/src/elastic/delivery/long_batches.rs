@@ -138,29 +138,34 @@ impl Delivery {
             RemovalCause::SessionTimeout { silent_ms } => now_ms.saturating_sub(silent_ms),
             RemovalCause::RebalanceTimeout | RemovalCause::Leave => now_ms,
         };
-        let is_recent = |at_ms: u64| gone_ms.saturating_sub(at_ms) < interval_ms / 2;
+        // The broker sees a poll later than it happens.
+        let rules_out_timeout = |polled_ms: u64| gone_ms.saturating_sub(polled_ms) < interval_ms / 4 * 3;
         let has_missed_rebalance = cause == RemovalCause::RebalanceTimeout;
-        if !has_missed_rebalance && member.fetches_in_polls() && fetched_ms.is_some_and(is_recent) {
+        if !has_missed_rebalance && member.fetches_in_polls() && fetched_ms.is_some_and(rules_out_timeout) {
             return false;
         }
         let has_committed = self
             .committed_ms(group.id, &member.member_id)
-            .is_some_and(is_recent);
+            .is_some_and(|at_ms| gone_ms.saturating_sub(at_ms) < interval_ms / 2);
         // It has committed within the batch that is too long, so it does not hang.
         if has_missed_rebalance && has_committed {
             self.batches.note_long(now_ms, group.id, member);
         }
+        let is_in_poll = cause == RemovalCause::Leave && member.leaves_in_polls();
+        // At its timeout a dynamic member of the classic protocol leaves, so one that falls silent has failed.
+        let has_failed = matches!(cause, RemovalCause::SessionTimeout { .. })
+            && member.is_classic()
+            && member.instance_id.is_none();
         let may_be_in_batch = has_committed
-            && member.may_time_out_by(cause)
+            && !is_in_poll
+            && !has_failed
             && self
                 .unpolled_since_ms(group.view(), ownership, state)
-                .is_some_and(|at_ms| !is_recent(at_ms));
+                .is_some_and(|at_ms| !rules_out_timeout(at_ms));
         let estimator = self.estimators.get(group.id, &member.member_id);
         let silent_ms = estimator.and_then(|estimator| estimator.busy_ms(now_ms));
         // A client may commit the batch that was too long, and leave only then.
-        let is_after_batch = cause == RemovalCause::Leave
-            && !member.is_classic()
-            && self.estimators.longest_wait_ms(group.id) >= interval_ms;
+        let is_after_batch = is_in_poll && self.estimators.longest_wait_ms(group.id) >= interval_ms;
         let has_timed_out =
             has_missed_rebalance || is_after_batch || silent_ms >= Some(interval_ms / BATCH_PARTS);
         let are_long = self.batches.are_long(now_ms, group.id);
@@ -169,7 +174,7 @@ impl Delivery {
         } else if has_timed_out || may_be_in_batch {
             self.batches.of(group.id).presumed_hung = Some(member.member_id.clone());
         }
-        are_long || may_be_in_batch
+        (are_long && !is_in_poll) || may_be_in_batch
     }
 
     /// Returns the earliest time at which a member can have polled last, by its commits in slices, in monotonic milliseconds.

@@ -239,7 +239,7 @@ fn in_a_group_with_long_batches_only_a_member_that_has_just_polled_is_not_waited
                     world.members.remove("b");
                     world.pass(SESSION_MS);
                 }
-                let has_polled = has_fetched && software == JAVA;
+                let has_polled = (has_fetched && software == JAVA) || (leaves && software == LIBRDKAFKA);
                 assert_eq!(world.has_keys("b"), !has_polled, "{software}, leaves: {leaves}");
                 world.pass(WAIT_MS);
                 assert!(!world.has_keys("b"), "{software}");

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use crate::group::api::{Connection, OffsetCommit};
-use crate::group::coordinator::GroupCoordinator;
+use crate::group::coordinator::{GroupCoordinator, to_ms};
 use crate::group::hooks::{Hooks, RemovalCause};
 use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
@@ -25,15 +25,26 @@ impl<H: Hooks> GroupCoordinator<H> {
             return false;
         }
         let cause = match key.kind {
-            TimerKind::Session => {
-                let state = self.member(&key.group, &key.member);
-                RemovalCause::SessionTimeout {
-                    silent_ms: state.map_or(0, |state| self.session_timeout_ms(&key.group, &state.member)),
-                }
-            }
+            TimerKind::Session => RemovalCause::SessionTimeout {
+                silent_ms: self.silent_ms(step, key),
+            },
             _ => RemovalCause::RebalanceTimeout,
         };
         self.has_left(&key.group, &key.member) || self.defer_removal(step, key, cause)
+    }
+
+    /// Returns how many milliseconds ago a member whose session has just ended has missed its first heartbeat. The interval of
+    /// a classic member is not known, so its whole session counts.
+    fn silent_ms(&self, step: &Step<'_>, key: &TimerKey) -> u64 {
+        let Some(state) = self.member(&key.group, &key.member) else {
+            return 0;
+        };
+        let session_ms = self.session_timeout_ms(&key.group, &state.member);
+        if state.member.is_classic() {
+            return session_ms;
+        }
+        let interval_ms = self.interval_ms(step.topics, (&key.group, &key.member), i32::MAX);
+        session_ms.saturating_sub(to_ms(interval_ms))
     }
 
     /// Handles a member's own leave. Returns whether it keeps its assignment for now.
