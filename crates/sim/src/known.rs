@@ -2,11 +2,11 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, steering};
+use crate::oracle::Violation;
 use crate::plan::Backend;
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[1_000_000_000_025], steering::PAUSE)];
+const FAILING: [(Backend, &[u64], &str); 0] = [];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {

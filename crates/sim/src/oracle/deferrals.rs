@@ -41,6 +41,8 @@ struct Running {
     /// The step at which it became durable.
     since: u64,
     has_met_fault: bool,
+    /// Whether its group has been restarted or moved since, so that the broker has forgotten the commits that it has seen.
+    has_restarted: bool,
     cancel: Option<Cancel>,
 }
 
@@ -131,7 +133,10 @@ impl Deferrals {
 
     /// Notes a situation if it concerns a group with a boundary. Without `group`, it concerns all.
     pub fn meets(&mut self, group: Option<&str>, sight: Sight) {
-        if self.running.keys().any(|key| group.is_none_or(|id| id == key.0)) {
+        let all = self.running.iter_mut();
+        for (_, running) in all.filter(|(key, _)| group.is_none_or(|id| id == key.0)) {
+            running.has_restarted |=
+                matches!(sight, Sight::RestartWhileDeferring | Sight::DeferringGroupMoved);
             self.sights.insert(sight);
         }
     }
@@ -195,6 +200,7 @@ impl Deferrals {
             let running = self.running.entry(key.clone()).or_insert(Running {
                 since: step,
                 has_met_fault: false,
+                has_restarted: false,
                 cancel: None,
             });
             running.observe(cursor, step);
@@ -425,11 +431,17 @@ impl Oracles {
                     continue;
                 };
                 // Such a group commits the last record of its backlog only with a later one, and producers have stopped.
-                if self.outside.last_offset_groups.contains(id) && has_no_keepers(cursor) {
+                // Only its commits show that, so it keeps its keepers if they were made before a restart.
+                let key = (id.clone(), *tp);
+                let has_restarted = self
+                    .deferrals
+                    .running
+                    .get(&key)
+                    .is_some_and(|it| it.has_restarted);
+                if self.outside.last_offset_groups.contains(id) && (has_no_keepers(cursor) || has_restarted) {
                     self.exemptions.note(Exemption::BoundaryAtLastOffset);
                     continue;
                 }
-                let key = (id.clone(), *tp);
                 let detail = format!("{key:?} has a boundary at {}", boundary.offset);
                 return Err(Violation::new(ENDS, detail).about(&key));
             }

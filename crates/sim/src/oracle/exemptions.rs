@@ -70,7 +70,7 @@ exemptions! {
     OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
     BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone or had finished its backlog, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BothSidesAtBatch(1.5, 1.5): "a member got both sides of a boundary: a producer had written a batch that cannot be opened",
-    BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers: its group commits the offsets of its last records",
+    BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers or after a restart: its group commits the offsets of its last records",
     WaitForBudget(1.0, 1.0): "a boundary or uneven queues stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
     IdleWhileDeferring(2.3, 2.0): "a look for idle members was left out: an operator had deferred the backlog",
 }
