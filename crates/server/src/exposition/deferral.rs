@@ -187,6 +187,7 @@ mod tests {
             keepers: 1,
             members: Vec::new(),
             partitions: Vec::new(),
+            slices_max: None,
             needs_keepers: false,
             waits_for: None,
         };

@@ -11,7 +11,7 @@ use super::brakes::NAMED_MAX;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::{
-    self, Authority, Awaited, Goal, Occasion, Sources, Start, boundaries, stored_keepers,
+    self, Authority, Awaited, Occasion, Sources, Start, boundaries, stored_keepers,
 };
 use crate::elastic::gate::Revocation;
 use crate::group::Uncounted;
@@ -78,9 +78,9 @@ impl Coordinator {
             Planned::Start(start) => Ok(start.report(sources.all_lags())),
             Planned::Keepers(keepers) => {
                 let mut report = self.deferral(now, topics, group).ok_or(NotDeferred::NoGroup)?;
-                let goal = Goal::during(&boundaries(sources.group), keepers);
+                let roles = sources.planned_roles(&boundaries(sources.group), keepers);
                 report.keepers = keepers;
-                report.plan_roles(sources.group, topics, &sources.keepers(&goal));
+                report.plan_roles(sources.group, topics, &roles);
                 Ok(report)
             }
         }
@@ -202,6 +202,7 @@ impl Coordinator {
         if let Some(why) = sources.reason_to_cancel(&boundaries) {
             return Err(NotDeferred::Unfit(why));
         }
+        boundaries.iter().try_for_each(|tp| sources.check_limit(*tp))?;
         let keepers = sources.keepers_for(&boundaries.iter().copied().collect(), request.keepers)?;
         if sources
             .lagging_without_boundary(request.min_lag.max(1))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sources;
+use super::limits::PlannedRoles;
 use super::report::{DeferralRequest, NotDeferred};
 use crate::cursor::Divided;
 use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
@@ -24,8 +25,7 @@ pub(crate) struct Start {
     pub(crate) min_lag: u64,
     /// The partitions that get a boundary.
     pub(crate) lagging: BTreeSet<TopicPartition>,
-    /// The members that become keepers.
-    pub(crate) chosen: BTreeSet<MemberId>,
+    pub(crate) roles: PlannedRoles,
 }
 
 /// Returns the topics that a group's members read, or those of its commits while it has none.
@@ -308,7 +308,7 @@ impl Sources<'_> {
         Ok(Start {
             keepers,
             min_lag: request.min_lag,
-            chosen: self.first_keepers(&all, keepers),
+            roles: self.planned_roles(&Vec::from_iter(all), keepers),
             lagging,
         })
     }
@@ -338,10 +338,7 @@ impl Sources<'_> {
     /// Checks that two members may share a partition, and that it has slice ids for the start and the end.
     fn check_room(&self, tp: TopicPartition) -> Result<(), NotDeferred> {
         let slices_max = self.topics.elastic(self.group.id, tp.0).slices_max as usize;
-        if slices_max < 2 {
-            let why = "elastic.slices.max allows it only one member; `anabranch group limit` changes that";
-            return Err(self.without_boundary(tp, &why));
-        }
+        self.check_limit(tp)?;
         let needed = 2 * slices_max.min(self.snapshot.members.len()) + 2;
         match self.snapshot.partition(tp) {
             Some(view) if (view.ids_left as usize) < needed => {

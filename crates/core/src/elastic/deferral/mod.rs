@@ -18,12 +18,14 @@
 //! - `conditions`: which groups may defer, and which partitions get a boundary.
 //! - `layout`: who is to read which slots.
 //! - `sources` and `moves`: the layout's view of a group, and the moves that follow from it.
+//! - `limits`: the roles of a plan, within `elastic.slices.max`.
 //! - `report` and `status`: what operators are told.
 //!
 //! The steps of a round are in `coordinator::deferral`.
 
 mod conditions;
 mod layout;
+mod limits;
 mod moves;
 pub(crate) mod report;
 mod sources;

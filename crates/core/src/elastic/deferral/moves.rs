@@ -28,11 +28,6 @@ pub(crate) struct Layout {
 }
 
 impl Sources<'_> {
-    /// Returns the keepers that a goal would have.
-    pub(crate) fn keepers(&self, goal: &Goal) -> BTreeSet<MemberId> {
-        self.problem(goal, Authority::Operator).roles().keepers
-    }
-
     /// Lays the group out. The broker evens out only what needs no other move, and asks for each source by itself.
     pub(crate) fn lay_out(&self, goal: &Goal, authority: Authority) -> Layout {
         let problem = self.problem(goal, authority);

@@ -27,6 +27,8 @@ pub struct DeferralReport {
     pub members: Vec<DeferralMember>,
     /// All partitions that the group reads.
     pub partitions: Vec<DeferralPartition>,
+    /// The lowest `elastic.slices.max` of the partitions with a boundary, if the group has more members.
+    pub slices_max: Option<u32>,
     /// Whether the keepers are behind, and the lag of the new records has been growing.
     pub needs_keepers: bool,
     /// A clause that names the members which have yet to revoke, or says what else the end waits for.

@@ -11,7 +11,7 @@ use crate::elastic::gate::Revocation;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
 use crate::elastic::steering::Steering;
-use crate::elastic::{MemberId, MemberState, MemberView, Snapshot};
+use crate::elastic::{MemberState, MemberView, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -205,20 +205,6 @@ impl<'a> Sources<'a> {
             }
             _ => Ok(asked.unwrap_or(u16::try_from(half).unwrap_or(u16::MAX))),
         }
-    }
-
-    /// Returns the members that a start would make keepers.
-    pub(super) fn first_keepers(
-        &self,
-        lagging: &BTreeSet<TopicPartition>,
-        keepers: u16,
-    ) -> BTreeSet<MemberId> {
-        let goal = Goal::during(&Vec::from_iter(lagging.iter().copied()), keepers);
-        let mut problem = self.problem(&goal, Authority::Limit);
-        problem
-            .partitions
-            .retain(|tp, _| !lagging.contains(tp) && !self.group.is_split(*tp));
-        problem.roles().keepers
     }
 
     /// Returns whether more members share a partition than a limit or the end of its split allows.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::conditions::{Lags, deferral_of, partitions_of, topics_read};
+use super::limits::{PlannedRoles, slices_max};
 use super::report::{DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRole};
 use super::sources::{holders, stays};
 use super::{Deferrals, Occasion, Pause, Start, boundaries, stored_keepers};
@@ -54,6 +55,7 @@ pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralRe
         keepers,
         members: present_roles(group, lags.ownership, &partitions),
         partitions,
+        slices_max: slices_max(group, lags.topics, boundaries.into_iter()),
         needs_keepers: keepers > 0 && is_read && deferrals.needs_keepers(group.id),
         waits_for: None,
     })
@@ -68,27 +70,26 @@ impl Start {
             partition.boundary = Some(topics.log_end(partition.key.0, partition.key.1));
             partition.backlog = std::mem::take(&mut partition.new_records);
         }
+        let deferred = partitions.iter().filter(|it| it.boundary.is_some());
+        let deferred = Vec::from_iter(deferred.map(|it| it.key));
         let mut report = DeferralReport {
             phase: DeferralPhase::Planned,
             keepers: self.keepers,
             members: Vec::new(),
+            slices_max: slices_max(group, topics, deferred.into_iter()),
             partitions,
             needs_keepers: false,
             waits_for: None,
         };
-        report.plan_roles(group, topics, &self.chosen);
+        report.plan_roles(group, topics, &self.roles);
         report
     }
 }
 
 impl DeferralReport {
-    /// Sets the roles that follow from these keepers. A member that shares no topic with one reads as before.
-    pub(crate) fn plan_roles(
-        &mut self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        keepers: &BTreeSet<MemberId>,
-    ) {
+    /// Sets the roles of a plan. A member that shares no topic with a keeper reads as before.
+    pub(crate) fn plan_roles(&mut self, group: GroupView<'_>, topics: &dyn Topics, roles: &PlannedRoles) {
+        let keepers = &roles.keepers;
         let deferred = self.partitions.iter().filter(|it| it.boundary.is_some());
         let deferred = BTreeSet::<TopicId>::from_iter(deferred.map(|it| it.key.0));
         let mut kept = Vec::from_iter(deferred.into_iter().filter_map(|id| topics.by_id(id)));
@@ -97,7 +98,9 @@ impl DeferralReport {
             states.any(|state| state.reads(*topic))
         });
         let members = group.members().map(|state| {
-            let role = if keepers.contains(&state.member.member_id) {
+            let role = if roles.idle.contains(&state.member.member_id) && self.slices_max.is_some() {
+                DeferralRole::Idle
+            } else if keepers.contains(&state.member.member_id) {
                 DeferralRole::Keeper
             } else if kept.iter().any(|topic| state.reads(*topic)) {
                 DeferralRole::Backlog

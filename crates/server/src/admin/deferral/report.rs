@@ -150,6 +150,9 @@ fn summary(group: &str, deferral: &DeferralReport, backlog: u64, new_records: u6
             );
         }
         DeferralPhase::Assigning => "defers its backlog, and its keepers are getting their slices",
+        DeferralPhase::Running if deferral.slices_max == Some(1) => {
+            "defers its backlog, but can have no keeper"
+        }
         DeferralPhase::Running if members_in(deferral, DeferralRole::Keeper).is_empty() => {
             "defers its backlog, but has no keeper now"
         }
@@ -237,6 +240,22 @@ fn advice(deferral: &DeferralReport, brakes: Brakes) -> Option<String> {
     if members == 1 {
         return Some("New records wait behind the backlog until the group has a second member.".to_owned());
     }
+    if deferral.slices_max == Some(1) {
+        let text = "New records wait behind the backlog, because elastic.slices.max allows a partition only one member: \
+                    raise it with `anabranch group limit`.";
+        return Some(text.to_owned());
+    }
+    let idle = members_in(deferral, DeferralRole::Idle).len();
+    if let Some(most) = deferral.slices_max
+        && idle > 0
+        && matches!(deferral.phase, DeferralPhase::Planned | DeferralPhase::Running)
+    {
+        return Some(format!(
+            "elastic.slices.max allows a partition {most} members, which leaves {} idle: raise it with `anabranch group \
+             limit`.",
+            plural(idle as u64, "member")
+        ));
+    }
     if !deferral.needs_keepers || members == 0 {
         return None;
     }
@@ -275,6 +294,7 @@ mod tests {
             keepers,
             members: roles.iter().enumerate().map(member).collect(),
             partitions: Vec::new(),
+            slices_max: None,
             needs_keepers: true,
             waits_for: None,
         }
@@ -340,6 +360,18 @@ mod tests {
         assert!(says_so(&[Keeper, Backlog]));
         assert!(!says_so(&[Both]));
         assert!(!says_so(&[]));
+    }
+
+    #[test]
+    fn a_limit_that_leaves_no_keeper_or_some_member_idle_is_named() {
+        let mut limited = deferral(2, &[Keeper, Backlog, Idle, Idle]);
+        limited.slices_max = Some(2);
+        let text = advice(&limited, Brakes::default()).unwrap();
+        assert!(text.contains("2 members, which leaves 2 members idle"), "{text}");
+        limited.slices_max = Some(1);
+        let text = advice(&limited, Brakes::default()).unwrap();
+        assert!(text.contains("only one member"), "{text}");
+        assert!(!summary("g", &limited, 9, 1).contains("reads new records first"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::super::steering::{fetch_at, fetcher};
 use super::fixture::{FIRST, Incident};
 use crate::cursor::Record;
-use crate::group::deferral::{DeferralPartition, NotDeferred};
+use crate::group::deferral::{DeferralPartition, DeferralReport, NotDeferred};
 use crate::group::{OffsetLookup, Topics};
 use crate::ids::Offset;
 
@@ -170,5 +170,36 @@ fn a_partition_without_a_commit_has_the_lag_from_where_its_owner_began() {
         incident.defer(Some(1)).unwrap();
         incident.wait(2);
         assert_eq!(incident.report().unwrap().partitions[3].new_records, lag);
+    }
+}
+
+#[test]
+fn the_plan_has_the_roles_that_the_limit_of_slices_allows() {
+    let numbers = |report: DeferralReport| {
+        ["keeper", "backlog", "idle"].map(|role| {
+            let members = report.members.iter();
+            members.filter(|member| member.role.name() == role).count()
+        })
+    };
+    for (slices_max, expected) in [(2, [1, 1, 2]), (3, [1, 2, 1]), (4, [2, 2, 0])] {
+        let mut incident = Incident::with_hot_key();
+        incident.bench.topics.elastic.slices_max = slices_max;
+        assert_eq!(numbers(incident.plan(None).unwrap()), expected);
+        incident.defer(None).unwrap();
+        incident.wait(2);
+        assert_eq!(numbers(incident.report().unwrap()), expected);
+        assert_eq!(numbers(incident.plan(None).unwrap()), expected);
+    }
+}
+
+#[test]
+fn a_limit_of_one_slice_is_named_before_and_during_a_deferral() {
+    for mut incident in [Incident::usual(), Incident::deferring()] {
+        incident.bench.topics.elastic.slices_max = 1;
+        let why = incident.defer(Some(2)).unwrap_err().to_string();
+        assert!(
+            why.starts_with("elastic.slices.max allows t-0 only one member"),
+            "{why}"
+        );
     }
 }
