@@ -27,8 +27,9 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
     simulate(&["--twins", "--case", "all"])?;
     simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
-    // The two seeds between these ranges have a database that slows down under contention, and come to harm.
-    for (first, seeds) in [("72000001", "17"), ("72000019", "2"), ("72000022", "19")] {
+    // The seeds between these ranges come to harm. Two have a database that slows down under contention. In 72000020
+    // records are deleted above the committed offsets, and only the off twin's clients have fetched them by then.
+    for (first, seeds) in [("72000001", "17"), ("72000019", "1"), ("72000022", "19")] {
         simulate(&["--twins", "--no-harm", "--first", first, "--seeds", seeds])?;
     }
     for seed in ONCE_HARMED {
