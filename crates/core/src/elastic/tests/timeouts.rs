@@ -6,7 +6,7 @@ mod late_members;
 use anabranch_wire::ErrorCode;
 
 use super::client_fixture::{Client, Room, range};
-use super::moves::World;
+use super::moves::{World, moved};
 use super::planning::Uncounted;
 use super::sharers::{half, moves};
 use super::steering::{fetch_at, fetcher};
@@ -246,6 +246,36 @@ fn in_a_group_with_long_batches_only_a_member_that_has_just_polled_is_not_waited
             }
         }
     }
+}
+
+#[test]
+fn the_last_heartbeat_of_a_member_that_hangs_may_come_soon_after_its_last_commit() {
+    // With heartbeats every 5 s and an interval of 8 s, a member that hangs sends its last one after 3 s.
+    let settings = crate::group::GroupSettings {
+        heartbeat_interval_ms: 5_000,
+        ..Default::default()
+    };
+    let mut bench = Bench::with(settings, &[("t", 1)]);
+    bench.software = ClientSoftware::new("librdkafka", "2.16.0");
+    let mut world = World::on(bench, &["a", "b"]);
+    world.commit("a", SliceOffset::new(None, 100).unwrap());
+    world.add_backlog();
+    world.split("a", "b");
+    let short_interval = ConsumerHeartbeat {
+        rebalance_timeout_ms: 8_000,
+        ..alive("b", world.members["b"].member_epoch, None)
+    };
+    world.bench.consumer(&short_interval).unwrap();
+    let from = world.position("b");
+    world.take_all(from);
+    for second in 1..8 {
+        world.pass(1_000);
+        world.commit("b", moved(from, from.offset() + 4 * second));
+    }
+    world.pass(3_000);
+    world.members.remove("b");
+    world.pass(SESSION_MS);
+    assert!(!world.has_keys("b"));
 }
 
 #[test]
