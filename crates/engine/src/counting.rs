@@ -90,6 +90,10 @@ impl Counts for Counted {
     /// The count from that offset, or from one that lies before it by no more than a fiftieth of the records behind it: while
     /// records are counted, members go on.
     fn records_from(&self, tp: (TopicId, i32), from: Offset, scheme: &SlotScheme) -> Option<SlotCounts> {
+        // Most rounds have no counts, and the key of a deferral is dear to make.
+        if self.counts.is_empty() {
+            return None;
+        }
         let scheme = counted_scheme(scheme);
         let of_partition = self.counts.get(&(tp, scheme))?;
         let (counted, (end, counts)) = of_partition.range(..=from).next_back()?;

@@ -4,6 +4,7 @@ use super::divided::{Chain, ChainState, Divided};
 use super::live::{Live, Mark};
 use super::offset::SliceId;
 use super::pieces::Pieces;
+use super::read::ReadPlan;
 use crate::ids::Offset;
 
 impl Divided {
@@ -19,6 +20,16 @@ impl Divided {
                 }
                 ChainState::GivenUp | ChainState::Dead => is_empty(&chain.resume(name, live)),
             })
+    }
+
+    /// Returns whether it is known already that a read finds nothing up to `to`.
+    pub(crate) fn has_searched(&self, live: &Live, plan: &ReadPlan, to: Offset) -> bool {
+        let slice = self.chain(plan.chain).and(live.slice(plan.chain, plan.slice));
+        slice.is_some_and(|slice| {
+            let covers =
+                |(start, end)| (start..=end).contains(&plan.scan_from) && to <= end && end <= slice.known;
+            slice.searched.is_some_and(covers)
+        })
     }
 
     /// Returns up to which offset a Fetch of a chain's newest slice has last looked for records in vain.

@@ -194,7 +194,11 @@ pub(crate) fn note_searched(
     plan: &ReadPlan,
     to: Offset,
 ) {
-    ownership.edit_cursor(group, tp, |edit| edit.memo(plan, to));
+    // An idle member asks again for each of its slices, several times a second.
+    let split = ownership.split(group.view(), tp);
+    if !split.is_some_and(|(split, live)| split.has_searched(live, plan, to)) {
+        ownership.edit_cursor(group, tp, |edit| edit.memo(plan, to));
+    }
 }
 
 /// Gives the cursor the records of a range that was read again after a restart.
