@@ -124,6 +124,13 @@ impl Deferrals {
         self.limited.insert(group.to_owned());
     }
 
+    /// Notes that a member has sought out of its slice on assignment. One member may then get the whole partition, so that
+    /// the broker learns whose Fetch that is.
+    pub(super) fn left_slice(&mut self, group: &str, step: u64) {
+        let until = self.mixed_until.entry(group.to_owned()).or_default();
+        *until = step.max(*until);
+    }
+
     /// Notes a fault.
     pub fn fault(&mut self) {
         for running in self.running.values_mut() {

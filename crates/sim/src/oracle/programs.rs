@@ -48,6 +48,9 @@ impl Oracles {
         });
         let in_log = Some(end).filter(|end| slice_of(told).is_some() && slice_of(*end).is_none());
         self.commits.rewinds.stands_at_end(worker.client, &key, in_log);
+        if in_log.is_some() {
+            self.deferrals.left_slice(worker.group, self.step);
+        }
         if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
             self.sights.push(Sight::SoughtEndInSplit);
             if checks_start {
