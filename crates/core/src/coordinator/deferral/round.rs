@@ -153,6 +153,8 @@ impl Coordinator {
         let is_held = is_left && sources.is_held_at_last_records(boundaries);
         let for_commits = "its members have committed the offsets of the backlog's last records, and pass those only with later ones";
         let reason = sources.reason_to_cancel(boundaries);
+        let waits = self.inner.parts_mut().1.deferrals.waits_mut(group);
+        let is_held = is_held || (is_left && waits.is_at_last_records(step.now.mono_ms));
         if let Some(why) = reason.or(is_held.then(|| for_commits.to_owned())) {
             self.store_keepers(
                 step,

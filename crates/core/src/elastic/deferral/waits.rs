@@ -56,10 +56,17 @@ pub(crate) struct Waits {
     is_backlog_delivered: bool,
 }
 
+/// What is uncommitted of a slice whose backlog is delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rest {
+    from: Offset,
+    is_one_record: bool,
+}
+
 /// A slice whose backlog is delivered.
 #[derive(Clone, Copy, Debug)]
 struct Uncommitted {
-    from: Offset,
+    rest: Rest,
     /// Since when it has been at that offset; `None` once its member has revoked there.
     since_ms: Option<u64>,
     revocations: u32,
@@ -126,7 +133,7 @@ impl Waits {
     pub(crate) fn review_commits(
         &mut self,
         now_ms: u64,
-        delivered: Option<BTreeMap<MemberSlice, Offset>>,
+        delivered: Option<BTreeMap<MemberSlice, Rest>>,
     ) -> Vec<Reassignment> {
         self.is_backlog_delivered = delivered.is_some();
         let Some(delivered) = delivered else {
@@ -134,9 +141,9 @@ impl Waits {
         };
         self.uncommitted.retain(|slice, _| delivered.contains_key(slice));
         let mut due = Vec::new();
-        for ((tp, member_id), from) in delivered {
+        for ((tp, member_id), rest) in delivered {
             let fresh = |revocations| Uncommitted {
-                from,
+                rest,
                 since_ms: Some(now_ms),
                 revocations,
             };
@@ -144,8 +151,11 @@ impl Waits {
                 .uncommitted
                 .entry((tp, member_id.clone()))
                 .or_insert(fresh(0));
-            if state.from != from {
+            if state.rest != rest {
                 *state = fresh(state.revocations);
+            }
+            if rest.is_one_record {
+                continue;
             }
             let wait_ms = UNCOMMITTED_MS << state.revocations.min(DOUBLINGS_MAX);
             if state
@@ -156,6 +166,16 @@ impl Waits {
             }
         }
         due
+    }
+
+    /// Returns whether the commits have long stood at the last record of each slice that is left. Members that commit the
+    /// offset of their last record, instead of the next, pass it only with a later record.
+    pub(crate) fn is_at_last_records(&self, now_ms: u64) -> bool {
+        let is_long = |since_ms: u64| now_ms.saturating_sub(since_ms) >= UNCOMMITTED_MS;
+        let mut slices = self.uncommitted.values();
+        self.is_backlog_delivered
+            && !self.uncommitted.is_empty()
+            && slices.all(|state| state.rest.is_one_record && state.since_ms.is_some_and(is_long))
     }
 
     /// Notes that a member revokes a slice for its commit. Another revocation at the same offset would only repeat records.
@@ -183,12 +203,12 @@ impl Waits {
 }
 
 impl Sources<'_> {
-    /// Returns the slices with uncommitted records before these boundaries, each with the offset at which it resumes;
+    /// Returns the slices with uncommitted records before these boundaries, each with what is left of it;
     /// `None` unless all those records were delivered.
     pub(crate) fn delivered_backlog(
         &self,
         boundaries: &[TopicPartition],
-    ) -> Option<BTreeMap<MemberSlice, Offset>> {
+    ) -> Option<BTreeMap<MemberSlice, Rest>> {
         let mut slices = BTreeMap::new();
         for &tp in boundaries.iter().filter(|tp| !self.has_reached(**tp)) {
             let (split, live) = self.ownership.split(self.group, tp)?;
@@ -200,7 +220,8 @@ impl Sources<'_> {
             for (name, chain) in split.chains().filter(|(_, it)| it.state() == ChainState::Held) {
                 if let Some(from) = backlog_from(&chain.resume(name, live)) {
                     split.searched_to(live, name).filter(|to| *to >= boundary)?;
-                    slices.insert((tp, chain.member().to_owned()), from);
+                    let is_one_record = split.outstanding(live, name) == 1;
+                    slices.insert((tp, chain.member().to_owned()), Rest { from, is_one_record });
                 }
             }
         }

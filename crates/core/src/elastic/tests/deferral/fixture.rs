@@ -278,6 +278,10 @@ impl Incident {
                     .bench
                     .commit(name, current.epoch, &topic, tp.1, last.to_wire() + 1);
                 assert!(code.is_ok(), "{code:?}");
+            } else if let Some(last) = records.last().filter(|last| last.slice().is_some()) {
+                // It asks for what follows the records that it has not committed.
+                let next = SliceOffset::from_wire(last.to_wire() + 1).unwrap();
+                self.read_slice(tp, next, most);
             }
             self.processed
                 .extend(records.into_iter().map(|at| (name, tp, at)));

@@ -110,6 +110,7 @@ fn a_backlog_that_is_delivered_and_not_committed_keeps_the_keepers_and_is_revoke
     incident.wait(2);
     let member = incident.with_role("backlog")[0];
     let chain = |it: &Incident| it.view().held_chain(it.tp(0), member).unwrap().0;
+    incident.work(member, 595);
     incident.uncommitting = vec![member];
     let mut chains = vec![chain(&incident)];
     for _ in 0..20 {
@@ -286,4 +287,19 @@ fn a_change_of_keepers_and_a_cancel_are_in_the_decision_log() {
     incident.wait(2);
     incident.restart();
     assert!(moves(&incident) > 2);
+}
+
+#[test]
+fn commits_that_stand_at_the_last_record_for_a_minute_cancel() {
+    let mut incident = Incident::new(&["t"], "uniform", &[600], &["a", "b"]);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
+    let member = incident.with_role("backlog")[0];
+    incident.work(member, 599);
+    incident.uncommitting = vec![member];
+    incident.drain();
+    incident.wait(50);
+    assert_eq!(incident.phase(), Some(DeferralPhase::Running));
+    incident.wait(15);
+    assert_eq!(incident.phase(), Some(DeferralPhase::Cancelled));
 }
