@@ -196,7 +196,10 @@ fn a_chunk_does_not_take_its_reader_past_a_record_without_a_key_in_another_slot(
     late.sieve = late.sieve.clone().with_check(KeyCheck::On([].into()));
     let from = late.at;
     for (offset, ..) in keyless.filter(|(offset, ..)| *offset >= from).take(200) {
-        late.fetch(&mut fake, &cache);
+        // A read from memory may end early, at a batch that is not there.
+        for _ in 0..4 {
+            late.fetch(&mut fake, &cache);
+        }
         assert_eq!(late.at, *offset);
         late.at += 1;
     }

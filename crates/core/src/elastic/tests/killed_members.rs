@@ -26,7 +26,7 @@ impl World {
         for name in self.members.keys() {
             self.bench
                 .coordinator
-                .connection_closed(model, Bench::caller_of(name).connection);
+                .connection_closed(Bench::caller_of(name).connection);
         }
     }
 
@@ -112,7 +112,7 @@ fn the_holder_of_a_slice_is_not_told_a_log_offset_while_it_reconnects() {
     for name in ["a", &a] {
         room.bench
             .coordinator
-            .connection_closed(model, Bench::caller_of(name).connection);
+            .connection_closed(Bench::caller_of(name).connection);
     }
     assert_eq!(room.who(&lookalike(), None), "UnstableOffsetCommit");
 }
