@@ -160,6 +160,8 @@ impl Oracles {
                 let verdict = self.check_owner(worker, &key, (slot, side), offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
+        } else if self.removals.with_long_batches.contains(&worker.client) {
+            self.exemptions.note(Exemption::RemovedInLongBatch);
         } else {
             self.exemptions.note(Exemption::RemovedMember);
         }

@@ -28,6 +28,8 @@ pub struct Removals {
     pub modern_session_ms: u64,
     /// The shortest rebalance timeout, in milliseconds.
     pub rebalance_ms: u64,
+    /// The clients whose batches outlast that timeout. A change of the members can remove them at work, as on Kafka.
+    pub with_long_batches: BTreeSet<usize>,
     members: BTreeMap<String, Heard>,
     /// The last step at which each group has had a reason for a rebalance on Kafka.
     changed: BTreeMap<String, u64>,

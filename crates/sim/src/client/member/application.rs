@@ -96,6 +96,9 @@ pub(super) fn join(rng: &mut Rng, scene: Scene<'_>, members: &mut [Habits], firs
 impl Member {
     /// Tells the oracles what they must know of the application.
     pub(super) fn announce(&self, ctx: &mut Ctx<'_>) {
+        if self.habits.rebalance_ms < super::REBALANCE_MS {
+            ctx.oracle.removals.with_long_batches.insert(self.seat.index);
+        }
         let (habits, marks) = (&self.habits, &mut ctx.oracle.marks);
         let offers_range = habits.style == Style::Eager && habits.library.eager.contains(&"range");
         if offers_range && matches!(habits.application, Application::Transacts { .. }) {
