@@ -21,7 +21,7 @@ use super::timers::{TimerKey, TimerKind, Timers};
 use super::topics::Topics;
 use crate::config::ConsumerGroupSettings;
 use crate::cursor::Planted;
-use crate::ids::Now;
+use crate::ids::{Now, TopicId};
 use crate::limits::reached;
 
 /// Membership, assignment and committed offsets of all groups, extended by the hooks `H`.
@@ -38,6 +38,8 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) timers: Timers,
     pub(super) regexes: Regexes,
     pub(super) holds: Holds,
+    /// The partition counts of the topics from which the target assignment of each group with members was made.
+    pub(super) planned_topics: BTreeMap<String, Vec<(TopicId, i32)>>,
     pub(super) pending_ids: PendingIds,
     pub(super) parked: Parked,
     pub(crate) new_readers: NewReaders,
@@ -164,6 +166,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.timers.cancel_group(group);
         self.barriers.remove(group);
         self.parked.forget_group(group);
+        self.planned_topics.remove(group);
         self.reset_fences.forget_group(group);
         self.kept_offsets.forget_group(group);
         for state in self.model.view(group).members() {

@@ -160,6 +160,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         for id in concerned {
             self.bind_to_timeout(step.now.mono_ms, group, &id);
         }
+        if is_empty {
+            self.planned_topics.remove(group);
+        } else {
+            self.planned_topics
+                .insert(group.to_owned(), partition_counts(&problem.topics));
+        }
         if !self.has_members(group) {
             self.drop_unused_queue_offsets(step, group);
         }
@@ -332,14 +338,14 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Some(consumer) = self.consumer(group)
             && consumer.topics_hash != hash_topics(&topics, &consumer.shared)
         {
-            // It is the broker that opens and closes queues.
-            let has_queues = topics
-                .iter()
-                .any(|topic| topic.is_queued || !topic.closed.is_empty());
-            let cause = if has_queues || consumer.topics_hash == 0 {
-                EpochCause::Broker
-            } else {
+            // It is the broker that adds, opens and closes queues.
+            let has_queues = topics.iter().any(|topic| topic.is_queued);
+            let planned = self.planned_topics.get(group);
+            let has_changed = planned.is_some_and(|planned| *planned != partition_counts(&topics));
+            let cause = if has_changed && !has_queues {
                 EpochCause::Topics
+            } else {
+                EpochCause::Broker
             };
             self.next_epoch(step, group, consumer.modern, cause);
         }
@@ -416,6 +422,10 @@ impl GroupView<'_> {
             .find(|(_, count)| Some(*count) == most)
             .map_or_else(Assignor::default, |(assignor, _)| assignor)
     }
+}
+
+fn partition_counts(topics: &[Topic]) -> Vec<(TopicId, i32)> {
+    topics.iter().map(|topic| (topic.id, topic.partitions)).collect()
 }
 
 /// What a member asks for: a server assignor by name, else the first of its classic protocols that is known here.

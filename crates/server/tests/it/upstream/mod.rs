@@ -13,6 +13,7 @@ pub(crate) mod groups;
 mod journal;
 pub(crate) mod link;
 mod mirror;
+mod new_coordinator;
 mod owners;
 mod passage;
 mod reads;

@@ -92,6 +92,21 @@ fn the_rebalance_timeout_of_a_late_member_counts_from_a_change_of_the_members() 
 }
 
 #[test]
+fn the_end_of_queue_mode_is_no_change_of_the_topics() {
+    let mut bench = Bench::new(&[("t", 4)]);
+    bench.topics.read_queues = Some(2);
+    bench.topics.elastic.mode = Mode::Queues;
+    let (joined, _) = bench.enter("", "range", &["t"]);
+    bench.topics.read_queues = None;
+    bench.topics_changed();
+    for _ in 0..LONG_WAIT_S {
+        let error = bench.heartbeat(&joined.member_id, joined.generation_id);
+        assert_eq!(error, ErrorCode::RebalanceInProgress);
+        bench.pass(1_000);
+    }
+}
+
+#[test]
 fn a_late_member_that_stops_its_heartbeats_is_removed_after_its_session() {
     let mut group = Consumers::splitting("range", None);
     group.in_batch(0, LONG_WAIT_S);
