@@ -47,7 +47,8 @@ impl Sources<'_> {
 
     /// Lays the group out as if these partitions had a boundary, and returns who would read what.
     pub(crate) fn planned_roles(&self, deferred: &[TopicPartition], keepers: u16) -> PlannedRoles {
-        let freed = choose_freed(&SlotSet::all()).ok();
+        let odd = SlotSet::from_iter(SlotSet::all().iter().skip(1).step_by(2));
+        let freed = choose_freed(&odd).ok();
         let boundary = freed.and_then(|freed| Deferral::new(SlotScheme::BY_KEY, 0, &freed, keepers.into()));
         let mut problem = self.problem(&Goal::during(deferred, keepers), Authority::Operator);
         let all = problem.partitions.iter_mut();

@@ -110,7 +110,8 @@ fn an_end_that_is_given_up_is_tried_again() {
     assert_eq!(incident.phase(), Some(DeferralPhase::Ending));
     incident.frozen = vec![incident.with_role("backlog")[0]];
     incident.wait(16);
-    assert_eq!(incident.phase(), Some(DeferralPhase::Running));
+    // The pause is over, and the helpers are getting their slices.
+    assert_eq!(incident.phase(), Some(DeferralPhase::Assigning));
     incident.frozen.clear();
     incident.run(30, 5);
     assert_eq!(

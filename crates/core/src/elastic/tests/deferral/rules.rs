@@ -134,6 +134,8 @@ fn the_end_needs_no_round_in_which_all_members_consume() {
     let mut incident = Incident::new(&["t"], "uniform", &[600], &["a", "b", "c", "d"]);
     incident.defer(Some(2)).unwrap();
     incident.wait(2);
+    // The fixture does not report its fetches to the watchdog.
+    incident.bench.topics.elastic.watchdog_fetch_ms = 600_000;
     let keepers = incident.with_role("keeper");
     incident.paused = keepers.clone();
     incident.run(3, 400);
@@ -212,7 +214,7 @@ fn a_repeated_command_that_fails_leaves_the_deferral_as_it_was() {
 }
 
 #[test]
-fn a_topic_that_becomes_co_partitioned_joins_the_deferral_and_stays_in_order() {
+fn a_topic_that_becomes_co_partitioned_joins_the_deferral_at_its_committed_offset() {
     let mut incident = Incident::new(&["t"], "range", &[9_000], &["a", "b", "c"]);
     incident.defer(Some(1)).unwrap();
     incident.wait(2);
@@ -221,6 +223,12 @@ fn a_topic_that_becomes_co_partitioned_joins_the_deferral_and_stays_in_order() {
     let second = incident.second();
     incident.bench.topics.ends.insert(second, FIRST + 30);
     incident.subscribe(&["t", "u"]);
+    incident.wait(3);
+    // Without a commit it can get no boundary, so one member has both topics.
+    assert!(incident.with_role("keeper").is_empty());
+    let owner = incident.view().owners(second).unwrap().first().unwrap().clone();
+    let epoch = incident.view().member(&owner).unwrap().current.epoch;
+    assert!(incident.bench.commit(&owner, epoch, "u", 0, FIRST).is_ok());
     incident.run(8, 5);
     assert_eq!(incident.phase(), Some(DeferralPhase::Running));
     assert_eq!(incident.with_role("keeper").len(), 1);
