@@ -333,6 +333,9 @@ impl Admin {
         let value = ctx.world.rng.between(0, u64::try_from(highest).unwrap_or(0)) as i64;
         let key = (group, tp);
         ctx.oracle.replays.moved(&key, value);
+        if ctx.oracle.suspended.contains(&key.0) {
+            ctx.oracle.commits.rewinding(&key);
+        }
         self.commit(ctx, key, value);
     }
 

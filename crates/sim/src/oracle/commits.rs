@@ -5,9 +5,10 @@
 //! a write is overwritten if another one began after it had ended and ended before the read began. A write whose answer
 //! was lost never ends, so it may take effect at any time, or never.
 
+mod kept;
 mod retention;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::rewinds::{Rewinds, Scope};
 use super::{Verdict, Violation, log_offset};
@@ -39,6 +40,8 @@ pub struct Commits {
     registers: BTreeMap<Key, Vec<Write>>,
     /// The commits that members have sent while their offsets were in the log: the value, and the step.
     sent_in_log: BTreeMap<Key, Vec<(i64, u64)>>,
+    /// The offsets that were sent before a rewind of a suspended group.
+    kept: BTreeMap<Key, BTreeSet<i64>>,
     /// The steps back that clients have asked for.
     pub rewinds: Rewinds,
     /// The times of the commits.

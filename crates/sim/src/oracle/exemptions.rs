@@ -50,6 +50,7 @@ exemptions! {
     OffsetAtLogStart(29.0, 3.9): "an offset that no client had sent was stored: it was the log start, and no step back",
     EndForTool(1.2, 0.4): "a split ended at another offset: a tool had committed it",
     EndForRewind(1.0, 1.0): "a split ended at another offset: a tool had committed it to a suspended group",
+    KeptAfterRewind(0.5, 0.8): "an acknowledged commit was not stored: a member had sent that offset before a tool rewound its suspended group",
     EndForDeletion(2.5, 3.9): "a split ended without an offset: its topic was deleted, or its group was empty",
     EndForMark(1.3, 2.3): "a split ended, and repeated records: the group was marked",
     EndForClient(0.1, 0.4): "a split ended, and repeated records: a member could not read slices",

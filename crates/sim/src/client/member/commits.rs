@@ -173,7 +173,7 @@ impl Member {
                 if error.is_ok() {
                     ctx.oracle.committed_by(&key, &self.member_id, *offset, step);
                     ctx.oracle.renewed(&key, &self.member_id, *offset, step);
-                    ctx.oracle.commits.ended(&key, *offset, step, ctx.world.step());
+                    ctx.oracle.commit_acknowledged(&key, *offset, step);
                 } else {
                     if matches!(self.habits.application, Application::CommitsMap) {
                         ctx.oracle.judge(check_map_commit(&self.member_id, error));
