@@ -1,12 +1,16 @@
 //! A record whose key the broker cannot know keeps its order with all others, as on Kafka.
 //!
 //! Such a *barrier* is a record without its key, or one in a batch that cannot be opened. The first kind is not judged if
-//! the operator has accepted it, has declared that no order is needed, or has asked the group to defer.
+//! the operator has accepted it, has declared that no order is needed, or has asked the group to defer. Neither kind
+//! is judged once a member has sought past it.
+
+use std::ops::Range;
 
 use anabranch_core::elastic::SignKind;
 
 use super::boundary::Side;
 use super::commits::Key;
+use super::exemptions::Exemption;
 use super::progress::Facts;
 use super::truth::Barrier;
 use super::work::Worker;
@@ -25,6 +29,22 @@ impl Oracles {
             self.ledger.base += BARRIER_IDS;
             self.work.orders_missing_keys =
                 !plan.accepted.contains(&SignKind::MissingKeys) && !plan.broker.ignores_keys();
+        }
+    }
+
+    /// Notes that a member seeks over these log offsets of its slice. The broker reads none of them for it.
+    pub(super) fn excuse_barriers(&mut self, key: Key, offsets: Range<i64>) {
+        let Some(records) = self.replay.truth().of(key.1) else {
+            return;
+        };
+        let later = records
+            .barriers()
+            .range(offsets.start..)
+            .map(|(offset, _)| *offset);
+        let passed: Vec<i64> = later.take_while(|offset| *offset < offsets.end).collect();
+        if !passed.is_empty() {
+            self.exemptions.note(Exemption::SeekPastBarrier);
+            self.work.sought_past.entry(key).or_default().extend(passed);
         }
     }
 
@@ -47,7 +67,14 @@ impl Oracles {
             Side::New(boundary) => boundary.max(start),
             Side::Both | Side::Backlog => start,
         };
+        let sought_past = self
+            .work
+            .sought_past
+            .get(key)
+            .map(Vec::as_slice)
+            .unwrap_or_default();
         let barriers = records.barriers().range(first..);
+        let barriers = barriers.filter(|(offset, _)| !sought_past.contains(*offset));
         let barriers = barriers.filter(|(_, barrier)| needs_keys || **barrier == Barrier::Unopened);
         let own = barriers
             .clone()

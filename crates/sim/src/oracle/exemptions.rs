@@ -62,6 +62,7 @@ exemptions! {
     FallForIds(0.1, 0.4): "a member's offsets fell: all small slice ids were used",
     SeekToEnd(2.4, 1.4): "a seek to the end skipped records of a slice: the membership had changed",
     SeekToEndAsReset(0.1, 0.4): "a seek to the end skipped records of a slice: the member's position was deleted",
+    SeekPastBarrier(1.5, 1.5): "a record of an unknown key was not checked for its order: a member had sought past it in a slice",
     UnnoticedSeek(0.2, 0.4): "a record was not checked for its owner: its member had sought to a time on a new connection",
     BeginningOnNewConnection(0.5, 0.8): "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
     StoredOffsetBesideSlices(0.3, 0.8): "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",

@@ -36,6 +36,9 @@ impl Oracles {
             .map(|(at, _)| at)
             .collect();
         passed.into_iter().for_each(|at| self.handed(worker, tp, at));
+        if slice.is_some() {
+            self.excuse_barriers((worker.group.to_owned(), tp), log_offset(from)..log_offset(upto));
+        }
     }
 
     /// Notes a seek to the `end` in the assignment callback. The application wants nothing before it, unless only the broker

@@ -73,6 +73,8 @@ pub struct Works {
     ways: HashMap<Key, HashMap<Slot, Way>>,
     /// Whether records without a key keep their order with all others.
     pub(super) orders_missing_keys: bool,
+    /// The offsets of barriers that a member has sought past.
+    pub(super) sought_past: HashMap<Key, Vec<i64>>,
 }
 
 impl Works {
