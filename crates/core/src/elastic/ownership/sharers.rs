@@ -70,8 +70,7 @@ impl Ownership {
         // A client's assignor may order members otherwise than the broker's of the same name.
         // A split must not move the whole partitions of members that have no part in it.
         let is_split = !places_by_load(group) && !problem.shared.is_empty();
-        let has_queues = problem.topics.iter().any(|topic| topic.is_queued);
-        let keeps = group.has_kafkas_targets() || (is_split && !has_queues);
+        let keeps = group.has_kafkas_targets() || is_split;
         let shares = |id: &str, tp| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(id));
         let kept = keeps.then(|| assign::keep_previous(group.assignor(), problem, &shares));
         let mut assignment = kept

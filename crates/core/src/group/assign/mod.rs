@@ -193,6 +193,8 @@ pub(crate) fn keep_previous(
         held.sort_unstable();
         let least = counts.iter().map(|(_, count)| count).max()?.saturating_sub(1);
         let mut spare = Vec::from_iter((0..topic.partitions).filter(is_shared));
+        // The other queues are to be spread evenly by themselves.
+        spare.retain(|_| !topic.is_queued);
         for (id, count) in counts {
             for _ in count..least {
                 let own = spare

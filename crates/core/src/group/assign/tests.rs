@@ -165,6 +165,19 @@ fn a_leaders_order_is_kept_beside_a_shared_partition_unless_it_separates_a_join(
 }
 
 #[test]
+fn a_shared_queue_moves_no_other_while_those_are_even() {
+    for (of_b, is_kept) in [(&[1][..], true), (&[1, 2], false)] {
+        let mut with = problem(&[of_b.len() as i32 + 1], &[("a", &[0]), ("b", &[0])]);
+        with.topics[0].is_queued = true;
+        with.shared = [(id(0), 0)].into();
+        let previous = &mut with.members.get_mut("b").unwrap().previous;
+        previous.insert(id(0), of_b.iter().copied().collect());
+        let kept = keep_previous(Assignor::Range, &with, &|_, _| true);
+        assert_eq!(kept.is_some(), is_kept);
+    }
+}
+
+#[test]
 fn static_members_are_ordered_by_instance() {
     let mut with = problem(&[2], &[("z", &[0]), ("a", &[0])]);
     with.members.get_mut("z").unwrap().instance_id = Some("i1".to_owned());
