@@ -8,9 +8,13 @@ use crate::group::topics::Topics;
 use crate::ids::TopicId;
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back.
+    /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back. A late
+    /// member stays late until it rejoins, also if its move was undone: nothing else shows the end of its batch.
     pub(super) fn blocks_rebalance(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
-        self.must_rejoin(group, member_id) || self.delays_hand_back(topics, group, member_id)
+        let rejoin = TimerKey::new(group, member_id, TimerKind::Rejoin);
+        self.must_rejoin(group, member_id)
+            || self.delays_hand_back(topics, group, member_id)
+            || self.timers.get(&rejoin) == Some(NEVER)
     }
 
     /// Returns whether the heartbeat of a member of either protocol leaves a change of its assignment for later.
