@@ -359,7 +359,9 @@ impl Hooks for Elastic {
     }
 
     fn renew_split(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
-        self.ownership.edit_cursor(group, tp, |edit| edit.renew());
+        self.ownership.edit_cursor(group, tp, |edit| {
+            edit.renew();
+        });
     }
 
     fn commit_without_member(

@@ -198,7 +198,7 @@ impl Oracles {
             Ok(None) => {}
             Ok(Some(exemption)) => self.exemptions.note(exemption),
             Err(_) if self.replay.truth().has_unopened_batch() => {
-                self.exemptions.note(Exemption::BothSidesAtBatch)
+                self.exemptions.note(Exemption::BothSidesAtBatch);
             }
             Err(violation) => return Err(violation),
         }

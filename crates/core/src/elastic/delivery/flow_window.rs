@@ -157,7 +157,7 @@ impl Flow {
                     self.watched = Some(WatchedRecord {
                         after_records,
                         ..watched
-                    })
+                    });
                 }
                 None => self.polled_ms = Some(watched.delivered_ms),
             }

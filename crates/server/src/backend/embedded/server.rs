@@ -187,7 +187,6 @@ async fn open(
         configs,
         started,
         lifts_budgets: config.lifts_budgets,
-        ..NodeOptions::default()
     })?;
     let options = store_options(config);
     let folder = config.data_dir.clone();

@@ -113,7 +113,6 @@ impl Brokers<'_> {
             configs: self.sockets.config.broker.clone(),
             started: self.clock().now(),
             lifts_budgets: self.sockets.config.lifts_budgets,
-            ..Options::default()
         };
         let sizes = Sizes {
             memory_bytes: self.node.config.cache_bytes / usize::from(self.settings.shards),
