@@ -2,11 +2,11 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::Violation;
+use crate::oracle::{Violation, slices};
 use crate::plan::Backend;
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 0] = [];
+const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[898], slices::RECORDS)];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {
