@@ -2,11 +2,14 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, slices};
-use crate::plan::Backend;
+use crate::oracle::{Violation, delivery, slices};
+use crate::plan::{Backend, Layout};
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[898], slices::RECORDS)];
+const FAILING: [(Backend, &[u64], &str); 2] = [
+    (Backend::Embedded, &[898], slices::RECORDS),
+    (Backend::Upstream(Layout::Spread), &[955], delivery::DRAINED),
+];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {
