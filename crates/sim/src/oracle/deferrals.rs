@@ -352,8 +352,11 @@ impl Deferrals {
             if *of != client || !assignment.sides.iter().any(|had| had.is_across(side)) {
                 continue;
             }
-            let may_help = side != Side::Backlog && (other != key || assignment.backlog_slice != slice);
-            if !may_help && self.mixed_until.get(&key.0) < Some(&own.min(chosen_since(other, assignment))) {
+            // A member that has finished its backlog is meant to help with new records, in another slice.
+            if side != Side::Backlog && (other != key || assignment.backlog_slice != slice) {
+                continue;
+            }
+            if self.mixed_until.get(&key.0) < Some(&own.min(chosen_since(other, assignment))) {
                 let detail =
                     format!("{key:?}: client {client} begins {side:?}, and has {assignment:?} of {other:?}");
                 return Err(Violation::new(ONE_SIDE, detail));

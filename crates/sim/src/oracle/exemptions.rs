@@ -71,7 +71,7 @@ exemptions! {
     MissedRebalance(0.1, 0.4): "a partition got a second owner: a static member had missed a whole rebalance",
     SeamlessMove(18.0, 20.0): "a slot moved without callbacks: the operator had set `seamless`",
     OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
-    BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone or had finished its backlog, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
+    BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BothSidesAtBatch(1.5, 1.5): "a member got both sides of a boundary: a producer had written a batch that cannot be opened",
     BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers or after a restart: its group commits the offsets of its last records",
     WaitForBudget(1.0, 1.0): "a boundary or uneven queues stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
