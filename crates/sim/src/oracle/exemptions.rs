@@ -67,7 +67,7 @@ exemptions! {
     BeginningOnNewConnection(0.5, 0.8): "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
     StoredOffsetBesideSlices(0.3, 0.8): "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
     RemovedMember(4.9, 5.6): "a record was not checked for its owner: its member had been removed",
-    RemovedInLongBatch(3.5, 3.5): "a record was not checked for its owner: its member had been removed, and its batches outlast its rebalance timeout",
+    RemovedInLongBatch(1.4, 2.2): "a record was not checked for its owner: its member had been removed, and its batches outlast its rebalance timeout",
     MissedRebalance(0.1, 0.4): "a partition got a second owner: a static member had missed a whole rebalance",
     SeamlessMove(18.0, 20.0): "a slot moved without callbacks: the operator had set `seamless`",
     OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
