@@ -33,7 +33,9 @@ impl Ownership {
                 let state = self.split_mut(group.id, tp);
                 state.floors = IdFloors::after_restart(group, tp);
                 state.recovered = split.chains().map(|(name, _)| name).collect();
-                state.was_revoked = !state.floors.is_empty();
+                // The members of a suspended group hold no slice, and only the broker causes their next assignment.
+                let is_suspended = group.brakes().is_suspended && group.members().next().is_some();
+                state.was_revoked = !state.floors.is_empty() || is_suspended;
                 state
                     .live
                     .recover(split, step.topics.log_end(tp.0, tp.1), step.now.mono_ms);
