@@ -197,6 +197,16 @@ fn slices_merge_if_their_members_commit_only_with_later_records() {
 }
 
 #[test]
+fn merged_slices_are_not_split_again_however_far_their_commits_are_before_the_barrier() {
+    let mut world = World::in_halves(Handover::Revoke);
+    let barrier = keyless(5_000);
+    world.fetch_up_to("a", &barrier);
+    world.fetch_up_to("b", &barrier);
+    world.live_on(&LogWith(vec![barrier]), 90);
+    assert!(world.with_all_slots().is_some());
+}
+
+#[test]
 fn a_pause_of_the_planner_does_not_hold_the_merge_up() {
     let mut world = World::in_halves(Handover::Revoke);
     let bench = &mut world.bench;

@@ -84,7 +84,9 @@ impl Barriers {
         // A pause with a topic is how the history stores an entry about order.
         group.note_in(EventKind::Pause, tp, &text);
         group.notice(text);
-        self.partitions.get_or_default(group.id, tp).learn(&barrier);
+        let state = self.partitions.get_or_default(group.id, tp);
+        state.learn(&barrier);
+        state.has_merged = true;
         ownership.assign_to_one(group, &Permitted::for_stuck_member(tp), Some(&merge.member_id))
     }
 }

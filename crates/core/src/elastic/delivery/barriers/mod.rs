@@ -44,6 +44,8 @@ struct PartitionBarriers {
     /// The sum of the chains' positions while all of them wait, and since when it is that.
     progress: Option<(i128, u64)>,
     hold: Option<Hold>,
+    /// Whether the slices have merged for `next`. Their positions may be far before it.
+    has_merged: bool,
     /// Whether the latest snapshot has kept it with one member.
     is_kept_whole: bool,
     /// The earliest message in each alternative of the ordering key that has no approved one.
@@ -227,6 +229,7 @@ impl Barriers {
             state
                 .next
                 .take_if(|next| !holds(next) || next.offsets.end < lowest);
+            state.has_merged &= state.next.is_some();
             state.hold.take_if(|hold| !check.stops_at(&hold.cause));
             state.waiting.retain(|chain, wait| {
                 is_read(view, tp, *chain) && holds(&wait.barrier) && start < wait.barrier.offsets.end
@@ -244,7 +247,7 @@ impl Barriers {
                     None => before < topic.settings.split_min_remaining,
                 }
             });
-            let cause = state.review_hold(is_near && !is_shared(view, tp), now_ms);
+            let cause = state.review_hold((is_near || state.has_merged) && !is_shared(view, tp), now_ms);
             if let Some((cause, partition)) = cause.zip(topic.partitions.get_mut(&tp.1)) {
                 partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));
                 snapshot.kept_whole.insert(tp);
