@@ -12,7 +12,7 @@ use std::process::Command;
 const MAPS: [&str; 3] = [
     "ARCHITECTURE.md",
     "docs/internals/threads.md",
-    "docs/internals/walks.md",
+    "crates/README.md",
 ];
 
 /// Checks in all pages what they show of files, every link within the repository, and every path that the [`MAPS`] name.

@@ -1,7 +1,7 @@
 //! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | soak | faults | kafka | sim | explore | bench | docs`.
 //!
 //! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs the checks
-//! (docs/internals/testing.md); the others run one part of it, usually longer.
+//! (xtask/TESTING.md); the others run one part of it, usually longer.
 
 mod checkout;
 mod claims;
