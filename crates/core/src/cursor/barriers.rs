@@ -56,4 +56,16 @@ impl Step<'_> {
             found.barriers.add(span);
         }
     }
+
+    /// Forgets the barriers of a chain that all slots are past. Call it before the chain is freed: its slots would resume
+    /// at such a barrier, which is below the offset that outsiders have seen.
+    pub(super) fn forget_passed_barriers(&mut self, name: SliceId) {
+        let Ok(split) = self.divided() else { return };
+        let lowest = split.outside_offset(self.live);
+        if let Some(chain) = self.live.chains.get_mut(&name) {
+            for slice in chain.slices.values_mut() {
+                slice.barriers.forget_below(lowest);
+            }
+        }
+    }
 }

@@ -445,6 +445,7 @@ impl<'a> Step<'a> {
         if let Some((chain, found)) = found
             && found.state < state
         {
+            self.forget_passed_barriers(chain);
             self.make(Edit::State { chain, state });
             self.settle(chain);
         }

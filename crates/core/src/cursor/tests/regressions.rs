@@ -3,6 +3,7 @@
 
 use super::bench::*;
 use crate::cursor::*;
+use crate::ordering::{Barrier, BarrierCause};
 use crate::slots::SlotSet;
 
 /// The owner is gone before its commits cover what moves: granted at the release point, record 0 would be lost.
@@ -206,5 +207,32 @@ fn what_outsiders_saw_as_done_stays_done_when_a_member_without_records_gains_or_
         };
         let found = bench.fetch(slice, 4, 9).map(|(_, offsets, _)| offsets);
         assert_eq!(found, Some(vec![4]), "gains: {gains}");
+    }
+}
+
+/// A split of an earlier release has passed the record without a key at offset 1, and the recall finds it.
+#[test]
+fn the_slots_of_a_dead_member_resume_at_a_barrier_only_if_that_is_not_done() {
+    for (committed_by_b, resumed) in [(1, 1), (3, 3)] {
+        let mut bench = Bench::new(&[0, 1, 1, 0]);
+        bench.divide().unwrap();
+        let a = bench.grant("a", 1, &half(0)).unwrap();
+        let b = bench.grant("b", 1, &half(1)).unwrap();
+        bench.fetch(a, 0, 9).unwrap();
+        bench.fetch(b, 0, 9).unwrap();
+        bench.commit("a", a, 1);
+        bench.commit("b", b, committed_by_b);
+        bench.crash();
+        let barrier = Barrier {
+            offsets: 1..2,
+            cause: BarrierCause::NoKey,
+        };
+        bench.step(|step| step.note_barriers(id(a), &barrier));
+        bench.recall();
+        assert_eq!(bench.outside(), resumed);
+        bench.step(|step| step.dead("a"));
+        bench.crash();
+        assert_eq!(bench.grantable()[0], Some(resumed));
+        assert_eq!(bench.outside(), resumed);
     }
 }
