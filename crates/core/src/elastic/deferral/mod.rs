@@ -192,8 +192,13 @@ impl Deferrals {
     /// Notes that a pause of the broker's own was given up. Returns the milliseconds until the next attempt.
     pub(crate) fn pause_failed(&mut self, group: &str, now_ms: u64) -> u64 {
         let state = self.group_mut(group);
-        state.pause = None;
-        state.waits.pause_failed(now_ms)
+        let first_ms = match state.pause.take() {
+            Some(pause) if matches!(pause.occasion, Occasion::Siblings) && now_ms < pause.until_ms => {
+                waits::SIBLINGS_RETRY_MS
+            }
+            _ => waits::RETRY_MS,
+        };
+        state.waits.pause_failed(now_ms, first_ms)
     }
 
     /// Notes that a pause has changed the slots, so that all but the operator's least lag is outdated.

@@ -17,7 +17,12 @@ use crate::group::model::TopicPartition;
 use crate::ids::Offset;
 
 /// The wait after a pause that was given up. It doubles with each further one, and so does the pause.
-const RETRY_MS: u64 = 60_000;
+pub(super) const RETRY_MS: u64 = 60_000;
+
+/// The wait after a pause for siblings that no member has held up, in milliseconds. A new topic may get its first records
+/// during that pause, and the group has no keeper until the next one.
+pub(super) const SIBLINGS_RETRY_MS: u64 = 4_000;
+
 const DOUBLINGS_MAX: u32 = 4;
 
 /// The members without a backlog become helpers when a pause has been due for so long.
@@ -86,9 +91,9 @@ impl Waits {
             .is_some_and(|due_ms| now_ms.saturating_sub(due_ms) >= HELP_AFTER_MS)
     }
 
-    /// Returns the milliseconds until the next attempt.
-    pub(super) fn pause_failed(&mut self, now_ms: u64) -> u64 {
-        let wait_ms = RETRY_MS << self.doublings();
+    /// Returns the milliseconds until the next attempt, which are `first_ms` after the first failure.
+    pub(super) fn pause_failed(&mut self, now_ms: u64, first_ms: u64) -> u64 {
+        let wait_ms = first_ms << self.doublings();
         self.failed_pauses = self.failed_pauses.saturating_add(1);
         self.retry_ms = now_ms.saturating_add(wait_ms);
         self.seen.clear();

@@ -240,6 +240,43 @@ fn a_topic_that_becomes_co_partitioned_joins_the_deferral_at_its_committed_offse
 }
 
 #[test]
+fn the_keepers_return_soon_if_a_new_topic_gets_its_first_records_during_its_pause() {
+    let mut incident = Incident::new(&["t"], "range", &[9_000], &["a", "b", "c"]);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
+    incident.bench.topics.create("u", 1);
+    incident.bench.topics_changed();
+    let second = incident.second();
+    incident.subscribe(&["t", "u"]);
+    let is_paused = |incident: &Incident| {
+        incident
+            .bench
+            .coordinator
+            .elastic()
+            .deferrals
+            .pause("g")
+            .is_some()
+    };
+    for _ in 0..10 {
+        incident.bench.pass(1_000);
+        incident.beat();
+        incident.round();
+        if is_paused(&incident) {
+            break;
+        }
+    }
+    assert!(is_paused(&incident), "{:?}", incident.history());
+    incident.bench.topics.ends.insert(second, FIRST + 30);
+    incident.wait(3);
+    assert!(!is_paused(&incident) && incident.with_role("keeper").is_empty());
+    let owner = incident.view().owners(second).unwrap().first().unwrap().clone();
+    let epoch = incident.view().member(&owner).unwrap().current.epoch;
+    assert!(incident.bench.commit(&owner, epoch, "u", 0, FIRST).is_ok());
+    incident.run(8, 5);
+    assert_eq!(incident.with_role("keeper").len(), 1, "{:?}", incident.history());
+}
+
+#[test]
 fn a_release_ends_the_split_of_a_dropped_topic_when_all_others_have_merged() {
     let mut incident = Incident::with_two_topics();
     let second = incident.second();
