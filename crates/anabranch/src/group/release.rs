@@ -7,7 +7,7 @@ use anabranch_server::admin::model::{Custody, Health};
 use anabranch_server::upstream::Unlocked;
 use serde_json::json;
 
-use super::uncommitted::{self, Uncommitted, WATCH_TIME};
+use super::uncommitted::{self, Doubt, Uncommitted, WATCH_TIME};
 use super::waiting::{Wait, unless_rejected, with_in_force};
 use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::failure::{Exit, Failure, Outcome};
@@ -99,10 +99,16 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         }
         output::note("released; checking that the members commit again", format);
         let left = deadline.map_or(WATCH_TIME, |at| at.saturating_duration_since(Instant::now()));
-        uncommitted::watch(&admin, group, &split, left.min(WATCH_TIME)).unwrap_or_else(|failure| {
+        let found = uncommitted::watch(&admin, group, &split, left.min(WATCH_TIME));
+        let mut found = found.unwrap_or_else(|failure| {
             output::note(&format!("cannot check that: {}", failure.message), format);
             Vec::new()
-        })
+        });
+        for note in found.iter().filter_map(doubt_note) {
+            output::note(&note, format);
+        }
+        found.retain(|owner| owner.doubt.is_none());
+        found
     };
     if args.force {
         let warning = format!(
@@ -134,6 +140,18 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         ..after
     };
     print_released(group, &repeats, &uncommitted(), args, format)
+}
+
+/// Describes an owner without a commit that may well be correct.
+fn doubt_note(owner: &Uncommitted) -> Option<String> {
+    let why = match owner.doubt? {
+        Doubt::ShortWatch => "--wait has ended too early to tell",
+        Doubt::CommitsOthers => "it may be busy with its other partitions",
+    };
+    Some(format!(
+        "member {} has no new commit in {}-{} yet, but {why}; restart it only if it reads on without committing",
+        owner.member, owner.topic, owner.partition
+    ))
 }
 
 /// Returns whether a group is suspended. None is at a node of a release without brakes.
