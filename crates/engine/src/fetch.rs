@@ -10,6 +10,7 @@
 //! The first batch of the first partition that has one is read whole, however large (KIP-74); what follows obeys
 //! `bytes_max` and each partition's own limit. [`progress`] puts these steps in order.
 
+pub mod idle_slices;
 pub mod progress;
 #[cfg(test)]
 mod progress_test;
@@ -25,6 +26,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchIter;
 use bytes::Bytes;
 
+use self::idle_slices::IdleSlices;
 use crate::first_record;
 use crate::isolation::Stability;
 use crate::slice_fetch::{OfSlice, Part, see_slice};
@@ -194,17 +196,25 @@ impl Fetch {
 
     /// Looks at all of them.
     pub fn look(&self, node: &Node) -> Look {
-        self.look_with(node, |_| None)
+        self.look_with(node, &IdleSlices::default(), |_| None)
     }
 
-    /// Looks at all of them. `found` returns the slice of the partition with this index, if that is located already.
-    pub(crate) fn look_with(&self, node: &Node, mut found: impl FnMut(usize) -> Option<SliceFetch>) -> Look {
+    /// Looks at all but the idle ones. `found` returns the slice of the partition with this index, if that is located already.
+    pub(crate) fn look_with(
+        &self,
+        node: &Node,
+        idle: &IdleSlices<'_>,
+        mut found: impl FnMut(usize) -> Option<SliceFetch>,
+    ) -> Look {
         let mut look = Look::new();
         for wanted in &self.topics {
             let topic = node.find_topic(wanted.place.as_ref());
             for want in &wanted.partitions {
-                let slice = found(look.len());
-                look.push(topic.and_then(|topic| see(node, topic, want, slice)));
+                let index = look.len();
+                look.push(match idle.get(index) {
+                    Some(seen) => Ok(seen.clone()),
+                    None => topic.and_then(|topic| see(node, topic, want, found(index))),
+                });
             }
         }
         look

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::DeletedRecords;
+use anabranch_core::group::elastic::{DeletedRecords, SplitRevision};
 use anabranch_core::group::{Caller, Connection, SliceFetch, SliceRead};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
@@ -53,6 +53,7 @@ pub struct SliceSeen {
     /// Where this answer ends at the latest, if not where the slice does.
     pub(crate) until: Option<Offset>,
     deleted: DeletedRecords,
+    revision: SplitRevision,
 }
 
 /// Records of a slice that were read.
@@ -124,6 +125,7 @@ pub(crate) fn see_slice(
             plan: read.plan,
             records_max: read.records_max,
             until: read.until,
+            revision: read.revision,
         })
     };
     let found = found.unwrap_or_else(|| node.groups().locate_slice(key, at));
@@ -147,6 +149,22 @@ pub(crate) fn see_slice(
         stability: Stability::of(log),
         records_max: None,
     })
+}
+
+/// Returns whether an earlier look has found a slice read to its end, and neither its log nor its split has changed since.
+pub(crate) fn is_still_idle(node: &Node, seen: &Seen) -> bool {
+    let Part::Slice(slice) = &seen.part else {
+        return false;
+    };
+    let FetchBounds {
+        start,
+        high_watermark,
+    } = seen.bounds;
+    slice.is_at_end(high_watermark)
+        && node
+            .log(seen.log)
+            .is_some_and(|log| log.start() == start && log.last_stable_offset() == high_watermark)
+        && node.groups().split_revision(&slice.group, slice.key) == Some(slice.revision)
 }
 
 impl SliceSeen {
@@ -293,9 +311,15 @@ impl<J: Appender> Engine<J> {
     /// [`Coordinator::slice_fetched`].
     ///
     /// [`Coordinator::slice_fetched`]: anabranch_core::group::Coordinator::slice_fetched
-    pub fn slices_fetched(&mut self, now: Now, connection: Connection, look: &Look, wait_ms: u64) {
+    pub fn slices_fetched<'a>(
+        &mut self,
+        now: Now,
+        connection: Connection,
+        partitions: impl Iterator<Item = &'a Seen>,
+        wait_ms: u64,
+    ) {
         let until_ms = now.mono_ms.saturating_add(wait_ms);
-        for seen in look.iter().flatten() {
+        for seen in partitions {
             if let Part::Slice(slice) | Part::Later(slice) = &seen.part {
                 let groups = self.node.groups_mut().0;
                 groups.slice_fetched(connection, slice.key, slice.plan.slice, until_ms);
@@ -305,7 +329,7 @@ impl<J: Appender> Engine<J> {
 
     /// Notes that a quota keeps a client from fetching for `delay_ms`. Its member has neither paused nor stalled.
     pub fn fetch_throttled(&mut self, now: Now, caller: &Caller, look: &Look, delay_ms: u64) {
-        self.slices_fetched(now, caller.connection, look, delay_ms);
+        self.slices_fetched(now, caller.connection, look.iter().flatten(), delay_ms);
         self.node.groups_mut().0.fetch_delayed(now, caller, delay_ms);
     }
 

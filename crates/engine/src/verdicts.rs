@@ -6,6 +6,7 @@ use anabranch_core::ids::Now;
 use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
 
+use crate::fetch::idle_slices::IdleSlices;
 use crate::fetch::{Fetch, Look, Seen};
 use crate::journal::Appender;
 use crate::outside_reader::see_log_from;
@@ -26,7 +27,7 @@ pub struct ScreenedFetch {
 impl<J: Appender> Engine<J> {
     /// Looks at all partitions of a client's Fetch, after the coordinator has seen it: see
     /// [`Coordinator::fetch_verdicts`]. `waits` is when the request has arrived and until when it waits, the same at
-    /// each look. The time of groups, `now`, may differ from the real one.
+    /// each look. The time of groups, `now`, may differ from the real one. The `idle` slices stay as they were.
     ///
     /// [`Coordinator::fetch_verdicts`]: anabranch_core::group::Coordinator::fetch_verdicts
     pub fn screen_fetch(
@@ -36,10 +37,11 @@ impl<J: Appender> Engine<J> {
         caller: &Caller,
         fetch: &Fetch,
         waits: (u64, u64),
+        idle: &IdleSlices<'_>,
     ) -> ScreenedFetch {
         let attempt = FetchAttempt {
             caller,
-            partitions: &existing_partitions(&self.node, fetch, waits),
+            partitions: &existing_partitions(&self.node, fetch, waits, idle),
             wants_large_responses: fetch.bytes_min > 1,
             real_ms,
         };
@@ -52,7 +54,7 @@ impl<J: Appender> Engine<J> {
             .iter_mut()
             .filter(|verdict| verdict.screening == Screening::Serve)
             .peekable();
-        let mut look = fetch.look_with(&self.node, |index| {
+        let mut look = fetch.look_with(&self.node, idle, |index| {
             served.next_if(|verdict| verdict.index == index)?.slice.take()
         });
         for verdict in verdicts {
@@ -66,17 +68,19 @@ impl<J: Appender> Engine<J> {
     }
 }
 
-/// Lists the partitions of a Fetch that exist, each with its index in the request.
+/// Lists the partitions of a Fetch that exist and are not idle, each with its index in the request.
 fn existing_partitions(
     node: &Node,
     fetch: &Fetch,
     (arrived_ms, until_ms): (u64, u64),
+    idle: &IdleSlices<'_>,
 ) -> Vec<(usize, PartitionRequest)> {
     let wants = fetch.topics.iter().flat_map(|wanted| {
         let topic = node.find_topic(wanted.place.as_ref()).ok();
         wanted.partitions.iter().map(move |want| (topic, want))
     });
-    let existing = wants.enumerate().filter_map(|(index, (topic, want))| {
+    let busy = wants.enumerate().filter(|(index, _)| idle.get(*index).is_none());
+    let existing = busy.filter_map(|(index, (topic, want))| {
         let topic = topic.filter(|topic| (0..topic.partitions()).contains(&want.partition))?;
         let request = PartitionRequest {
             key: (topic.id, want.partition),

@@ -9,7 +9,9 @@ use super::Coordinator;
 use crate::cursor::{ChainView, Cursor, ReadPlan, Record, Refusal, Reserved, SliceId, SliceIds, SliceOffset};
 use crate::elastic::delivery;
 use crate::elastic::ownership::Positions;
-use crate::group::elastic::{Asker, Ineligible, Numbering, Reason, SliceFetch, SliceIdShortage, SliceRecall};
+use crate::group::elastic::{
+    Asker, Ineligible, Numbering, Reason, SliceFetch, SliceIdShortage, SliceRecall, SplitRevision,
+};
 use crate::group::model::TopicPartition;
 use crate::group::{Caller, Connection, Effects, QueueReader, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -164,6 +166,12 @@ impl Coordinator {
         let (model, ownership) = (self.model(), &self.elastic().ownership);
         at.slice()
             .is_some_and(|id| delivery::shows_end(model, ownership, (key, id), found, log_end))
+    }
+
+    /// Returns the revision of a partition's split, or `None` if the group has none there.
+    pub fn split_revision(&self, group: &str, key: TopicPartition) -> Option<SplitRevision> {
+        let group = self.model().view(group);
+        Some(SplitRevision::of(group, group.split_cursor(key)?))
     }
 
     /// Notes a Fetch of a slice that exists. It waits for records until `until_ms`, in monotonic milliseconds.

@@ -11,6 +11,15 @@ pub(super) struct PartitionMap<T> {
     groups: BTreeMap<String, BTreeMap<TopicPartition, T>>,
 }
 
+/// Returns the value of a key, which is copied only if it is new. Each Fetch comes here for each of its slices.
+pub(super) fn get_or_default<'a, T: Default>(map: &'a mut BTreeMap<String, T>, key: &str) -> &'a mut T {
+    if map.contains_key(key) {
+        map.get_mut(key).expect("the key was just found")
+    } else {
+        map.entry(key.to_owned()).or_default()
+    }
+}
+
 impl<T: Default> PartitionMap<T> {
     pub(super) fn get(&self, group: &str, tp: TopicPartition) -> Option<&T> {
         self.groups.get(group)?.get(&tp)
@@ -21,11 +30,7 @@ impl<T: Default> PartitionMap<T> {
     }
 
     pub(super) fn get_or_default(&mut self, group: &str, tp: TopicPartition) -> &mut T {
-        self.groups
-            .entry(group.to_owned())
-            .or_default()
-            .entry(tp)
-            .or_default()
+        get_or_default(&mut self.groups, group).entry(tp).or_default()
     }
 
     /// Iterates over the values of one group, in the order of their partitions.

@@ -21,6 +21,7 @@ use anabranch_core::group::Caller;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_wire::ErrorCode;
 
+use super::idle_slices::IdleSlices;
 use super::{Fetch, Look, Reads, size};
 use crate::journal::Appender;
 use crate::portions::{Watched, long_responses};
@@ -170,20 +171,29 @@ impl Progress {
             State::Rechecking(wake_ms) => wake_ms,
             State::Looking => now_ms,
         };
-        let (look, outcome) = self.screen(engine, group_now, at);
-        if at.is_draining || Fetch::has_lost_slice(&self.look, &look) {
+        let earlier = std::mem::take(&mut self.look);
+        let idle = IdleSlices::of(engine.node(), &earlier);
+        let (look, outcome) = self.screen(engine, group_now, at, &idle);
+        self.look = look;
+        if at.is_draining || Fetch::has_lost_slice(&earlier, &self.look) {
             (self.deadline_ms, self.load_deadline_ms) = (now_ms, now_ms);
-        } else if now_ms < wake_ms && look == self.look {
+        } else if now_ms < wake_ms && self.look == earlier {
+            self.look = earlier;
             return (self.park(wake_ms), outcome);
         }
         // Until this response, librdkafka reports the end of the slice minus a log offset as its lag.
-        if engine.returns_from_slice(at.caller.connection, &look) {
+        if engine.returns_from_slice(at.caller.connection, &self.look) {
             self.deadline_ms = self.deadline_ms.min(now_ms);
         }
-        (self.look, self.looked_ms) = (look, now_ms);
+        self.looked_ms = now_ms;
         self.watched = engine.watched(&self.look);
         let wait_ms = self.deadline_ms.saturating_sub(now_ms);
-        engine.slices_fetched(group_now, at.caller.connection, &self.look, wait_ms);
+        engine.slices_fetched(
+            group_now,
+            at.caller.connection,
+            idle.others_in(&self.look),
+            wait_ms,
+        );
         let step = if wait_ms > 0 && self.fetch.bytes_min > 0 && self.fetch.finds_nothing(&self.look) {
             self.park(self.deadline_ms)
         } else if at.bytes_allowed == 0 {
@@ -226,6 +236,7 @@ impl Progress {
         engine: &mut Engine<J>,
         now: Now,
         at: &Conditions<'_>,
+        idle: &IdleSlices<'_>,
     ) -> (Look, Option<Outcome>) {
         let until_ms = now.mono_ms + self.deadline_ms.saturating_sub(at.now.mono_ms);
         let waits = *self.waits.get_or_insert((now.mono_ms, until_ms));
@@ -238,7 +249,7 @@ impl Progress {
             mut look,
             outcome,
             retry_ms,
-        } = engine.screen_fetch(now, at.now.mono_ms, at.caller, allowed, waits);
+        } = engine.screen_fetch(now, at.now.mono_ms, at.caller, allowed, waits, idle);
         self.retry_ms = retry_ms;
         if self.fault == Some(Fault::StrayFetchServed) {
             look = allowed.look(engine.node());

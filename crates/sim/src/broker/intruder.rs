@@ -19,6 +19,7 @@ use anabranch_core::security::{
 use anabranch_core::txn::Claim;
 use anabranch_engine::Outcome;
 use anabranch_engine::fetch::Source;
+use anabranch_engine::fetch::idle_slices::IdleSlices;
 use anabranch_engine::rights::{Denied, GroupUse, Permissions};
 
 use super::{Process, fetch};
@@ -235,15 +236,21 @@ impl Process {
             .filter(|_| guard.unguarded != Some(GroupUse::FetchSlice));
         let allowed = denied.as_ref().map_or(&fetch, |denied| &denied.rest);
         let waits = (now.mono_ms, now.mono_ms);
-        let screened = self
-            .engine
-            .screen_fetch(now, now.mono_ms, guard.caller, allowed, waits);
+        let screened = self.engine.screen_fetch(
+            now,
+            now.mono_ms,
+            guard.caller,
+            allowed,
+            waits,
+            &IdleSlices::default(),
+        );
         let mut look = screened.look;
         if let Some(denied) = &denied {
             ctx.saw(Sight::IntruderDeniedSlice);
             denied.mark(&mut look);
         }
-        self.engine.slices_fetched(now, guard.caller.connection, &look, 0);
+        self.engine
+            .slices_fetched(now, guard.caller.connection, look.iter().flatten(), 0);
         // From memory alone: a read from the disk would use up a fault that was meant for another.
         // With a cache of its own, since what is cached decides where the responses of others end.
         let scans = anabranch_engine::slices::ScanCache::new(1 << 20);

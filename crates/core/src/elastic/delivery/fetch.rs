@@ -33,6 +33,24 @@ pub struct SliceRead {
     pub records_max: usize,
     /// The response ends below this offset although the slice goes on, during a search for a slow record.
     pub until: Option<Offset>,
+    /// The state of the split from which all this follows.
+    pub revision: SplitRevision,
+}
+
+/// Tells the states of one split partition apart. It changes with the cursor and with the group's assignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SplitRevision {
+    cursor_version: u64,
+    group_epoch: Option<i32>,
+}
+
+impl SplitRevision {
+    pub(crate) fn of(group: GroupView<'_>, split: &Divided) -> Self {
+        Self {
+            cursor_version: split.version(),
+            group_epoch: group.consumer().map(|consumer| consumer.epoch),
+        }
+    }
 }
 
 /// A range that must be read again after a restart.
@@ -135,6 +153,7 @@ impl Delivery {
         (split, live): (&Divided, &Live),
         plan: ReadPlan,
     ) -> (SliceFetch, Limiter) {
+        let revision = SplitRevision::of(group, split);
         let group = group.id;
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let pace = self.estimators.pace(group, member_id);
@@ -165,6 +184,7 @@ impl Delivery {
             plan,
             records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
             until,
+            revision,
         });
         match records_max {
             0 => (SliceFetch::Full(read), limiter),

@@ -49,7 +49,7 @@ pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
 pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};
 pub(super) use draining::FetchProgress;
-pub use fetch::{SliceFetch, SliceRead, SliceRecall};
+pub use fetch::{SliceFetch, SliceRead, SliceRecall, SplitRevision};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::Flow;

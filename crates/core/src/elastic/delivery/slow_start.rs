@@ -118,7 +118,6 @@ impl Delivery {
             groups.find_map(|group| Some((group, clients.likely_fetcher(group, caller, (tp, at))?)))?;
         let state = group.member(member_id)?;
         let family = state.member.habits().family;
-        let flow = self.flows.get(group.id, tp, member_id);
         let exempt = self.slow_start.exempt.get(group.id);
         let catches_up_alone = at.slice().is_none() && exempt.is_some_and(|ids| ids.contains(member_id));
         let fetch = Fetch {
@@ -129,8 +128,9 @@ impl Delivery {
             readers: group
                 .split_cursor(tp)
                 .map_or(1, |_| group.members().count() as u64),
-            delivered: flow
-                .filter(|_| at.slice().is_some())
+            delivered: at
+                .slice()
+                .and_then(|_| self.flows.get(group.id, tp, member_id))
                 .map(|flow| flow.response_records),
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
             is_ahead: family != Family::KafkaJs,

@@ -6,7 +6,7 @@ use super::lookups::FoundTimes;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::delivery::PartitionRequest;
-use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::partition_map::{PartitionMap, get_or_default};
 use crate::group::Connection;
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
@@ -107,8 +107,7 @@ impl Progresses {
         tp: TopicPartition,
         member_id: &str,
     ) -> &mut Progress {
-        let members = self.members.get_or_default(group, tp);
-        members.entry(member_id.to_owned()).or_default()
+        get_or_default(self.members.get_or_default(group, tp), member_id)
     }
 
     /// Notes that a member owns a partition unsplit, and where it is to start; `None` if that is up to its client.
