@@ -55,8 +55,17 @@ impl Coordinator {
         };
         let revocation = sources.revocation(boundaries.iter().copied());
         let waits = self.inner.parts_mut().1.deferrals.waits_mut(group);
-        waits.need_pause(snapshot, &revocation)
-            && self.revoke_consumers(step, group, snapshot, revocation, occasion)
+        let is_for_siblings = matches!(occasion, Occasion::Siblings);
+        let has_begun = waits.need_pause(snapshot, &revocation)
+            && self.revoke_consumers(step, group, snapshot, revocation, occasion);
+        if has_begun && is_for_siblings {
+            // A new topic would lose its position with its first record, and the members would have revoked in vain.
+            let siblings = self.joinable_siblings(step, group, snapshot);
+            self.inner.with_hooks(step, group, |_, group| {
+                Ownership::start_empty_logs(group, &siblings)
+            });
+        }
+        has_begun
     }
 
     /// Has the owners revoke that the gate allows now, for a pause of the broker's own. Returns whether there are any.

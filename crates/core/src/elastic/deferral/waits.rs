@@ -19,8 +19,8 @@ use crate::ids::Offset;
 /// The wait after a pause that was given up. It doubles with each further one, and so does the pause.
 pub(super) const RETRY_MS: u64 = 60_000;
 
-/// The wait after a pause for siblings that no member has held up, in milliseconds. A new topic may get its first records
-/// during that pause, and the group has no keeper until the next one.
+/// The wait after a pause for siblings that no member has held up, in milliseconds. A sibling may begin to lag during that
+/// pause, and the group has no keeper until the next one.
 pub(super) const SIBLINGS_RETRY_MS: u64 = 4_000;
 
 const DOUBLINGS_MAX: u32 = 4;

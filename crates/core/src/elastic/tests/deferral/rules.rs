@@ -8,6 +8,7 @@ use crate::elastic::{Entry, Mode};
 use crate::group::Topics;
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
+use crate::ids::Offset;
 
 impl Incident {
     /// Checks that the records from this number on were processed in the order of their keys.
@@ -239,8 +240,8 @@ fn a_topic_that_becomes_co_partitioned_joins_the_deferral_at_its_committed_offse
     assert!(report.new_records() <= 10, "{report:?}");
 }
 
-#[test]
-fn the_keepers_return_soon_if_a_new_topic_gets_its_first_records_during_its_pause() {
+/// Returns a group whose members are revoking for the boundary of an empty topic, which has then got so many records.
+fn with_records_during_the_pause(records: Offset) -> Incident {
     let mut incident = Incident::new(&["t"], "range", &[9_000], &["a", "b", "c"]);
     incident.defer(Some(1)).unwrap();
     incident.wait(2);
@@ -248,7 +249,10 @@ fn the_keepers_return_soon_if_a_new_topic_gets_its_first_records_during_its_paus
     incident.bench.topics_changed();
     let second = incident.second();
     incident.subscribe(&["t", "u"]);
-    let is_paused = |incident: &Incident| {
+    let is_paused = (0..10).any(|_| {
+        incident.bench.pass(1_000);
+        incident.beat();
+        incident.round();
         incident
             .bench
             .coordinator
@@ -256,22 +260,32 @@ fn the_keepers_return_soon_if_a_new_topic_gets_its_first_records_during_its_paus
             .deferrals
             .pause("g")
             .is_some()
-    };
-    for _ in 0..10 {
-        incident.bench.pass(1_000);
-        incident.beat();
-        incident.round();
-        if is_paused(&incident) {
-            break;
-        }
-    }
-    assert!(is_paused(&incident), "{:?}", incident.history());
-    incident.bench.topics.ends.insert(second, FIRST + 30);
+    });
+    assert!(is_paused, "{:?}", incident.history());
+    incident.bench.topics.ends.insert(second, records);
     incident.wait(3);
-    assert!(!is_paused(&incident) && incident.with_role("keeper").is_empty());
-    let owner = incident.view().owners(second).unwrap().first().unwrap().clone();
+    incident
+}
+
+#[test]
+fn the_first_records_of_a_new_topic_do_not_spoil_the_pause_for_its_boundary() {
+    let incident = with_records_during_the_pause(30);
+    assert_eq!(incident.with_role("keeper").len(), 1, "{:?}", incident.history());
+}
+
+#[test]
+fn the_keepers_return_soon_if_a_sibling_has_lagged_during_its_pause() {
+    let mut incident = with_records_during_the_pause(600);
+    assert!(incident.with_role("keeper").is_empty());
+    let owner = incident
+        .view()
+        .owners(incident.second())
+        .unwrap()
+        .first()
+        .unwrap()
+        .clone();
     let epoch = incident.view().member(&owner).unwrap().current.epoch;
-    assert!(incident.bench.commit(&owner, epoch, "u", 0, FIRST).is_ok());
+    assert!(incident.bench.commit(&owner, epoch, "u", 0, 590).is_ok());
     incident.run(8, 5);
     assert_eq!(incident.with_role("keeper").len(), 1, "{:?}", incident.history());
 }
