@@ -103,7 +103,7 @@ impl Coordinator {
         caller: &Caller,
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
-        let completed = self.inner.commit_after_leave(caller.connection, request);
+        let completed = self.inner.commit_with_member_id(caller.connection, request);
         let request = completed.as_ref().unwrap_or(request);
         let (response, effects) = self.inner.commit(now, topics, caller, request);
         let (model, elastic) = self.inner.parts_mut();

@@ -168,7 +168,11 @@ impl Hooks for Elastic {
     }
 
     fn postpones_assignment(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) -> bool {
-        self.postpone(group, member_id)
+        let is_postponed = self.postpone(group, member_id);
+        if !is_postponed {
+            self.delivery.member_told_to_revoke(group, member_id);
+        }
+        is_postponed
     }
 
     fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {

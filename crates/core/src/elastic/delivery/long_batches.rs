@@ -8,6 +8,7 @@
 //! The sign of a long batch is the time for which a member has records before it commits some. A sink that commits rarely shows it
 //! too, and pays with a longer wait when a member hangs. A member that commits within its batches does not show it. So in any group
 //! a member is waited for that has just committed, and has had its uncommitted records for long enough to time out.
+//! librdkafka stops those commits when it hears of a rebalance, so it is enough that the member has committed until then.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +36,10 @@ const MEMORY_INTERVALS: u64 = 10;
 /// By default a member is waited for so many times that interval.
 const WAIT_INTERVALS: u64 = 3;
 
+/// A member has stopped committing after so many of its commit intervals, and after at least so many milliseconds.
+const STOPPED_INTERVALS: u64 = 2;
+const STOPPED_MS_MIN: u64 = 1_000;
+
 /// What is known of each group's batches. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct LongBatches {
@@ -49,6 +54,8 @@ struct Batches {
     presumed_hung: Option<String>,
     /// The members that had a record when an operator skipped it, and when that was: the first time since their last commits.
     skipped_ms: BTreeMap<String, u64>,
+    /// The members that were still committing when they were told to revoke, each with the time of its latest commit then.
+    interrupted_ms: BTreeMap<String, u64>,
 }
 
 impl LongBatches {
@@ -69,6 +76,7 @@ impl LongBatches {
     pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
         if let Some(batches) = self.groups.get_mut(group) {
             batches.skipped_ms.remove(member_id);
+            batches.interrupted_ms.remove(member_id);
         }
     }
 
@@ -121,6 +129,18 @@ impl Delivery {
         self.estimators.get(group, member_id)?.commits().last_ms
     }
 
+    /// Notes that a response tells a member of another assignment.
+    pub(in crate::elastic) fn member_told_to_revoke(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
+        let interval_ms = self.estimators.pace(group.id, member_id).commit_interval_ms();
+        let stopped_ms = STOPPED_MS_MIN.max(interval_ms.saturating_mul(STOPPED_INTERVALS));
+        if let Some(at_ms) = self.committed_ms(group.id, member_id)
+            && group.now().mono_ms.saturating_sub(at_ms) <= stopped_ms
+        {
+            let interrupted = &mut self.batches.of(group.id).interrupted_ms;
+            interrupted.insert(member_id.to_owned(), at_ms);
+        }
+    }
+
     /// Notes that a member of a split group has left or missed a deadline. Returns whether it is to be waited for.
     /// `fetched_ms` is the time of its latest Fetch.
     pub(in crate::elastic) fn member_absent(
@@ -144,9 +164,11 @@ impl Delivery {
         if !has_missed_rebalance && member.fetches_in_polls() && fetched_ms.is_some_and(rules_out_timeout) {
             return false;
         }
-        let has_committed = self
-            .committed_ms(group.id, &member.member_id)
-            .is_some_and(|at_ms| gone_ms.saturating_sub(at_ms) < interval_ms / 2);
+        let committed_ms = self.committed_ms(group.id, &member.member_id);
+        let has_committed = committed_ms.is_some_and(|at_ms| gone_ms.saturating_sub(at_ms) < interval_ms / 2);
+        let batches = self.batches.groups.get(group.id);
+        let interrupted_ms = batches.and_then(|batches| batches.interrupted_ms.get(&member.member_id));
+        let was_interrupted = interrupted_ms.is_some_and(|at_ms| Some(*at_ms) == committed_ms);
         // It has committed within the batch that is too long, so it does not hang.
         if has_missed_rebalance && has_committed {
             self.batches.note_long(now_ms, group.id, member);
@@ -156,7 +178,7 @@ impl Delivery {
         let has_failed = matches!(cause, RemovalCause::SessionTimeout { .. })
             && member.is_classic()
             && member.instance_id.is_none();
-        let may_be_in_batch = has_committed
+        let may_be_in_batch = (has_committed || was_interrupted)
             && !is_in_poll
             && !has_failed
             && self
@@ -211,8 +233,10 @@ impl Delivery {
         let is_back = |hung: &mut String| {
             hung.as_str() == member_id || clients.bound(connection, group.id).any(|id| id == hung.as_str())
         };
-        let batches = self.batches.groups.get_mut(group.id);
-        let returned = batches.and_then(|batches| batches.presumed_hung.take_if(is_back));
+        let returned = self.batches.groups.get_mut(group.id).and_then(|batches| {
+            batches.interrupted_ms.remove(member_id);
+            batches.presumed_hung.take_if(is_back)
+        });
         if let Some(state) = returned.and_then(|_| group.view().member(member_id)) {
             let now_ms = group.now().mono_ms;
             self.batches.note_long(now_ms, group.id, &state.member);

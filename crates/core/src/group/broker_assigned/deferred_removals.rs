@@ -145,9 +145,12 @@ impl<H: Hooks> GroupCoordinator<H> {
             .any(|key| self.hooks.uses_connection(&key.group, &key.member, connection))
     }
 
-    /// Adds the member id to a commit that lacks it and comes from a member that has left. librdkafka sends its last commit
-    /// so if it closes during a revocation. Returns `None` for any other commit.
-    pub(crate) fn commit_after_leave(
+    /// Adds the member id to a commit that lacks it, and comes from a member that has left or from a static one of a split group.
+    /// Returns `None` for any other commit.
+    ///
+    /// librdkafka forgets its id if it closes or times out during a revocation, and then commits. Kafka's response to a static
+    /// member is fatal to it, but on Kafka no split would have caused that revocation or that timeout.
+    pub(crate) fn commit_with_member_id(
         &self,
         connection: Connection,
         request: &OffsetCommit,
@@ -155,11 +158,26 @@ impl<H: Hooks> GroupCoordinator<H> {
         if !request.member_id.is_empty() || request.generation_or_epoch < 0 {
             return None;
         }
-        let key = self.timers.overdue_in(&request.group_id).find(|key| {
-            key.kind == TimerKind::Leave && self.hooks.uses_connection(&key.group, &key.member, connection)
-        })?;
+        let group = self.model.view(&request.group_id);
+        let overdue = self.timers.overdue_in(&request.group_id);
+        let leavers = overdue
+            .filter(|key| key.kind == TimerKind::Leave)
+            .map(|key| &key.member);
+        let is_split = group
+            .consumer()
+            .is_some_and(|consumer| !consumer.shared.is_empty() || group.split_topics().next().is_some());
+        let instances = group
+            .members()
+            .map(|state| &state.member)
+            .filter(|member| {
+                is_split && member.instance_id.is_some() && member.instance_id == request.instance_id
+            })
+            .map(|member| &member.member_id);
+        let member_id = leavers
+            .chain(instances)
+            .find(|id| self.hooks.uses_connection(&request.group_id, id, connection))?;
         Some(OffsetCommit {
-            member_id: key.member.clone(),
+            member_id: member_id.clone(),
             ..request.clone()
         })
     }

@@ -80,6 +80,7 @@ impl Classic {
         let state = bench.coordinator.model().view("g").member(&self.id);
         let request = OffsetCommit {
             member_id: member_id.to_owned(),
+            instance_id: self.request.instance_id.clone(),
             generation_or_epoch: state.map_or(1, |state| state.current.epoch),
             ..simple(t(), at(0, offset))
         };
@@ -178,6 +179,48 @@ fn a_member_that_commits_within_a_batch_is_waited_for_at_its_first_timeout() {
             );
         }
     }
+}
+
+#[test]
+fn a_member_whose_commits_stop_at_a_move_is_waited_for() {
+    // For how many seconds it has committed nothing when it is told of the move.
+    for (hanging_s, is_awaited) in [(1, true), (8, false)] {
+        for instance_id in [None, Some("pod")] {
+            let mut group = Classic::after_batch(LIBRDKAFKA, instance_id, 0);
+            let id = group.id.clone();
+            for _ in 0..4 {
+                group.beat_for(1_000);
+                let next = group.position().to_wire() + 4;
+                assert!(group.commit(&id, next).is_ok());
+            }
+            for _ in 1..hanging_s {
+                group.beat_for(1_000);
+            }
+            let other = group.join(2, "");
+            let parts = [(other.as_str(), half(false))];
+            let key = group.world.key();
+            group.world.act(&moves(key, How::Regrant, Some(&id), &parts));
+            assert_eq!(
+                group.beat_for(INTERVAL_MS - 3_000 - hanging_s * 1_000),
+                ErrorCode::RebalanceInProgress
+            );
+            match instance_id {
+                None => group.leave(0),
+                Some(_) => group.world.pass(CLASSIC_SESSION_MS),
+            }
+            assert_eq!(group.has_keys(), is_awaited, "{hanging_s} s, {instance_id:?}");
+        }
+    }
+}
+
+#[test]
+fn a_static_member_that_has_forgotten_its_id_is_not_fenced_on_its_own_connection() {
+    let mut group = Classic::after_batch(LIBRDKAFKA, Some("pod"), 0);
+    let from = group.position();
+    assert!(group.commit("", from.to_wire() + 10).is_ok());
+    assert_eq!(group.position().offset(), from.offset() + 10);
+    group.client = Client::new(LIBRDKAFKA, "app", 20);
+    assert_eq!(group.commit("", from.to_wire() + 20), ErrorCode::FencedInstanceId);
 }
 
 #[test]
