@@ -9,11 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The pages that describe the code by its paths.
-const MAPS: [&str; 3] = [
-    "ARCHITECTURE.md",
-    "docs/internals/threads.md",
-    "crates/README.md",
-];
+const MAPS: [&str; 3] = ["ARCHITECTURE.md", "docs/internals/threads.md", "crates/README.md"];
 
 /// Checks in all pages what they show of files, every link within the repository, and every path that the [`MAPS`] name.
 pub(crate) fn check_pages() -> Result<usize> {
