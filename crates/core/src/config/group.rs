@@ -44,6 +44,9 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::FENCE_TIMEOUT.group,
     elastic::HANDOVER.group,
     elastic::GROUP_INTERVAL,
+    ConfigKey::new("elastic.keepers", Int, Some("0"), Check::Between(0, 4096),
+        "The members that stay with all other keys while a few keys have most of the backlog, as `anabranch group enable \
+         --keepers` sets it. With 0 there are none."),
     elastic::MERGE_DELAY.group,
     elastic::MODE.group,
     elastic::ORDER.group,
