@@ -52,7 +52,7 @@ export const cli = {
   limit: (group, limits) => http("group limit", [group], [["--records-per-second", limit(limits.records_per_second)], ["--slices-max", limit(limits.slices_max)]]),
   defer: (group, request) => http("group defer", [group], [["--keepers", request.keepers], ["--min-lag", request.min_lag], ["--cancel", request.cancel], ["--execute", true]]),
   explain: (group) => http("group explain", [group]),
-  enable: (group, choice = {}) => kafka("group enable", [group], [["--order", choice.order], ["--order-by", choice.order_by || null], ["--slices-max", choice.slices_max], ["--accept", choice.accept?.join(",")]]),
+  enable: (group, choice = {}) => kafka("group enable", [group], [["--order", choice.order], ["--order-by", choice.order_by || null], ["--keepers", choice.keepers], ["--slices-max", choice.slices_max], ["--accept", choice.accept?.join(",")]]),
   removeOrderingKey: (group) => kafka("group config", [group], [["--unset", "elastic.order.by"]]),
   release: (group, force) => both("group release", [group], [["--force", force]]),
   enableDryRun: (group) => both("group enable", [group], [["--dry-run", true]]),

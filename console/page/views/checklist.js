@@ -1,4 +1,4 @@
-// Enables a group: the safety checklist, the signs against a split, its ordering key, and the limit of members.
+// Enables a group: the safety checklist, the signs against a split, its ordering key, the limit of members, and its keepers.
 
 import { checklist, get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
@@ -163,6 +163,7 @@ export async function checklistDialog(group) {
   for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
   const vouched = h("input", { type: "checkbox" });
   const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small" });
+  const keepers = wholeNumberInput({ min: 0, max: 4096, placeholder: "unchanged", class: "small" });
   const { input, result, signs, state } = trial(group);
   const warning = h("p", { class: "problem", hidden: true }, CANCELS_DEFERRAL);
   const ordering = h("div", { class: "evidence" }, field("Ordering key (--order-by)", input), warning, result);
@@ -173,6 +174,7 @@ export async function checklistDialog(group) {
   const choice = () => ({
     order_by: isChanged(input) ? input.value.trim() : undefined,
     slices_max: wholeNumberOf(slices) ?? undefined,
+    keepers: wholeNumberOf(keepers) ?? undefined,
     accept: signs.accepted().length > 0 ? signs.accepted() : undefined,
   });
   formDialog({
@@ -182,6 +184,7 @@ export async function checklistDialog(group) {
       h("ol", { class: "checklist" }, ...items),
       ordering,
       signs.element,
+      field("Keepers for quiet tenants (--keepers)", keepers),
       field("Members for a partition", slices),
       h("p", { class: "quiet" }, "Start with 2 members if they share a database or a service. This dry run shows the same, and names members that are stalled:"),
       h("code", { class: "command" }, cli.enableDryRun(group)),

@@ -9,6 +9,7 @@ import { recordLink, searchLink } from "../lib/links.js";
 import { button, copyButton, toast } from "../lib/parts.js";
 import { upstream } from "../lib/upstream.js";
 import { loadRecord } from "./record.js";
+import { tenantNote } from "./tenant.js";
 
 /**
  * @import { Deferral } from "../lib/deferral.js"
@@ -16,7 +17,7 @@ import { loadRecord } from "./record.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral }} Health
+ * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -50,7 +51,8 @@ export function healthBanner(group) {
   const keepers = h("p", { class: "quiet", hidden: true });
   const advice = h("p", { hidden: true });
   const heldBack = h("p", { class: "quiet", hidden: true });
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, advice, action, keepers, heldBack, rows, ordering, custody);
+  const tenant = tenantNote(group);
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, advice, action, keepers, heldBack, rows, tenant.element, ordering, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -58,6 +60,7 @@ export function healthBanner(group) {
     show(health) {
       attribute(element, "class", `health ${toneOf(health)}`);
       put(summary, health.summary);
+      tenant.show(health);
       put(custody, health.custody_text ?? "");
       custody.hidden = !health.custody_text;
       putWithCode(action, health.action ?? "");

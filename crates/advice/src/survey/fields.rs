@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 100;
 
 /// A field whose name ends in one of these words is listed first, or not proposed.
 const ID_WORDS: [&str; 6] = ["id", "key", "uuid", "guid", "pk", "no"];
-const TIME_WORDS: [&str; 9] = ["at", "date", "time", "timestamp", "ts", "es", "ms", "us", "ns"];
+pub(super) const TIME_WORDS: [&str; 9] = ["at", "date", "time", "timestamp", "ts", "es", "ms", "us", "ns"];
 
 /// The arrays in which Canal and Maxwell list the columns of the primary key.
 const PRIMARY_KEY_LISTS: [&str; 2] = ["pkNames", "primary_key_columns"];
@@ -105,7 +105,7 @@ fn letters(name: &str) -> String {
     name.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase()
 }
 
-fn path_of(source: &Source) -> &[String] {
+pub(super) fn path_of(source: &Source) -> &[String] {
     match source {
         Source::Json(_, path) => path,
         Source::Header(name) => std::slice::from_ref(name),

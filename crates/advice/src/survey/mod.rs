@@ -6,6 +6,8 @@
 //!                       |-> rows: whether an ordering key keeps a row whole -'                            |
 //!                       '-> fields: headers and JSON fields that could be ordering keys ------------------'
 //! ```
+//!
+//! `tenants` looks among those fields for one whose one value has most of a backlog.
 
 mod fields;
 mod keys;
@@ -14,6 +16,7 @@ mod report;
 mod rows;
 mod schemas;
 mod signs;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -28,12 +31,16 @@ pub use reading::{FETCH_BYTES, Log, Survey};
 pub use report::{Evidence, KeyFigures, RecordReport, SAMPLE_BYTES, SAMPLE_TIME};
 pub use schemas::KeySchemas;
 pub use signs::{RecordSign, RecordSignKind};
+pub use tenants::{LoudTenant, TENANT_BACKLOG_MIN, TenantQuestion};
 pub use trial::{AVRO_REMEDY, FailedTrial};
 
 /// A record of the sample.
 #[derive(Clone, Debug, Default)]
 pub struct SurveyedRecord {
     partition: i32,
+    offset: u64,
+    /// The end of the offsets that its run stands for.
+    run_end: u64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,

@@ -189,7 +189,9 @@ impl Survey {
                     }
                     run.records += 1;
                     run.bytes += bytes;
-                    sample.records.push(copy(pending.at.index, &record));
+                    sample
+                        .records
+                        .push(copy(pending.at.index, offset..run.unread.end, &record));
                 }
             }
             for run in runs {
@@ -209,10 +211,13 @@ impl Survey {
     }
 }
 
-fn copy(partition: i32, record: &Record<'_>) -> SurveyedRecord {
+/// Copies a record. `rest_of_run` begins at its offset.
+fn copy(partition: i32, rest_of_run: Range<u64>, record: &Record<'_>) -> SurveyedRecord {
     let headers = record.headers.into_iter().flatten();
     SurveyedRecord {
         partition,
+        offset: rest_of_run.start,
+        run_end: rest_of_run.end,
         key: record.key.map(<[u8]>::to_vec),
         value: record.value.map(<[u8]>::to_vec),
         headers: headers

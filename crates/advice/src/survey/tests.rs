@@ -10,7 +10,7 @@ fn sample(key: impl Fn(u64) -> Option<Vec<u8>>, value: impl Fn(u64) -> Value) ->
         partition: (number % 2) as i32,
         key: key(number),
         value: Some(value(number).to_string().into_bytes()),
-        headers: Vec::new(),
+        ..SurveyedRecord::default()
     };
     TopicSample {
         records: (0..1_000).map(record).collect(),

@@ -121,6 +121,8 @@ pub(super) struct Advice {
     pub(super) programs: Vec<String>,
     #[serde(flatten)]
     pub(super) records: RecordReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tenant: Option<super::tenant::TenantAdvice>,
     pub(super) notes: Vec<String>,
     /// Shell commands and comments.
     pub(super) next: Vec<String>,
@@ -184,6 +186,7 @@ impl Advisor<'_> {
             obstacles: self.catalog.obstacles(group, load),
             programs: programs::sentences(group),
             records: RecordReport::default(),
+            tenant: None,
             notes: notes(load, &assessment, self.order_by),
             next: Vec::new(),
             enable_step: None,
@@ -252,7 +255,7 @@ impl Advisor<'_> {
         ];
     }
 
-    fn connection_flags(&self) -> String {
+    pub(super) fn connection_flags(&self) -> String {
         let file = if self.has_properties {
             " --command-config FILE"
         } else {

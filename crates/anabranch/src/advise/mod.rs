@@ -10,6 +10,7 @@ mod enable_step;
 mod obstacles;
 mod slice_commits;
 mod summary;
+mod tenant;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -32,6 +33,7 @@ use self::advice::{Advice, Advisor, KEYLESS_NOTE, Verdict};
 use self::enable_step::Known;
 use self::obstacles::Catalog;
 pub(crate) use self::obstacles::has_moved;
+use self::tenant::TenantAdvice;
 use crate::client::{Admin, AdminUrl, ConfigEntry, ConfigOwner, Connection, Fetcher, Invocation};
 use crate::evidence::{self, MemberSigns, OrderByArgs, SAMPLE_BYTES, stored_accept, stored_order_by};
 use crate::failure::{Failure, Outcome};
@@ -313,12 +315,19 @@ fn advise(
         note_own_order(advice, &order_by, &known.own);
         advice.records = evidence.report(&known.topics, &known.own, advice.members);
         let mut facts = advisor.catalog.facts(&group.description, load);
-        if is_anabranch && advice.enable_step.is_some() {
+        let find_tenant = |known: &Known| tenant::find(&evidence, known, load);
+        let has_tenant = tenant::is_wanted(advice.verdict) && find_tenant(&known).is_some();
+        if is_anabranch && (has_tenant || advice.enable_step.is_some()) {
             let seen = members.read(admin, &advice.group, Some(&group.description));
             facts.are_members_seen = seen.unchecked.is_none();
             facts.reported = seen.signs;
         }
         known.signs = advisor.catalog.signs(&facts);
+        // Its command depends on the signs, for which the broker is asked only if there is a command.
+        if has_tenant && let Some(found) = find_tenant(&known) {
+            let is_sink = crate::programs::is_connect_sink(&group.description);
+            advice.tenant = Some(TenantAdvice::new(found, &advisor, &advice.group, is_sink));
+        }
         enable_step::add(advice, &evidence, &known);
     }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));

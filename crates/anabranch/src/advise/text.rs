@@ -124,6 +124,9 @@ fn details(advice: &Advice) -> String {
         partitions.push(format!("and {}", plural(more as u64, "more partition")));
     }
     field("backlog", partitions);
+    if let Some(found) = &advice.tenant {
+        field("tenant", [&found.tenant.sentences[..], &found.next].concat());
+    }
     field("to drain", estimates(advice));
     let obstacles = advice.obstacles.iter().filter(|_| !advice.estimates.is_empty());
     let lifted = obstacles.filter_map(|one| {

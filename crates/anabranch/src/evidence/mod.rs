@@ -18,7 +18,7 @@ pub(crate) use anabranch_advice::survey::{Evidence, RecordReport, SAMPLE_BYTES};
 use anabranch_advice::survey::{FETCH_BYTES, Log, SAMPLE_TIME, Survey};
 
 pub(crate) use self::members::MemberSigns;
-pub(crate) use self::report::{key_lines, shortened};
+pub(crate) use self::report::{key_lines, shortened, tenant_flags};
 pub(crate) use self::trial::{OrderByArgs, resolve, stored_accept, stored_order_by};
 use crate::client::{Admin, ConfigEntry, Connection, Fetcher, GroupDescription, OffsetSpec, TopicPartition};
 use crate::failure::{Exit, Outcome};

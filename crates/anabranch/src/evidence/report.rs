@@ -1,6 +1,6 @@
 //! The lists of a report as lines for a terminal.
 
-use anabranch_advice::survey::KeyFigures;
+use anabranch_advice::survey::{KeyFigures, LoudTenant};
 
 use crate::output::word;
 
@@ -22,4 +22,18 @@ pub(crate) fn key_lines(all: &[KeyFigures]) -> Vec<String> {
         let value = word(&format!("{}={}", figures.topic, figures.order_by));
         format!("--order-by {value}: {}", figures.text())
     }))
+}
+
+/// Returns the flags of `group enable` that let the other tenants pass a loud one, each after a space.
+pub(crate) fn tenant_flags(tenant: &LoudTenant) -> String {
+    let separator = if tenant.order_by.starts_with('-') {
+        '='
+    } else {
+        ' '
+    };
+    let mut flags = format!(" --order-by{separator}{} --keepers 1", word(&tenant.order_by));
+    if !tenant.accept.is_empty() {
+        flags = format!("{flags} --accept {}", word(&tenant.accept.join(",")));
+    }
+    flags
 }

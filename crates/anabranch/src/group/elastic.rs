@@ -6,7 +6,7 @@ use anabranch_server::admin::model::{
     Decisions, Deferral, Form, Group, Health, Order, Ordering, Partition, Skip,
 };
 
-use super::enable::proposal;
+use super::enable::proposal::{self, Sample};
 use super::{reset, status};
 use crate::ambiguous::{partition_note, printed_partition};
 use crate::client::{AdminApi, AdminUrl, Wanted};
@@ -261,18 +261,22 @@ fn place(group: &Group, text: &str, format: Format) -> Outcome<(String, i32)> {
 
 /// What a group looks like to the planner, and what was decided about it lately.
 pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format: Format) -> Outcome {
+    let sample = Sample::new(api, &args.group);
     let (group, health) = match (api.group(&args.group), api.health(&args.group)) {
         // The broker does not assign this group's partitions, and knows only its offsets.
         (Err(unknown), Ok(Some(health))) if unknown.exit == Exit::NotFound => {
             return match format {
-                Format::Json => {
-                    output::print_json(&serde_json::json!({ "group": health.group, "health": health }))
-                }
+                Format::Json => output::print_json(&serde_json::json!({
+                    "group": health.group,
+                    "health": health,
+                    "tenant": sample.tenant(&health),
+                })),
                 Format::Text => {
                     let mut lines = status::diagnosis(&health, url);
+                    lines.extend(sample.tenant_lines(&health, url));
                     if health.enabled == Some(false) {
                         lines.extend(proposal::state_lines(&health, None, url));
-                        lines.extend(proposal::command_lines(api, &health.group, url));
+                        lines.extend(proposal::command_lines(&sample, url));
                     }
                     output::print(&String::from_iter(lines.iter().map(|line| output::line(line))))
                 }
@@ -289,6 +293,7 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
         Format::Json => output::print_json(&serde_json::json!({
             "group": group.group,
             "health": health,
+            "tenant": health.as_ref().and_then(|health| sample.tenant(health)),
             "state": group.state,
             "elastic": group.elastic,
             "members": group.members,
@@ -296,10 +301,11 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
         })),
         Format::Text => {
             if let Some(health) = &health {
-                let lines = status::diagnosis(health, url);
+                let mut lines = status::diagnosis(health, url);
+                lines.extend(sample.tenant_lines(health, url));
                 output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
             }
-            let mut lines = describe(api, &group, health.as_ref(), url);
+            let mut lines = describe(&sample, &group, health.as_ref(), url);
             let held_back = health.iter().flat_map(|health| &health.held_back);
             lines.extend(
                 held_back
@@ -318,7 +324,7 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
 }
 
 /// Describes a group, one sentence a line.
-fn describe(api: &AdminApi, group: &Group, health: Option<&Health>, url: &AdminUrl) -> Vec<String> {
+fn describe(sample: &Sample<'_>, group: &Group, health: Option<&Health>, url: &AdminUrl) -> Vec<String> {
     let deferral = health.and_then(|health| health.deferral.as_ref());
     let not_enabled = health.filter(|health| health.enabled == Some(false));
     let is_stopped = health.is_some_and(proposal::has_stopping_sign);
@@ -350,7 +356,7 @@ fn describe(api: &AdminApi, group: &Group, health: Option<&Health>, url: &AdminU
     }
     lines.extend(status::lines(group, is_stopped));
     if not_enabled.is_some() || is_stopped || elastic.mode == "off" {
-        lines.extend(proposal::command_lines(api, &group.group, url));
+        lines.extend(proposal::command_lines(sample, url));
     }
     if elastic.paused {
         let id = output::argument(&group.group);

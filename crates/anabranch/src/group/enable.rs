@@ -31,6 +31,7 @@ use crate::failure::Outcome;
 use crate::output::{self, Format, group_command};
 use crate::{checklist, programs};
 
+const KEEPERS_KEY: &str = "elastic.keepers";
 const STANDING_KEY: &str = "elastic.split.standing";
 
 #[derive(Debug, clap::Args)]
@@ -61,6 +62,9 @@ pub(super) struct Args {
     /// The most members that share one partition. Start with 2 if they share a database or a service; `group limit` changes it.
     #[arg(long, value_name = "N", value_parser = crate::number::number("a whole number", 1_u32..=4_096))]
     slices_max: Option<u32>,
+    /// While a few keys have most of the backlog, keep so many members for all other keys. With the tenant as --order-by, one tenant's import does not stop the others. 0 turns that off.
+    #[arg(long, value_name = "N", value_parser = crate::number::number("a whole number of members", 0_u32..=4_096))]
+    keepers: Option<u32>,
     /// For a Kafka Connect sink: its connector.class. One that is never safe is rejected.
     #[arg(long, value_name = "CLASS", value_parser = connector::class)]
     connector: Option<String>,
@@ -87,6 +91,8 @@ struct Declaration<'a> {
     standing: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     slices_max: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keepers: Option<u32>,
     /// The kinds of signs that are accepted.
     accept: Vec<&'static str>,
     vouched_for: Vec<&'static str>,
@@ -168,6 +174,7 @@ pub(super) fn run(
         order_change,
         standing: args.standing,
         slices_max: args.slices_max,
+        keepers: args.keepers,
         accept: checked.accepted.iter().map(|kind| kind.name()).collect(),
         vouched_for: checklist::requirements(&args.order),
         dry_run: args.dry_run,
@@ -236,6 +243,7 @@ fn store(admin: &Admin, args: &Args, checked: &Checked) -> Outcome {
         args.slices_max
             .map(|most| set("elastic.slices.max", most.to_string())),
     );
+    changes.extend(args.keepers.map(|count| set(KEEPERS_KEY, count.to_string())));
     changes.extend(args.standing.then(|| set(STANDING_KEY, "true".to_owned())));
     admin
         .alter_configs_of(ConfigOwner::Group(group), &changes)?
@@ -286,6 +294,7 @@ impl Declaration<'_> {
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line(url));
         lines.extend(self.slices_line());
+        lines.extend(self.keepers_line());
         lines.extend(self.signs.lines());
         lines
     }
@@ -294,6 +303,14 @@ impl Declaration<'_> {
         let most = self.slices_max?;
         Some(format!(
             "With elastic.slices.max={most}, no more members than that share a partition."
+        ))
+    }
+
+    fn keepers_line(&self) -> Option<String> {
+        let count = self.keepers.filter(|count| *count > 0)?;
+        Some(format!(
+            "With {KEEPERS_KEY}={count}, the group keeps {} for the other keys while a few keys have most of the backlog.",
+            output::plural(count.into(), "member")
         ))
     }
 

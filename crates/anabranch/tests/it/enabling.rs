@@ -13,6 +13,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+mod tenants;
+
 use crate::support::{Process, Run, finish, program, serve};
 use crate::switching_off::work_until;
 

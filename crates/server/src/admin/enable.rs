@@ -80,6 +80,8 @@ pub(super) async fn enable(
     settings.extend(order_by.map(|text| (SETTING, text)));
     let slices_max = request.slices_max.map(|most| most.to_string());
     settings.extend(slices_max.as_deref().map(|most| (Brakes::SLICES_MAX, most)));
+    let keepers = request.keepers.map(|count| count.to_string());
+    settings.extend(keepers.as_deref().map(|count| ("elastic.keepers", count)));
     let accept = accept_value(&accepted);
     settings.extend((!newly_accepted.is_empty()).then_some((SignKind::SETTING, accept.as_str())));
     configure(&broker, &group, &settings).await?;

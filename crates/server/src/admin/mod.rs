@@ -86,6 +86,7 @@ pub(crate) mod sessions;
 mod signs;
 mod skip;
 pub(crate) mod state;
+mod tenant;
 mod topic_changes;
 mod topics;
 mod unread;

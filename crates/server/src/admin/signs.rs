@@ -8,7 +8,7 @@ use std::time::Instant;
 use anabranch_advice::Partition;
 use anabranch_advice::enabling::GroupFacts;
 use anabranch_advice::survey::{
-    Evidence, FETCH_BYTES, KeyFigures, Log, RecordReport, SAMPLE_BYTES, SAMPLE_TIME, Survey,
+    Evidence, FETCH_BYTES, KeyFigures, Log, RecordReport, SAMPLE_BYTES, SAMPLE_TIME, Survey, TenantQuestion,
 };
 use anabranch_core::config::Source;
 use anabranch_core::elastic::names::is_changelog;
@@ -29,6 +29,7 @@ use super::messages::read_off_worker;
 use super::model::GroupSign;
 use super::records::{LogReader, SeesRecords};
 use super::routes::{Live, Rejection, bad_request};
+use super::tenant::{self, Tenant};
 use super::visibility::{Visibility, replace_topics};
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
@@ -41,7 +42,8 @@ pub(super) struct Trial {
     order_by: Option<String>,
 }
 
-/// What a group's members, its topics and a sample of its records show. Sentences have no full stop, and never show a value.
+/// What a group's members, its topics and a sample of its records show. Except in `tenant`, sentences have no full stop
+/// and never show a value.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Signs {
@@ -65,6 +67,9 @@ pub(super) struct Signs {
     proposals: Vec<SampledKey>,
     /// Why records were not read.
     records_unchecked: Vec<String>,
+    /// The tenant with most of the backlog; absent if the sample shows none, or `order_by` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<Tenant>,
 }
 
 /// An ordering key in the sample of a topic.
@@ -191,6 +196,7 @@ pub(super) struct Examined {
     order_by: String,
     /// Why the ordering keys that were given cannot be used. If all topics are sampled, only that one does not exist.
     pub(super) rejection: Option<String>,
+    tenant: Option<Tenant>,
 }
 
 pub(super) async fn signs(
@@ -231,6 +237,7 @@ pub(super) async fn signs(
         ordering_keys: report.ordering_keys.into_iter().map(Into::into).collect(),
         proposals: report.proposals.into_iter().map(Into::into).collect(),
         records_unchecked: report.records_unchecked,
+        tenant: found.tenant,
     }))
 }
 
@@ -327,21 +334,33 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
         } else {
             rejection(&evidence, &order_by, &shown)
         };
-        let order_by = without_hidden(&order_by, &shown, is_given);
         let custody = broker.backend.custody(group);
         let has_direct_members = custody.is_some_and(|custody| custody.direct_members > 0);
-        Ok(broker.with(|core| {
+        let (signs, accepted, connector_problem) = broker.with(|core| {
             let node = core.node();
             let signs = group_signs(node, &inquiry, &evidence, &topics, has_direct_members);
-            report.signs.lasting.extend(signs);
-            Examined {
-                report,
-                accepted: accepted(node, group),
-                connector_problem: connector_problem(node, group),
-                order_by,
-                rejection,
-            }
-        }))
+            (signs, accepted(node, group), connector_problem(node, group))
+        });
+        // Its command must know the signs of all topics, and it shows a value.
+        let names_tenant = open == topics && !is_given && !inquiry.samples_all && connector_problem.is_none();
+        let tenant = names_tenant.then(|| {
+            evidence.loud_tenant(&TenantQuestion {
+                topics: &topics,
+                backlogs: &tenant::backlogs(broker, group, &topics, &in_kafka),
+                order_by: &order_by,
+                signs: &signs,
+                accepted: &accepted,
+            })
+        });
+        report.signs.lasting.extend(signs);
+        Ok(Examined {
+            report,
+            accepted,
+            connector_problem,
+            order_by: without_hidden(&order_by, &shown, is_given),
+            rejection,
+            tenant: tenant.flatten().map(Tenant::from),
+        })
     })
     .await
 }

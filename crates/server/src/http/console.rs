@@ -73,6 +73,7 @@ static FILES: &[File] = files! {
     "/console/lib/slots.js" SCRIPT "lib/slots.js";
     "/console/lib/status.js" SCRIPT "lib/status.js";
     "/console/lib/table.js" SCRIPT "lib/table.js";
+    "/console/lib/tenant.js" SCRIPT "lib/tenant.js";
     "/console/lib/upstream.js" SCRIPT "lib/upstream.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
     "/console/views/brakes.js" SCRIPT "views/brakes.js";
@@ -97,6 +98,7 @@ static FILES: &[File] = files! {
     "/console/views/record.js" SCRIPT "views/record.js";
     "/console/views/settings.js" SCRIPT "views/settings.js";
     "/console/views/share_group.js" SCRIPT "views/share_group.js";
+    "/console/views/tenant.js" SCRIPT "views/tenant.js";
     "/console/views/topic.js" SCRIPT "views/topic.js";
     "/console/views/topic_changes.js" SCRIPT "views/topic_changes.js";
 };

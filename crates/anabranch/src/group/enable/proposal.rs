@@ -1,10 +1,14 @@
-//! What `group explain` says of a group that is not enabled, or that a sign keeps from being split.
+//! What `group explain` says of a group that is not enabled, that a sign keeps from being split, or that has a loud tenant.
+
+use std::cell::OnceCell;
 
 use anabranch_advice::enabling::{Signs, accept_value, is_about_keys, labelled};
+use anabranch_advice::survey::{LoudTenant, TENANT_BACKLOG_MIN};
 use anabranch_server::admin::model::{Form, Group, GroupSign, Health};
 use serde::Deserialize;
 
 use crate::client::{AdminApi, AdminUrl};
+use crate::evidence::tenant_flags;
 use crate::output::group_command;
 
 /// The part of the route `signs` that decides the command.
@@ -14,6 +18,49 @@ struct Examined {
     lasting_signs: Vec<GroupSign>,
     connector_problem: Option<String>,
     passes_strict: bool,
+    tenant: Option<LoudTenant>,
+}
+
+/// The broker's sample of a group's records. It is requested at its first use, and only once.
+pub(in crate::group) struct Sample<'a> {
+    api: &'a AdminApi,
+    group: &'a str,
+    examined: OnceCell<Option<Examined>>,
+}
+
+impl<'a> Sample<'a> {
+    pub(in crate::group) fn new(api: &'a AdminApi, group: &'a str) -> Self {
+        Self {
+            api,
+            group,
+            examined: OnceCell::new(),
+        }
+    }
+
+    /// Returns what the broker has found; `None` if the request has failed.
+    fn examined(&self) -> Option<&Examined> {
+        let ask = || self.api.ask_about_group(self.group, "signs", &[]).ok();
+        self.examined.get_or_init(ask).as_ref()
+    }
+
+    /// Returns the tenant with most of a consumer group's backlog. A deferral would not survive its command.
+    pub(in crate::group) fn tenant(&self, health: &Health) -> Option<&LoudTenant> {
+        if health.unread < TENANT_BACKLOG_MIN || health.enabled.is_none() || health.deferral.is_some() {
+            return None;
+        }
+        self.examined()?.tenant.as_ref()
+    }
+
+    /// Returns the sentences on that tenant, and the command that lets the other tenants pass it.
+    pub(in crate::group) fn tenant_lines(&self, health: &Health, url: &AdminUrl) -> Vec<String> {
+        let Some(tenant) = self.tenant(health) else {
+            return Vec::new();
+        };
+        let command = group_command("enable", self.group, &(tenant_flags(tenant) + &flags(url)));
+        let mut lines = tenant.sentences.clone();
+        lines.push(format!("  {command}"));
+        lines
+    }
 }
 
 /// Says that the group is not enabled, and what becomes of an earlier split. `group` is `None` if the broker knows only
@@ -49,9 +96,10 @@ pub(in crate::group) fn has_stopping_sign(health: &Health) -> bool {
 }
 
 /// Returns the command that enables a group, after what to decide for it. The broker samples the records for that.
-pub(in crate::group) fn command_lines(api: &AdminApi, group: &str, url: &AdminUrl) -> Vec<String> {
-    let found = api.ask_about_group::<Examined>(group, "signs", &[]);
-    let is_unordered = found.as_ref().is_ok_and(|found| found.order == "none");
+pub(in crate::group) fn command_lines(sample: &Sample<'_>, url: &AdminUrl) -> Vec<String> {
+    let group = sample.group;
+    let found = sample.examined();
+    let is_unordered = found.is_some_and(|found| found.order == "none");
     let order = if is_unordered { " --order none" } else { "" };
     let command = |own: &str| group_command("enable", group, &format!("{order}{own}{}", flags(url)));
     let dry_run = command(" --dry-run");
@@ -60,10 +108,10 @@ pub(in crate::group) fn command_lines(api: &AdminApi, group: &str, url: &AdminUr
             "To split it, begin with `{dry_run}`, which prints the safety checklist and the signs against a split."
         )]
     };
-    let Ok(found) = found else {
+    let Some(found) = found else {
         return unchecked();
     };
-    if let Some(problem) = found.connector_problem {
+    if let Some(problem) = &found.connector_problem {
         return vec![format!("Before it can be split: {problem}.")];
     }
     let refusing = found.lasting_signs.iter().filter(|sign| !sign.accepted);

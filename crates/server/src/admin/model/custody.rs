@@ -17,6 +17,10 @@ pub struct Enable {
     /// The most members that share a partition: 1 to 4,096. If absent, that limit stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slices_max: Option<u64>,
+    /// The members that stay with the other keys while a few keys have most of the backlog, as in `elastic.keepers`; 0
+    /// for none. If absent, that setting stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keepers: Option<u64>,
     /// The kinds of signs in spite of which the group is enabled, beside those in its `elastic.accept`. Any other sign
     /// gets status 409 with the code `signs`, and nothing is changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

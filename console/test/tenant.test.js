@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isSampleDue, mayHaveTenant, tenantCommand } from "../page/lib/tenant.js";
+
+test("only a consumer group with a backlog and no deferral is sampled, once a minute", () => {
+  assert.equal(mayHaveTenant({ unread: 500, enabled: false }), true);
+  for (const health of [{ unread: 499, enabled: true }, { unread: 500 }, { unread: 500, enabled: true, deferral: {} }]) assert.equal(mayHaveTenant(health), false);
+  assert.deepEqual([isSampleDue(null, 0), isSampleDue(0, 59_999), isSampleDue(0, 60_000)], [true, false, true]);
+});
+
+test("the command is complete and quoted", () => {
+  const tenant = { topic: "t", order_by: "header:tenant", accept: [], sentences: [] };
+  assert.equal(tenantCommand("jobs", tenant), "anabranch group enable jobs --order-by header:tenant --keepers 1");
+  assert.equal(
+    tenantCommand("-j", { ...tenant, order_by: "t=header:$org;key", accept: ["client", "seeks"] }),
+    "anabranch group enable --order-by 't=header:$org;key' --keepers 1 --accept client,seeks -- -j",
+  );
+});
