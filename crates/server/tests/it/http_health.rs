@@ -33,6 +33,27 @@ pub(crate) async fn behind_a_hot_key(server: &impl Endpoint) -> Member {
     member
 }
 
+/// Returns a member at offset 100 of 1,000 records, of which the tenant `acme` has 900.
+pub(crate) async fn behind_a_tenant(server: &impl Endpoint) -> Member {
+    let mut client = Client::connect(server.endpoint()).await;
+    client.create_topic("t", 1, &[("retention.ms", "-1")]).await;
+    let mut batch = BatchBuilder::new();
+    for number in 0..1_000 {
+        let tenant = ["north", "south"].get(number % 20).unwrap_or(&"acme");
+        let value = format!(r#"{{"tenant": "{tenant}"}}"#);
+        let key = (number % 100).to_string();
+        batch.append(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    }
+    assert_eq!(
+        client.produce("t", 0, batch.finish().unwrap()).await.error_code,
+        0
+    );
+    let mut member = Member::enter(server, LIBRDKAFKA).await;
+    member.client.fetch("t", 0, 0, 0).await;
+    member.commit(100).await;
+    member
+}
+
 async fn get(http: SocketAddr, route: &str) -> Value {
     serde_json::from_str(parts(&http_get(http, &format!("/api/v1/{route}")).await).1).unwrap()
 }

@@ -274,3 +274,35 @@ async fn hot_values_and_missing_fields_are_reported() {
         "{page}"
     );
 }
+
+#[tokio::test]
+async fn a_topic_has_at_most_four_ordering_keys_among_the_groups_that_name_or_read_it() {
+    let server = TestServer::start().await;
+    let _reader_of_t = crate::http_health::behind_a_tenant(&server).await;
+    let mut client = Client::connect(server.endpoint()).await;
+    for (group, setting, is_stored) in [
+        ("a", "t=header:a", true),
+        ("b", "t=header:b", true),
+        ("c", "t=header:c", true),
+        ("reads-nothing", "header:x", true),
+        ("g", "header:g", true),
+        ("d", "t=header:d", false),
+        ("d", "t=header:x", false),
+        ("d", "u=header:d", true),
+        ("d", "t=header:g", true),
+        ("d", "t=header:a", true),
+        // A group's own former key does not count, unless another group has it too.
+        ("c", "t=header:e", true),
+        ("a", "t=header:f", false),
+        ("g", "t=header:b;header:g", true),
+        ("a", "t=header:f", true),
+    ] {
+        let request = request::set_config(32, group, "elastic.order.by", setting);
+        let response = client.call(1, &request).await;
+        assert_eq!(
+            response.responses[0].error_code == 0,
+            is_stored,
+            "{group}: {setting}"
+        );
+    }
+}

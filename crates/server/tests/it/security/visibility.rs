@@ -176,3 +176,15 @@ async fn a_hot_key_is_named_only_to_a_reader_of_its_topic() {
         assert_eq!(shown, [has_topic, has_topic, has_key], "{health}");
     }
 }
+
+#[tokio::test]
+async fn a_tenant_is_named_only_to_a_reader_of_its_topic() {
+    let server = start(http_too).await;
+    let mut admin = server.client().await;
+    let _member = crate::http_health::behind_a_tenant(&server).await;
+    for (operation, is_named) in [(Read, true), (Describe, false), (DescribeConfigs, false)] {
+        grant(&mut admin, &[(Group, Describe), (Topic, operation)]).await;
+        let signs = document(&server, "groups/g/signs").await.to_string();
+        assert_eq!(signs.contains("acme"), is_named, "{signs}");
+    }
+}
