@@ -12,7 +12,7 @@ export function tenantNote(group) {
   const sentences = h("p");
   const code = h("code", { class: "command" });
   let command = "";
-  const element = h("div", { hidden: true }, sentences, code, copyButton(() => command));
+  const element = h("div", { hidden: true }, sentences, code, " ", copyButton(() => command));
   /** @type {number | null} */
   let askedMs = null;
   let isWanted = false;
