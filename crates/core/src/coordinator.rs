@@ -7,7 +7,8 @@
 //! - `requests`: Kafka's group APIs, and the coordinator's timers.
 //! - `slices`: connections, positions, and fetches of slices.
 //! - `verdicts`: how much a Fetch gets, and why no more.
-//! - `brakes`: suspensions and limits that an operator sets.
+//! - `brakes`: suspensions and limits that an operator sets; `braked_parts`: those of keys, topics and partitions.
+//! - `key_layout`: the planning rounds of a group with loud or braked keys.
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
@@ -22,6 +23,7 @@
 
 mod admin_offsets;
 mod barriers;
+mod braked_parts;
 mod brakes;
 mod custody;
 mod dead_letters;
@@ -31,6 +33,7 @@ mod drill;
 mod estimates;
 mod history;
 mod keepers;
+mod key_layout;
 mod lags;
 mod moves;
 mod pauses;

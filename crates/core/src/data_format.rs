@@ -5,7 +5,7 @@
 //! read or honour must pass [`crate::node::Node::require_data_format`] first, usually as a setting that is listed here.
 
 /// The highest format that this version reads and writes. A new deployment starts at it.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// The highest format that a deployment reaches without an operator.
 pub const AUTOMATIC: u32 = 7;
@@ -15,6 +15,8 @@ pub const DEFERRAL: u32 = 9;
 
 /// The settings that an older release would ignore to a group's harm, with the format that each needs.
 pub(crate) const SETTINGS: &[(&str, u32)] = &[
+    ("elastic.brakes.keys", 10),
+    ("elastic.brakes.topics", 10),
     ("elastic.order.by", 8),
     ("elastic.rate.records.per.second", 8),
     ("elastic.suspended", 8),

@@ -86,6 +86,15 @@ impl SlotScheme {
         }
     }
 
+    /// Returns the slot of all records whose key or ordering key has this value; `None` if they have no one slot.
+    pub fn slot_of_value(&self, value: &[u8]) -> Option<Slot> {
+        match self {
+            Self::Rule(SlotRule::IgnoringKeys) | Self::Deferred(_) => None,
+            Self::Rule(rule) => Some(rule.slot(Some(value), 0, 0)),
+            Self::Ordered(_) => Some(anabranch_ordering::slot_of(Some(value))),
+        }
+    }
+
     /// Returns whether a split under this scheme keeps all order that one under `other` does. A boundary is
     /// left out of the comparison, since no setting asks for it.
     pub fn keeps_order_of(&self, other: &Self) -> bool {

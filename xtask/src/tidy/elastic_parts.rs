@@ -21,6 +21,7 @@ const PARTS: &[&str] = &[
     "pauses",
     "control",
     "deferral",
+    "key_layout",
     "dead_letters",
     "drill",
 ];
@@ -55,6 +56,7 @@ fn part_of_field(field: &str) -> &str {
     match field {
         "postponed" => "pauses",
         "deferrals" => "deferral",
+        "key_layouts" => "key_layout",
         "drills" => "drill",
         other => other,
     }

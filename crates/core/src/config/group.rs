@@ -1,6 +1,6 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
-use super::ConfigType::{Boolean, Int, List, String};
+use super::ConfigType::{Boolean, Int, List, Password, String};
 use super::{Check, ConfigKey, Values, elastic, share};
 use crate::elastic::SignKind;
 use crate::group::Brakes;
@@ -36,6 +36,12 @@ pub const KEYS: &[ConfigKey] = &[
          them. An enabled group is not split while the broker sees the sign compacted or client, unless it is listed here. \
          With missing-keys, slices do not merge at a record without its key, which then keeps no order."),
     elastic::GROUP_BALANCE_COOLDOWN,
+    ConfigKey::new(Brakes::KEYS, Password, Some(""), Check::BrakedParts(Brakes::KEYS),
+        "The keys that are suspended or limited, as --key of `anabranch group suspend` and `anabranch group limit` sets them. \
+         The value has contents of records, so it is not shown."),
+    ConfigKey::new(Brakes::TOPICS, String, Some(""), Check::BrakedParts(Brakes::TOPICS),
+        "The topics and partitions that are suspended or limited, as --topic of those commands sets them: \
+         orders=suspended,jobs:2=10."),
     elastic::COMMIT_EVIDENCE.group,
     ConfigKey::new("elastic.connector", String, Some(""), Check::Any,
         "The connector.class of the Kafka Connect sink that the group belongs to, as `anabranch group enable --connector` \

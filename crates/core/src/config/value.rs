@@ -34,6 +34,8 @@ pub enum Check {
     OrderBy,
     /// A regular expression for group ids, in Go's syntax.
     Pattern,
+    /// The entries of the setting with this name, which has brakes on parts of a group.
+    BrakedParts(&'static str),
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -47,6 +49,7 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
     match check {
         Check::Any => Ok(()),
         Check::Pattern => super::GroupPattern::parse(value).map(drop),
+        Check::BrakedParts(setting) => crate::group::model::braked_parts::parse(setting, value).map(drop),
         Check::OrderBy => value.parse::<OrderBy>().map(drop).map_err(|why| why.to_string()),
         Check::AtLeast(min) => match number {
             Some(number) if number >= min => Ok(()),

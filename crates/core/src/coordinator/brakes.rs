@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
+use super::braked_parts::{check_keys_hold, part_changes};
 use crate::config::Values;
 use crate::elastic::brakes::release_starts;
 use crate::group::elastic::Limiter;
@@ -10,7 +11,7 @@ use crate::group::history::{Event, EventKind};
 use crate::group::model::TopicPartition;
 use crate::group::state::MemberState;
 use crate::group::step::Step;
-use crate::group::{Brakes, Effects, Topics};
+use crate::group::{Brakes, Effects, Part, RateLimit, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 /// The most members that a sentence names.
@@ -19,42 +20,50 @@ pub(super) const NAMED_MAX: usize = 4;
 impl Coordinator {
     /// Returns the brakes that are set on a group, which need not exist.
     pub fn brakes(&self, group: &str) -> Brakes {
-        self.model().view(group).brakes()
+        self.model().view(group).brakes().clone()
     }
 
     /// Reads the brakes from a group's own settings.
     pub(crate) fn set_brakes(&mut self, group: &str, settings: Option<&Values>) {
         let brakes = settings.map(Brakes::of).unwrap_or_default();
         let (model, elastic) = self.inner.parts_mut();
+        elastic.delivery.retain_pacers(group, &brakes);
         model.set_brakes(group, brakes);
-        if brakes.rate.is_none() {
-            elastic.delivery.rate_limit_removed(group);
-        }
     }
 
     /// Acts on a change of a group's settings, and adds it to the history if the brakes are not those `before`.
     pub fn brakes_changed(&mut self, now: Now, topics: &dyn Topics, group: &str, before: Brakes) -> Effects {
         let mut step = Step::new(now, topics);
         let view = self.model().view(group);
-        let brakes = view.brakes();
+        let brakes = view.brakes().clone();
         if brakes == before || view.state.is_none() || view.is_changing_shard() {
             return step.effects;
         }
         self.inner.with_hooks(&mut step, group, |elastic, group| {
-            for text in changes(before, brakes) {
+            for text in changes(&before, &brakes)
+                .into_iter()
+                .chain(part_changes(&before, &brakes))
+            {
                 group.note(Event::new(EventKind::Pause, &text));
                 group.notice(text);
             }
             elastic.control.plan_soon(group);
         });
-        self.review_suspension(&mut step, group);
-        if let Some(limit) = brakes.rate
-            && before
-                .records_per_second()
-                .is_none_or(|rate| limit.records_per_second < rate)
-        {
+        let is_unchanged = brakes.is_suspended == before.is_suspended
+            && brakes.suspended_parts().eq(before.suspended_parts());
+        if brakes.is_suspended || !brakes.suspends_any() || !is_unchanged {
+            self.review_suspension(&mut step, group);
+        }
+        let is_lower = |(part, limit): (Option<&Part>, RateLimit)| {
+            let mut former = before.limits().filter(|(of, _)| *of == part);
+            former.all(|(_, former)| limit.records_per_second < former.records_per_second)
+        };
+        if whole_limits(&brakes).any(is_lower) {
             self.drop_prefetched(&mut step, group);
             self.review_prefetched(now, topics, group);
+        }
+        if brakes.parts != before.parts && (brakes.has_keys() || before.has_keys()) {
+            self.lay_out_keys_for_operator(&mut step, group, &before);
         }
         step.effects
     }
@@ -62,9 +71,9 @@ impl Coordinator {
     /// Notes whether the members of a limited group that is passed through have prefetched too much.
     pub(super) fn review_prefetched(&mut self, now: Now, topics: &dyn Topics, group: &str) {
         let view = self.model().view(group);
-        let must_drop = view.brakes().rate.is_some_and(|limit| {
+        let must_drop = whole_limits(view.brakes()).any(|(part, limit)| {
             self.elastic()
-                .may_have_prefetched(view, topics, limit, now.mono_ms)
+                .may_have_prefetched(view, topics, part, limit, now.mono_ms)
         });
         if let Some(passed) = self.model_mut().passed_mut(group) {
             passed.must_drop_prefetched = must_drop;
@@ -73,9 +82,9 @@ impl Coordinator {
 
     /// Has the members of a limited group revoke once if they have prefetched too much.
     pub(super) fn drop_prefetched(&mut self, step: &mut Step<'_>, group: &str) {
-        if let Some(limit) = self.brakes(group).rate {
+        for (part, limit) in whole_limits(&self.brakes(group)) {
             self.change(step, group, |elastic, group| {
-                elastic.drop_prefetched(group, limit)
+                elastic.drop_prefetched(group, part, limit)
             });
         }
     }
@@ -88,15 +97,15 @@ impl Coordinator {
     /// Returns whether the members of a group that is passed through have prefetched too much for its rate limit.
     pub fn keeps_prefetched(&self, group: &str) -> bool {
         let view = self.model().view(group);
-        view.brakes().rate.is_some() && view.passed().is_some_and(|passed| passed.must_drop_prefetched)
+        view.brakes().limits_any() && view.passed().is_some_and(|passed| passed.must_drop_prefetched)
     }
 
-    /// Iterates over the ids of the suspended groups, which need not exist.
+    /// Iterates over the ids of the groups that are suspended wholly or in part. They need not exist.
     pub fn suspended_groups(&self) -> impl Iterator<Item = &str> {
         self.model().suspended().map(|group| group.id)
     }
 
-    /// Makes the assignment of a group follow `elastic.suspended`, which may have changed while it was not served.
+    /// Makes the assignment of a group follow its suspensions, which may have changed while it was not served.
     pub(super) fn review_suspension(&mut self, step: &mut Step<'_>, group: &str) {
         let view = self.model().view(group);
         let is_assigned_here = view.members().next().is_some() && view.passed().is_none();
@@ -110,7 +119,20 @@ impl Coordinator {
                 self.inner.rebalance(step, group);
             }
             self.give_up_pause(step, group);
+        } else if view.brakes().suspends_any() {
+            if view.members().all(|state| state.target.is_empty()) {
+                self.inner.parts_mut().1.forget_measurements(group);
+            }
+            if is_assigned_here {
+                self.inner.rebalance(step, group);
+            }
         } else if view.was_suspended() {
+            let _ = self
+                .inner
+                .parts_mut()
+                .1
+                .ownership
+                .set_withheld(group, BTreeSet::new());
             self.inner.parts_mut().1.forget_measurements(group);
             if is_assigned_here {
                 self.assign_again(step, group);
@@ -127,9 +149,15 @@ impl Coordinator {
         let is_for_kafka = self.model().view(group).is_adopted()
             && self.is_released(step.topics, group)
             && !self.has_own_state(group);
+        // Only parts were suspended.
+        let is_working = self
+            .model()
+            .view(group)
+            .members()
+            .any(|state| !state.target.is_empty());
         if is_for_kafka && self.has_revoked_all(group) {
             self.inner.set_returning(step, group, true);
-        } else if !self.inner.hand_back_if_due(step, group) {
+        } else if is_working || !self.inner.hand_back_if_due(step, group) {
             self.inner.rebalance(step, group);
         }
     }
@@ -221,9 +249,11 @@ impl Coordinator {
     }
 
     /// Returns the ids of the members that do not advance in a partition only because the rate limit gives them nothing.
-    pub fn awaiting_turn(&self, now: Now, group: &str, key: TopicPartition) -> Vec<&str> {
-        let pacer = self.elastic().delivery.pacer(group);
-        pacer.map_or_else(Vec::new, |pacer| pacer.awaiting_turn(key, now.mono_ms).collect())
+    pub fn awaiting_turn<'a>(&'a self, now: Now, group: &'a str, key: TopicPartition) -> Vec<&'a str> {
+        let pacers = self.elastic().delivery.pacers(self.model().view(group));
+        pacers
+            .flat_map(|(pacer, _)| pacer.awaiting_turn(key, now.mono_ms))
+            .collect()
     }
 
     /// Counts the members without an open connection. One that was killed stays in its group until its session ends.
@@ -249,7 +279,7 @@ impl Coordinator {
     }
 
     /// Returns why the broker can never assign the partitions of a group's present members.
-    fn assignment_obstacle(&self, group: &str) -> Option<String> {
+    pub(super) fn assignment_obstacle(&self, group: &str) -> Option<String> {
         let view = self.model().view(group);
         if let Some(name) = view.members().find_map(|state| state.member.own_assignor()) {
             return Some(format!(
@@ -317,6 +347,7 @@ impl Coordinator {
         &self,
         topics: &dyn Topics,
         group: &str,
+        former: Option<&Values>,
         settings: &Values,
     ) -> Result<(), String> {
         let before = self.brakes(group);
@@ -333,12 +364,20 @@ impl Coordinator {
         {
             return Err(format!("group {group:?} cannot have a rate limit: {why}"));
         }
-        Ok(())
+        check_keys_hold(group, &brakes, former, settings)?;
+        self.check_parts(topics, group, &before, &brakes)
     }
 }
 
+/// Iterates over the limits that apply to whole partitions.
+fn whole_limits(brakes: &Brakes) -> impl Iterator<Item = (Option<&Part>, RateLimit)> {
+    brakes
+        .limits()
+        .filter(|(part, _)| part.and_then(Part::key).is_none())
+}
+
 /// Returns a sentence for each brake that has changed.
-fn changes(before: Brakes, after: Brakes) -> Vec<String> {
+fn changes(before: &Brakes, after: &Brakes) -> Vec<String> {
     let mut texts = Vec::new();
     if after.is_suspended != before.is_suspended {
         let verb = if after.is_suspended {

@@ -99,7 +99,8 @@ impl Coordinator {
     pub fn is_wanted(&self, group: &str) -> bool {
         let passed = self.model().view(group).passed();
         passed.is_some_and(|passed| {
-            let is_braked = self.brakes(group).is_suspended || self.must_drop_prefetched(group);
+            let is_braked =
+                self.model().view(group).brakes().needs_broker() || self.must_drop_prefetched(group);
             passed.is_wanted || (passed.obstacle.is_none() && is_braked)
         })
     }
@@ -222,10 +223,10 @@ impl Coordinator {
 
     /// Returns whether a group is to be Kafka's: it commits in transactions, is not enabled, or has the mode `off` in all
     /// its topics.
-    /// A suspended group is not, since Kafka would assign its partitions.
+    /// A group with a suspension or a brake on a key is not, since Kafka would assign its partitions.
     pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
-        if view.brakes().is_suspended {
+        if view.brakes().needs_broker() {
             return false;
         }
         let names = view.members().flat_map(|state| &state.member.topics);

@@ -19,6 +19,12 @@ impl Coordinator {
             DrillAction::Begin { .. } if view.brakes().is_suspended => {
                 Some("an operator has suspended the group; run `anabranch group continue` first".to_owned())
             }
+            DrillAction::Begin { .. } if view.brakes().needs_broker() => {
+                Some("a key, topic or partition of the group has a brake; lift that first".to_owned())
+            }
+            DrillAction::Begin { .. } if self.has_key_layout(group) => {
+                Some("the group keeps loud keys apart; wait until they have caught up".to_owned())
+            }
             DrillAction::Begin { .. } if self.is_deferring(group) => {
                 Some("the group defers a backlog; wait until that has ended".to_owned())
             }

@@ -10,6 +10,7 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
+use crate::elastic::deferral::Authority;
 use crate::elastic::enabled::{clear_gap_mark, exclusion, split_mode};
 use crate::elastic::gate::Permitted;
 use crate::elastic::pauses::PauseGuard;
@@ -87,8 +88,18 @@ impl Coordinator {
             if !self.elastic().control.is_due(group, now) {
                 continue;
             }
+            // The counts of a search for loud keys bring no planning round forward, unless they show some.
+            let elastic = self.inner.parts_mut().1;
+            if let Some(due_ms) = elastic.key_layouts.end_search(group, counts, now.mono_ms)
+                && due_ms > now.mono_ms
+                && !elastic.control.is_urgent(group)
+            {
+                elastic.control.schedule(group, due_ms);
+                continue;
+            }
             let mut uncounted = BTreeSet::new();
-            if control::is_watched(self.model().view(group), &self.elastic().ownership) {
+            let is_watched = control::is_watched(self.model().view(group), &self.elastic().ownership);
+            if is_watched {
                 uncounted = self.plan_group(&mut step, group, counts);
             }
             uncounted.extend(self.measure_gain(&mut step, group, counts));
@@ -100,9 +111,15 @@ impl Coordinator {
                 .elastic()
                 .deferrals
                 .next_round_ms(group, now.mono_ms, wait_ms);
+            let mut due_ms = now.mono_ms.saturating_add(wait_ms);
+            if is_watched && uncounted.is_empty() {
+                uncounted = self.search_loud_keys(&step, group, due_ms);
+                if !uncounted.is_empty() {
+                    due_ms = now.mono_ms;
+                }
+            }
             pass.wanted.extend(uncounted);
-            let control = &mut self.inner.parts_mut().1.control;
-            control.schedule(group, now.mono_ms.saturating_add(wait_ms));
+            self.inner.parts_mut().1.control.schedule(group, due_ms);
         }
         let control = &mut self.inner.parts_mut().1.control;
         pass.earliest_ms = control
@@ -207,10 +224,16 @@ impl Coordinator {
     ) -> (Option<Ordered>, Effects) {
         let mut step = Step::new(now, topics);
         let initiator = Initiator::of(order);
-        let Some(snapshot) = self.snapshot_for(initiator, &mut step, group, counts) else {
+        let Some(mut snapshot) = self.snapshot_for(initiator, &mut step, group, counts) else {
             return (None, step.effects);
         };
-        if self.brakes(group).is_suspended || self.is_deferring(group) {
+        self.leave_out_withheld(group, &mut snapshot);
+        let brakes = self.model().view(group).brakes();
+        if brakes.is_suspended
+            || brakes.suspends_keys()
+            || self.is_deferring(group)
+            || self.has_key_layout(group)
+        {
             return (Some(Ordered::default()), step.effects);
         }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
@@ -265,11 +288,13 @@ impl Coordinator {
     /// Runs one planning round. Returns the records to count before the next.
     fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
         self.inner.review_waits(step, group);
+        self.review_withheld(step, group);
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
             let elastic = self.inner.parts_mut().1;
             elastic.delivery.slow_start.forget_group(group);
             elastic.delivery.barriers.forget_group(group);
             elastic.control.forget_keepers(group);
+            elastic.key_layouts.forget_group(group);
             elastic.ownership.forget_shortages(group);
             return BTreeSet::new();
         }
@@ -292,6 +317,7 @@ impl Coordinator {
         let Some(mut snapshot) = self.snapshot(step, group, counts) else {
             return BTreeSet::new();
         };
+        self.leave_out_withheld(group, &mut snapshot);
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic
                 .control
@@ -301,7 +327,10 @@ impl Coordinator {
                 .ownership
                 .set_held_up(group.id, snapshot.held_up_receivers());
         });
-        if self.merge_at_barriers(step, group, &snapshot) || self.review_deferral(step, group, &snapshot) {
+        if self.merge_at_barriers(step, group, &snapshot)
+            || self.review_keys(step, group, &snapshot, Authority::Broker)
+            || self.review_deferral(step, group, &snapshot)
+        {
             return BTreeSet::new();
         }
         self.inner.with_hooks(step, group, |elastic, group| {

@@ -112,7 +112,7 @@ impl Coordinator {
         };
         step.now.mono_ms.saturating_sub(plan.snapshot.now.mono_ms) < LOAD_HORIZON_MS
             && self.has_revoked_all(group)
-            && !view.brakes().is_suspended
+            && !view.brakes().needs_broker()
             && view.state.is_some_and(|state| !state.paused)
             && subscriptions.as_ref().is_some_and(|now| now.iter().eq(planned))
             && moves(&plan.decisions).all(may_move)

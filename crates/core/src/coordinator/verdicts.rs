@@ -39,7 +39,7 @@ impl Coordinator {
             if verdict.screening == Screening::Serve
                 && self
                     .elastic()
-                    .awaits_suspension(self.model(), topics, caller, request.key)
+                    .awaits_suspension(self.model(), topics, caller, request)
             {
                 verdict.withhold(caller, Limiter::Suspension);
             }

@@ -22,7 +22,7 @@ const GAP_MARKS: [&str; 2] = [
 
 /// Iterates over the topics that a group subscribes to, some of them several times. A group without members goes by its
 /// committed offsets.
-pub(super) fn topics_read<'a>(group: GroupView<'a>, topics: &'a dyn Topics) -> impl Iterator<Item = TopicId> {
+pub(crate) fn topics_read<'a>(group: GroupView<'a>, topics: &'a dyn Topics) -> impl Iterator<Item = TopicId> {
     let names = group.members().flat_map(|state| &state.member.topics);
     let named = names.filter_map(|name| Some(topics.by_name(name)?.id));
     // Each partition that a pattern matches is shared or in a target assignment.
@@ -134,7 +134,7 @@ pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicI
 }
 
 /// Returns why a topic is not split for a group at any node, whatever the operator accepts.
-pub(super) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+pub(crate) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
     topics.excluded_from_division(topic).or_else(|| {
         let key = topics
             .is_compacted(topic)

@@ -32,7 +32,7 @@ impl Elastic {
             .fold(0, u64::saturating_add)
     }
 
-    fn uncommitted_in(
+    pub(super) fn uncommitted_in(
         &self,
         group: GroupView<'_>,
         member: &Member,
@@ -87,10 +87,10 @@ impl Elastic {
     /// Returns what keeps a member from being faster, if that is the broker.
     fn holding_back(&self, group: GroupView<'_>, state: &MemberState, now_ms: u64) -> Option<Limiter> {
         let member = &state.member;
-        let pacer = self.delivery.pacer(group.id);
-        let is_paced = pacer.zip(group.brakes().rate).is_some_and(|(pacer, limit)| {
-            pacer.holds_back(&member.member_id, now_ms) && pacer.is_reached(limit)
-        });
+        let is_paced = self
+            .delivery
+            .pacers(group)
+            .any(|(pacer, limit)| pacer.holds_back(&member.member_id, now_ms) && pacer.is_reached(limit));
         let limiter = if is_paced {
             Limiter::Rate
         } else if self.is_throttled(member, now_ms) {
@@ -121,9 +121,14 @@ impl Elastic {
     pub(crate) fn group_limiter(&self, group: GroupView<'_>, now_ms: u64) -> Option<Limiter> {
         let working = || group.members().filter(|state| !state.current.assigned.is_empty());
         let limiters = Vec::from_iter(working().filter_map(|state| self.holding_back(group, state, now_ms)));
-        if limiters.contains(&Limiter::Rate) {
+        if limiters.contains(&Limiter::Rate) && group.brakes().rate.is_some() {
             Some(Limiter::Rate)
-        } else if 2 * limiters.len() > working().count() {
+        } else if 2 * limiters
+            .iter()
+            .filter(|limiter| **limiter == Limiter::Quota)
+            .count()
+            > working().count()
+        {
             Some(Limiter::Quota)
         } else {
             group.brakes().rate?;

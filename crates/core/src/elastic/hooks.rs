@@ -108,10 +108,13 @@ impl Hooks for Elastic {
             || view.is_adopted()
             || view.is_returning()
             || problem.topics.iter().any(|topic| topic.is_queued);
-        if view.brakes().is_suspended {
-            super::brakes::hold_starts(group, &mut self.starts, &problem.topics);
-        } else if differs_from_kafka {
+        let suspends_any = view.brakes().suspends_any();
+        if differs_from_kafka && !view.brakes().is_suspended {
             self.starts.keep(group);
+        }
+        let _ = self.review_withheld(group, problem.topics.iter().map(|topic| topic.id));
+        if suspends_any {
+            super::brakes::hold_starts(group, &mut self.starts, &problem.topics);
         }
         self.postponed.assigned(group.id);
         self.control.plan_soon(group);

@@ -15,9 +15,11 @@
 //! | `pauses` | the members that have not heard of a move | which members are left alone because they may have paused |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //! | `deferral` | the pause at either end of `group defer` | which members read new records, and which the backlog |
+//! | `key_layout` | which slots are loud, or catch up after a brake | when the layout keeps those from the keepers |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `held_back` | nothing | why a member gets no more records, and whether only that slows it |
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
+//! | `withheld` | nothing | which partitions a suspension keeps from all members |
 //! | `drill` | what was delivered and committed during `group drill` | which slices wait, and which commits fail |
 //!
 //! `enabled` says which groups may be split at all. Of the parts, any other group meets only what an operator asks for.
@@ -44,6 +46,7 @@ mod gain;
 pub(crate) mod gate;
 pub(crate) mod held_back;
 mod hooks;
+pub(crate) mod key_layout;
 pub mod names;
 mod offset_maps;
 pub(crate) mod ownership;
@@ -59,6 +62,7 @@ pub(crate) mod starts;
 pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
+pub(crate) mod withheld;
 
 pub use gain::{DrainTimes, Gain};
 pub use planner::*;
@@ -81,6 +85,7 @@ pub(crate) struct Elastic {
     pub(crate) postponed: pauses::Postponed,
     pub(crate) control: Control,
     pub(crate) deferrals: deferral::Deferrals,
+    pub(crate) key_layouts: key_layout::KeyLayouts,
     pub(crate) dead_letters: dead_letters::DeadLetters,
     pub(crate) drills: drill::Drills,
 }
@@ -96,6 +101,7 @@ impl Elastic {
         self.postponed.forget_group(group);
         self.control.forget_group(group);
         self.deferrals.forget_group(group);
+        self.key_layouts.forget_group(group);
     }
 
     /// Drops what `delivery` and `control` keep about the splits that `ownership` has ended.

@@ -40,7 +40,7 @@ pub(crate) fn combine_siblings(group: &GroupEdit<'_, '_>, ownership: &Ownership,
             continue;
         };
         for (&partition, view) in &mut combined.partitions {
-            let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
+            let siblings = ownership.siblings().of(group.id, (set[0], partition));
             let obstacle = too_many(&siblings)
                 .or_else(|| is_apart.then(|| ON_ITS_WAY.to_owned()))
                 .or_else(|| without_offset(group, ownership, &siblings));
@@ -129,6 +129,9 @@ fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut To
                 let excluded = sum.excluded.take().or(partition.excluded.take().map(of_other));
                 add_partition(sum, partition);
                 sum.excluded = excluded;
+            } else {
+                // The first topic's partition is withheld.
+                combined.partitions.insert(number, partition);
             }
         }
     }

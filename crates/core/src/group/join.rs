@@ -217,7 +217,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return Ok(Host::Leader);
         }
         // Only its own leader could assign this member anything, so it waits until the group continues.
-        if self.model.view(group).brakes().is_suspended && !self.has_opaque_leader(group) {
+        if self.model.view(group).brakes().needs_broker() && !self.has_opaque_leader(group) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         if let Some(first) = unknown_first(request).filter(|_| is_consumer) {

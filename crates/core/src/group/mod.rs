@@ -58,8 +58,8 @@ mod topics_read;
 pub(crate) mod tests;
 
 pub use self::elastic::{
-    CountWanted, Counts, NotSkipped, Numbering, OffsetLookup, Order, Ordered, PartitionRequest, SliceFetch,
-    SliceRead, SliceRecall, Uncounted,
+    CountWanted, Counts, KeyLayout, KeySlots, NotSkipped, Numbering, OffsetLookup, Order, Ordered,
+    PartitionRequest, SliceFetch, SliceRead, SliceRecall, Uncounted, Withheld,
 };
 pub use api::{
     Answer, Caller, CommitAnswer, CommitPartition, Connection, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
@@ -71,6 +71,7 @@ pub use assign::Assignor;
 pub(crate) use broker_assigned::{LEAVE_FOR_A_WHILE, Subscriptions};
 pub(crate) use coordinator::GroupCoordinator;
 pub use describe::{ConsumerDescribed, ConsumerMember, Described, DescribedMember, Listed, MemberView};
+pub use model::braked_parts::{Part, PartBrake};
 pub use model::brakes::{Brakes, RateLimit};
 pub use model::change::GroupChange;
 pub use model::state;
@@ -108,8 +109,10 @@ pub mod elastic {
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;
+    pub use crate::elastic::key_layout::{KeyLayout, KeySlots};
     pub use crate::elastic::ownership::LagCount;
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;
+    pub use crate::elastic::withheld::Withheld;
 }

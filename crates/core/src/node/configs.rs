@@ -6,6 +6,8 @@ use crate::config::{
     Candidate, ConfigKey, ConfigType, Layers, Reader, Scope, Source, Update, Values, candidates, effective,
     find, lookup, stored_value,
 };
+use crate::group::model::braked_parts::{self, too_many_parts};
+use crate::group::{Brakes, Part, PartBrake};
 use crate::limits::{self, reached};
 use crate::meta::Command;
 use crate::meta::Resource;
@@ -107,7 +109,7 @@ impl Node {
         resource: &Resource,
         all: &[(String, Option<String>)],
     ) -> Result<Vec<Command>, Refused> {
-        self.overrides(resource)?;
+        let before = self.overrides(resource)?;
         let mut values = Values::new();
         for (name, value) in all {
             let key = alterable(resource.scope(), name)?;
@@ -119,7 +121,60 @@ impl Node {
                 "a configuration is named twice",
             ));
         }
+        // A tool that writes back what it has read has not seen this value.
+        if let Some(keys) = before.and_then(|before| before.get(Brakes::KEYS)) {
+            values
+                .entry(Brakes::KEYS.to_owned())
+                .or_insert_with(|| keys.clone());
+        }
         self.changed(resource, values)
+    }
+
+    /// Decides about replacing the brakes of one key, topic or partition of a group.
+    ///
+    /// UNKNOWN_TOPIC_OR_PARTITION, INVALID_CONFIG.
+    pub fn set_part_brake(
+        &self,
+        group: &str,
+        part: &Part,
+        brake: PartBrake,
+    ) -> Result<Vec<Command>, Refused> {
+        if let Some(name) = part
+            .topic()
+            .filter(|_| !self.groups.brakes(group).parts.contains_key(part))
+        {
+            let count = self.existing(name)?.logs.len();
+            if let Part::Partition(_, number) = part
+                && usize::try_from(*number).ok().is_none_or(|number| number >= count)
+            {
+                let message = format!(
+                    "topic {name:?} has no partition {number}; its last one is {}",
+                    count - 1
+                );
+                return Err(Refused::new(ErrorCode::UnknownTopicOrPartition, message));
+            }
+        }
+        if part.key().is_some_and(|key| key.len() > Part::KEY_BYTES_MAX) {
+            let message = format!(
+                "a key with a brake may have at most {} bytes",
+                Part::KEY_BYTES_MAX
+            );
+            return Err(Refused::new(ErrorCode::InvalidConfig, message));
+        }
+        if brake.records_per_second == Some(0) {
+            let message = "the limit is 0 records a second; give at least 1, or suspend instead";
+            return Err(Refused::new(ErrorCode::InvalidConfig, message));
+        }
+        let mut values = self.state.group_configs(group).cloned().unwrap_or_default();
+        let others = Brakes::of(&values)
+            .parts
+            .into_keys()
+            .filter(|other| other != part);
+        if others.count() >= Part::MAX && brake != PartBrake::default() {
+            return Err(Refused::new(ErrorCode::InvalidConfig, too_many_parts(group)));
+        }
+        braked_parts::write(&mut values, part, brake);
+        self.changed(&Resource::Group(group.to_owned()), values)
     }
 
     /// Decides about single changes to what is set on a resource (IncrementalAlterConfigs, KIP-339).
@@ -242,7 +297,8 @@ impl Node {
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
             self.check_ordering_keys(id, &configs)?;
-            let checked = self.groups.check_brakes(&self.partitions(), id, &configs);
+            let before = self.state.group_configs(id);
+            let checked = self.groups.check_brakes(&self.partitions(), id, before, &configs);
             checked.map_err(|why| Refused::new(ErrorCode::InvalidConfig, why))?;
         }
         if let Resource::Topic(name) = resource {

@@ -80,7 +80,7 @@ pub(super) fn new_records(scrape: &Scrape) -> Scrape {
     let groups = groups.map(|group| Group {
         id: group.id.clone(),
         members: group.members,
-        brakes: group.brakes,
+        brakes: group.brakes.clone(),
         empty_since_ms: group.empty_since_ms,
         places: Vec::from_iter(group.places.iter().filter_map(new_side).map(|mut place| {
             place.awaits_turn |= !group.has_keepers();

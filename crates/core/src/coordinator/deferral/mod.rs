@@ -164,12 +164,17 @@ impl Coordinator {
 
 impl Coordinator {
     /// Returns a snapshot in which no member counts as paused. It is empty unless the broker can assign the group.
-    fn operators_snapshot(&mut self, step: &mut Step<'_>, group: &str) -> Snapshot {
+    pub(super) fn operators_snapshot(&mut self, step: &mut Step<'_>, group: &str) -> Snapshot {
         self.snapshot_for(Initiator::Operator, step, group, &Uncounted)
             .unwrap_or_default()
     }
 
-    fn sources<'a>(&'a self, topics: &'a dyn Topics, group: &'a str, snapshot: &'a Snapshot) -> Sources<'a> {
+    pub(super) fn sources<'a>(
+        &'a self,
+        topics: &'a dyn Topics,
+        group: &'a str,
+        snapshot: &'a Snapshot,
+    ) -> Sources<'a> {
         Sources {
             group: self.model().view(group),
             topics,
@@ -192,6 +197,10 @@ impl Coordinator {
         }
         if view.brakes().is_suspended {
             return Err(NotDeferred::Suspended);
+        }
+        if view.brakes().needs_broker() {
+            let why = "one of its keys, topics or partitions has a brake; lift that first";
+            return Err(NotDeferred::Unfit(why.to_owned()));
         }
         let boundaries = boundaries(view);
         if boundaries.is_empty() {

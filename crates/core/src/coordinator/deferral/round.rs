@@ -166,7 +166,7 @@ impl Coordinator {
     }
 
     /// Lays a group out, and tells its members. Returns whether anything moves.
-    pub(super) fn lay_out(
+    pub(in crate::coordinator) fn lay_out(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
@@ -193,14 +193,14 @@ impl Coordinator {
     ) -> Option<Rebalance> {
         let sources = self.sources(step.topics, group, snapshot);
         let layout = sources.lay_out(goal, authority);
-        let new_records = sources.records_left().new;
+        let new_records = goal.quiet_lag().unwrap_or_else(|| sources.records_left().new);
         let elastic = self.inner.parts_mut().1;
         elastic
             .deferrals
             .observe(group, snapshot, &layout.keepers, new_records);
         elastic
             .ownership
-            .set_layout(group, layout.keepers, &layout.placed);
+            .set_layout(group, layout.keepers, &layout.placed, goal.later_slots());
         let settled = if layout.proposals.is_empty() {
             layout.boundaries
         } else {
@@ -224,7 +224,8 @@ impl Coordinator {
             if !sources.is_empty() {
                 let names = Vec::from_iter(sources).join(", ");
                 group.notice(format!(
-                    "the layout of the deferral takes slots or partitions from {names}"
+                    "the layout {} takes slots or partitions from {names}",
+                    goal.purpose()
                 ));
             }
             let mut numbered = Vec::new();

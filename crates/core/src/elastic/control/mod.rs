@@ -135,6 +135,13 @@ impl Control {
         at_ms.is_none_or(|at_ms| at_ms <= now.mono_ms)
     }
 
+    /// Returns whether something has asked for a group's round since the last one.
+    pub(crate) fn is_urgent(&self, group: &str) -> bool {
+        self.groups
+            .get(group)
+            .is_none_or(|state| state.next_round_ms.is_none())
+    }
+
     /// Schedules the next round of a group.
     pub(crate) fn schedule(&mut self, group: &str, at_ms: u64) {
         self.group_mut(group).next_round_ms = Some(at_ms);
@@ -378,12 +385,13 @@ impl Control {
     }
 }
 
-/// Returns whether the planner watches a group: a broker-assigned one with several members or a split.
+/// Returns whether the planner watches a group: a broker-assigned one with several members, a split, or a brake on a part.
 pub(crate) fn is_watched(group: GroupView<'_>, ownership: &Ownership) -> bool {
     let consumer = group
         .consumer()
         .filter(|_| !group.is_changing_shard() && !group.brakes().is_suspended);
-    consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(group, ownership))
+    let has_brake = group.brakes().needs_broker() && group.members().next().is_some();
+    consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_brake || has_splits(group, ownership))
 }
 
 /// Returns whether there can be anything to decide: a partition of the group is split, or one of its topics may be.

@@ -197,6 +197,13 @@ impl Control {
     }
 }
 
+const LIMITED: &str = "it has a rate limit, so more members would not be faster";
+
+fn is_limited(group: GroupView<'_>, topic: &str, partition: i32) -> bool {
+    let mut limits = group.brakes().limits();
+    limits.any(|(part, _)| part.is_some_and(|part| part.covers(topic, partition)))
+}
+
 /// Everything that the views of topics and partitions are read from.
 struct Sources<'a> {
     group: GroupView<'a>,
@@ -276,7 +283,7 @@ impl Sources<'_> {
                     .get(group.id, tp)
                     .and_then(|split| split.quiet_since_ms)
                     .filter(|_| ids.allows_merge),
-                excluded: None,
+                excluded: is_limited(group, found.name, partition).then(|| LIMITED.to_owned()),
                 awaits_yield: is_moving || sharing.any(|sharing| *sharing == Sharing::Yields),
             };
             partitions.insert(partition, view);
@@ -405,6 +412,7 @@ impl Sources<'_> {
 
     /// Sorts the slots without an owner into parts: each pending grant, each slot that is set aside, and the rest.
     fn unowned(&self, tp: TopicPartition, mut left: Pieces, set_aside: Vec<(Slot, SetAside)>) -> Vec<Loose> {
+        left.remove(&self.group.suspended_slots(tp));
         let end = self.end_of_slices(tp);
         let times = self.control.splits.get(self.group.id, tp);
         let since_ms = times.and_then(|times| times.unowned_since_ms).unwrap_or(0);

@@ -35,6 +35,7 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use conditions::{Lags, Start, boundaries, stored_keepers};
+pub(crate) use layout::KeySides;
 pub(crate) use sources::{Authority, Goal, Sources};
 pub(crate) use status::report;
 pub(crate) use waits::Awaited;
@@ -58,7 +59,7 @@ const BOUNDARIES_PER_INTERVAL: usize = 50;
 const INTERVALS_MAX: usize = 5;
 
 /// The lag of the new records is compared between windows of this length.
-const WINDOW_MS: u64 = 10_000;
+pub(crate) const WINDOW_MS: u64 = 10_000;
 
 /// The groups that defer, or whose start has failed. All times are monotonic milliseconds.
 #[derive(Debug, Default)]
@@ -267,7 +268,7 @@ impl Deferrals {
         trend.observe(snapshot.now.mono_ms, lag);
     }
 
-    fn needs_keepers(&self, group: &str) -> bool {
+    pub(crate) fn needs_keepers(&self, group: &str) -> bool {
         self.groups
             .get(group)
             .is_some_and(|state| state.trend.is_rising && state.trend.is_keeper_behind)

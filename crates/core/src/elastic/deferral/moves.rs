@@ -55,7 +55,7 @@ impl Sources<'_> {
         let unsplit = problem
             .partitions
             .iter()
-            .filter(|(tp, _)| !self.group.is_split(**tp));
+            .filter(|(tp, _)| !self.group.is_split(**tp) && self.group.sharers(**tp).is_none());
         Layout {
             placed: unsplit
                 .filter_map(|(tp, it)| Some((*tp, it.holders.keys().next()?.clone())))
@@ -78,6 +78,9 @@ impl Sources<'_> {
     /// Returns the moves that give a partition the holders that it is to have.
     fn moves(&self, tp: TopicPartition, mut wanted: Holders) -> Vec<Move> {
         let group = self.group;
+        if !group.is_split(tp) && group.sharers(tp).is_some() {
+            return Vec::new();
+        }
         let present = holders(group, self.ownership, tp);
         if present.is_empty() {
             self.keep_last_slots(tp, &mut wanted);
@@ -87,13 +90,16 @@ impl Sources<'_> {
             None => Vec::from_iter(present.keys().map(|id| (id.as_str(), SlotSet::all()))),
         };
         let staying = Vec::from_iter(staying.into_iter().filter(|(id, _)| stays(group, tp, id)));
-        let (from_member, from_nobody) = match group.is_split(tp) {
-            true => (How::Regrant, How::Grant),
-            false => (How::Assign, How::Assign),
+        let (from_member, from_nobody) = match (group.is_split(tp), wanted.len()) {
+            (true, _) => (How::Regrant, How::Grant),
+            (false, 0 | 1) => (How::Assign, How::Assign),
+            (false, _) => (How::Divide, How::Divide),
         };
+        // The owner's own part of a first split is a move too.
+        let divides = from_member == How::Divide;
         let mut moves = Vec::new();
         for (to, mut gained) in wanted {
-            gained.remove_all(&present.get(&to).cloned().unwrap_or_default());
+            gained.remove_all(&present.get(&to).filter(|_| !divides).cloned().unwrap_or_default());
             let mut add = |slots: SlotSet, from: Option<&str>, how| {
                 if !slots.is_empty() {
                     moves.push(Move {
@@ -105,7 +111,7 @@ impl Sources<'_> {
                     });
                 }
             };
-            for (from, held) in staying.iter().filter(|(from, _)| *from != to) {
+            for (from, held) in staying.iter().filter(|(from, _)| *from != to || divides) {
                 add(gained.intersection(held), Some(from), from_member);
                 gained.remove_all(held);
             }

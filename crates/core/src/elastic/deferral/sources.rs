@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::conditions::{boundaries, deferral_of, partitions_of, stored_keepers};
-use super::layout::{Holders, Partition, Problem, Reader, Readiness};
+use super::layout::{Holders, KeySides, Partition, Problem, Reader, Readiness};
 use super::report::{MIN_LAG_DEFAULT, NotDeferred};
 use crate::cursor::{ChainState, Divided, Fault};
 use crate::elastic::clients::Clients;
@@ -58,9 +58,48 @@ pub(crate) struct Goal {
     pub(super) lagging: BTreeSet<TopicPartition>,
     /// Whether the members without a backlog are to help with the new records.
     pub(super) needs_help: bool,
+    keys: Option<KeyGoal>,
+}
+
+/// The goal of a group that keeps keys apart. All its partitions count as deferred.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyGoal {
+    sides: BTreeMap<TopicPartition, KeySides>,
+    /// The records from the keepers' slowest slots on.
+    lag: u64,
 }
 
 impl Goal {
+    /// Returns the goal of keeping these slots from the keepers, whose own have this lag. With 0 keepers the layout
+    /// chooses their number.
+    pub(crate) fn of_keys(sides: BTreeMap<TopicPartition, KeySides>, keepers: u16, lag: u64) -> Self {
+        let partitions = Vec::from_iter(sides.keys().copied());
+        Self {
+            keys: Some(KeyGoal { sides, lag }),
+            ..Self::during(&partitions, keepers)
+        }
+    }
+
+    /// Returns the lag of the keepers' slots, if keys are kept apart.
+    pub(crate) fn quiet_lag(&self) -> Option<u64> {
+        self.keys.as_ref().map(|keys| keys.lag)
+    }
+
+    /// Returns the slots of the keys that are for the other members, in the partitions that have some.
+    pub(crate) fn later_slots(&self) -> BTreeMap<TopicPartition, SlotSet> {
+        let all = self.keys.iter().flat_map(|keys| &keys.sides);
+        let with_later = all.filter(|(_, sides)| !sides.later.is_empty());
+        with_later.map(|(tp, sides)| (*tp, sides.later.clone())).collect()
+    }
+
+    /// Returns the words that follow "the layout" in the log.
+    pub(crate) fn purpose(&self) -> &'static str {
+        match self.keys {
+            Some(_) => "for loud or braked keys",
+            None => "of the deferral",
+        }
+    }
+
     pub(crate) fn during(boundaries: &[TopicPartition], keepers: u16) -> Self {
         Self {
             deferred: boundaries.iter().copied().collect(),
@@ -68,6 +107,7 @@ impl Goal {
             width_at_end: None,
             lagging: BTreeSet::new(),
             needs_help: false,
+            keys: None,
         }
     }
 
@@ -234,11 +274,14 @@ impl<'a> Sources<'a> {
             let rank = |tp: &&TopicPartition| (deferral_of(group, **tp).is_none(), !group.is_split(**tp));
             // An assignor that fixes the places of partitions gets them back at the end, and only it places queues.
             let is_placed = around.contains(&tp.0)
-                && group.sharers(tp).is_none()
+                && (group.sharers(tp).is_none() || goal.keys.is_some())
                 && self.topics.read_queues(tp.0).is_none()
                 && (goal.width_at_end.is_none() || places_by_load(group));
             if siblings.iter().min_by_key(rank) == Some(&tp) && (group.is_split(tp) || is_placed) {
-                let partition = self.partition(goal, &siblings, tp, around.contains(&tp.0));
+                let mut partition = self.partition(goal, &siblings, tp, around.contains(&tp.0));
+                if let Some(keys) = &goal.keys {
+                    self.add_sides(&mut partition, keys, &siblings, tp);
+                }
                 problem.partitions.insert(tp, partition);
             }
         }
@@ -280,12 +323,59 @@ impl<'a> Sources<'a> {
         let is_mixed = self.ownership.planted().is(Fault::SidesMixed);
         Partition {
             deferral,
+            keys: None,
             is_movable: (is_around && !lacks_ids) || holders.len() > allowed,
             holders,
             width: if is_mixed { 1 } else { width },
             lag,
             backlog,
         }
+    }
+
+    /// Completes a partition of a group that keeps keys apart.
+    fn add_sides(
+        &self,
+        partition: &mut Partition<'_>,
+        goal: &KeyGoal,
+        siblings: &[TopicPartition],
+        tp: TopicPartition,
+    ) {
+        let group = self.group;
+        let mut sides = KeySides::default();
+        for own in siblings.iter().filter_map(|tp| goal.sides.get(tp)) {
+            sides.later.insert_all(&own.later);
+            sides.behind.insert_all(&own.behind);
+            sides.held.insert_all(&own.held);
+            sides.is_first_behind |= own.is_first_behind;
+        }
+        let view = self.snapshot.partition(tp);
+        if !group.is_split(tp) {
+            let pending = self.ownership.grants().of_partition(group.id, tp);
+            let pending = Holders::from_iter(pending.map(|(id, slots)| (id.clone(), slots.clone())));
+            if group.sharers(tp).is_some() && !pending.is_empty() {
+                partition.holders = pending;
+            }
+            partition.is_movable &=
+                group.sharers(tp).is_none() && view.is_some_and(|view| !view.awaits_yield);
+            let has_ids = view.is_some_and(|view| view.ids_left as usize >= self.snapshot.members.len() + 2);
+            let is_limited = view.is_some_and(|view| view.excluded.is_some());
+            if !has_ids || is_limited || !siblings.iter().all(|tp| self.has_position(*tp)) {
+                partition.width = 1;
+            }
+        }
+        if partition.width > 1 {
+            // Each side needs a member, however many partitions there are.
+            partition.width = partition
+                .width
+                .max(sides.later.len() + 1)
+                .min(self.slices_allowed(tp));
+        }
+        for slots in partition.holders.values_mut() {
+            slots.remove_all(&sides.held);
+        }
+        partition.holders.retain(|_, slots| !slots.is_empty());
+        partition.backlog = sides.later.clone();
+        partition.keys = Some(sides);
     }
 
     /// Returns the slots of a partition that a keeper must not get.

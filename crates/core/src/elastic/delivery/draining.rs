@@ -273,7 +273,7 @@ impl Draining {
                 }),
             });
             wait.leaving = leaving;
-            let must_stop = group.brakes().is_suspended || group.is_returning();
+            let must_stop = group.brakes().needs_broker() || group.is_returning();
             if !revokes_without_commit || must_stop || gains_unread(group, &member.member_id, assignment) {
                 wait.extension_ms = None;
             }

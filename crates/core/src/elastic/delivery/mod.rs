@@ -92,7 +92,7 @@ pub(crate) struct Delivery {
     pub(crate) slow_start: slow_start::SlowStart,
     pub(crate) draining: draining::Draining,
     /// By the id of a group with a rate limit.
-    pacers: BTreeMap<String, pacer::Pacer>,
+    pacers: BTreeMap<String, BTreeMap<Option<crate::group::Part>, pacer::Pacer>>,
 }
 
 impl Delivery {
@@ -378,7 +378,12 @@ impl Delivery {
         self.suspects.retain(group, |search| search.is_for_letter);
         self.slow_start.forget_group(group);
         self.draining.forget_group(group);
-        if let Some(pacer) = self.pacers.get_mut(group) {
+        for pacer in self
+            .pacers
+            .get_mut(group)
+            .into_iter()
+            .flat_map(BTreeMap::values_mut)
+        {
             pacer.forget_readers();
         }
     }

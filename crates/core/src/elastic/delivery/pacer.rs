@@ -1,4 +1,4 @@
-//! The token bucket of one group's rate limit. A token is a record.
+//! The token bucket of one rate limit: a group's, or that of one of its keys, topics or partitions. A token is a record.
 //!
 //! A *reader* is one partition on one connection. Readers take turns, the one that has waited longest first. A look
 //! takes its tokens before the read, and returns those that the response has not used, so concurrent reads cannot
@@ -392,6 +392,14 @@ impl Pacer {
             .filter(|reader| now_ms < reader.looked_ms + SETTLE_MS);
         let shortfall: f64 = present.map(|reader| reader.growth.records_per_second()).sum();
         shortfall < SHORTFALL_MIN * limit.records_per_second as f64
+    }
+
+    /// Returns whether some reader of a partition counts against this bucket.
+    pub(super) fn has_reader(&self, tp: TopicPartition) -> bool {
+        let mut readers = self
+            .readers
+            .range((tp, Connection(0))..=(tp, Connection(u64::MAX)));
+        readers.next().is_some()
     }
 
     /// Returns whether a connection has got records of a partition from near the group's position, and they are uncommitted.

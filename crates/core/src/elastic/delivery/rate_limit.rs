@@ -1,10 +1,14 @@
-//! Which fetches count against a group's `elastic.rate.records.per.second`.
+//! Which fetches count against the rate limits of a group and of its parts.
 //!
 //! A slice names its group. A Fetch of the log names none, so it counts if its client looks like a member that reads the
 //! topic. Ownership does not decide: a client may keep a response that it got in the middle of a rebalance.
 //!
 //! A reader far beyond the group's position is another application's, if the members are seen to read elsewhere.
 //! Otherwise it may be a member that has sought there. It then counts, but never waits for the group's commits.
+//!
+//! The limit of a key applies to all records of a reader that has the key's slot. The layout gives that slot a slice of its own.
+
+use std::collections::BTreeMap;
 
 use super::pacer::{Demand, Grant, Moment, Pacer};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
@@ -14,22 +18,33 @@ use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{MemberState, Sharing};
 use crate::group::step::Step;
-use crate::group::{Caller, Connection, RateLimit, Topics};
+use crate::group::{Brakes, Caller, Connection, Part, RateLimit, Topics};
 
 /// Returns whether a client looks like a member of a group with a rate limit.
 pub(crate) fn may_be_paced(model: &Model, clients: &Clients, caller: &Caller) -> bool {
-    let mut members = model.rate_limits().flat_map(|(group, _)| group.members());
+    let mut members = model.rate_limited().flat_map(GroupView::members);
     members.any(|state| clients.is_like(&state.member, caller))
 }
 
 impl Delivery {
-    /// Returns the token bucket of a group with a rate limit, once a Fetch has counted against it.
-    pub(crate) fn pacer(&self, group: &str) -> Option<&Pacer> {
-        self.pacers.get(group)
+    /// Returns the token bucket of a group's limit or of a part's, once a Fetch has counted against it.
+    pub(super) fn pacer(&self, group: &str, part: Option<&Part>) -> Option<&Pacer> {
+        self.pacers.get(group)?.get(&part.cloned())
     }
 
-    pub(crate) fn rate_limit_removed(&mut self, group: &str) {
-        self.pacers.remove(group);
+    /// Iterates over the token buckets of a group, each with its limit.
+    pub(crate) fn pacers<'a>(&'a self, group: GroupView<'a>) -> impl Iterator<Item = (&'a Pacer, RateLimit)> {
+        let limits = group.brakes().limits();
+        limits.filter_map(move |(part, limit)| Some((self.pacer(group.id, part)?, limit)))
+    }
+
+    /// Drops the buckets of the limits that a group no longer has.
+    pub(crate) fn retain_pacers(&mut self, group: &str, brakes: &Brakes) {
+        if !brakes.limits_any() {
+            self.pacers.remove(group);
+        } else if let Some(pacers) = self.pacers.get_mut(group) {
+            pacers.retain(|of, _| brakes.limits().any(|(part, _)| part == of.as_ref()));
+        }
     }
 
     /// Counts the records of a response, up to `last`, against the rate limits that have granted them.
@@ -40,13 +55,13 @@ impl Delivery {
         last: SliceOffset,
         records: u64,
     ) {
-        for pacer in self.pacers.values_mut() {
+        for pacer in self.pacers.values_mut().flat_map(BTreeMap::values_mut) {
             pacer.delivered(connection, tp, last, records);
         }
     }
 
     pub(crate) fn connection_closed(&mut self, connection: Connection) {
-        for pacer in self.pacers.values_mut() {
+        for pacer in self.pacers.values_mut().flat_map(BTreeMap::values_mut) {
             pacer.connection_closed(connection);
         }
     }
@@ -62,7 +77,13 @@ impl Delivery {
         if verdicts.is_empty() {
             return;
         }
-        for (group, limit) in model.rate_limits() {
+        let limits = model.rate_limited().flat_map(|group| {
+            group
+                .brakes()
+                .limits()
+                .map(move |(part, limit)| (group, part, limit))
+        });
+        for (group, part, limit) in limits {
             let alike = Vec::from_iter(
                 group
                     .members()
@@ -70,7 +91,9 @@ impl Delivery {
             );
             let own = verdicts
                 .iter_mut()
-                .filter(|verdict| verdict.room() > 0)
+                .filter(|verdict| {
+                    verdict.room() > 0 && part.is_none_or(|part| reads(group, step.topics, verdict, part))
+                })
                 .filter_map(|verdict| {
                     let mut demand = match &verdict.slice {
                         Some(SliceFetch::Read(read)) => {
@@ -78,10 +101,10 @@ impl Delivery {
                         }
                         _ => {
                             let demand = log_demand(group, ownership, step.topics, &alike, verdict)?;
-                            self.unless_outsider(group, limit, fetch, demand)?
+                            self.unless_outsider(group, part, limit, fetch, demand)?
                         }
                     };
-                    demand.is_keeper = ownership.is_keeper(group.id, demand.member_id);
+                    demand.is_keeper = part.is_none() && ownership.is_keeper(group.id, demand.member_id);
                     demand.records = demand.records.min(verdict.room() as u64);
                     Some((verdict, demand))
                 });
@@ -93,8 +116,9 @@ impl Delivery {
                 real_ms: fetch.real_ms,
                 group_ms: step.now.mono_ms,
             };
-            let pacer = self.pacers.entry(group.id.to_owned()).or_default();
-            pacer.note_starting(now.real_ms, || starting_slices(group));
+            let pacers = self.pacers.entry(group.id.to_owned()).or_default();
+            let pacer = pacers.entry(part.cloned()).or_default();
+            pacer.note_starting(now.real_ms, || part.map_or_else(|| starting_slices(group), |_| 0));
             let grants = pacer.grant(limit, fetch.caller.connection, &demands, now);
             for (verdict, grant) in own.into_iter().zip(grants) {
                 match grant {
@@ -117,6 +141,7 @@ impl Delivery {
     fn unless_outsider<'a>(
         &self,
         group: GroupView<'_>,
+        part: Option<&Part>,
         limit: RateLimit,
         fetch: FetchAttempt<'_>,
         mut demand: Demand<'a>,
@@ -126,7 +151,7 @@ impl Delivery {
             return None;
         }
         let connection = fetch.caller.connection;
-        let pacer = self.pacers.get(group.id);
+        let pacer = self.pacer(group.id, part);
         let ahead = demand
             .committed
             .and_then(|committed| u64::try_from(demand.from.offset() - committed.offset()).ok());
@@ -142,6 +167,24 @@ impl Delivery {
         }
         demand.may_be_outsider = is_far || group.is_split(tp);
         Some(demand)
+    }
+}
+
+/// Returns whether a verdict may let records of a part through to a group.
+fn reads(group: GroupView<'_>, topics: &dyn Topics, verdict: &FetchVerdict, part: &Part) -> bool {
+    let tp = verdict.request.key;
+    let Some(key) = part.key() else {
+        return topics
+            .by_id(tp.0)
+            .is_some_and(|topic| part.covers(topic.name, tp.1));
+    };
+    match (group.split_cursor(tp), &verdict.slice) {
+        (Some(split), Some(SliceFetch::Read(read))) => {
+            let slot = split.slot_scheme().slot_of_value(key);
+            let chain = split.chain(read.plan.chain);
+            chain.is_some_and(|chain| slot.is_none_or(|slot| chain.slots().contains(slot)))
+        }
+        (split, _) => split.is_none(),
     }
 }
 

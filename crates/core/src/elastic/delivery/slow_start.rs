@@ -135,7 +135,8 @@ impl Delivery {
             is_in_poll: matches!(family, Family::JavaClassic | Family::JavaConsumer),
             is_ahead: family != Family::KafkaJs,
             holds_quiet_partition: self.queues.expects_quiet_records(group, state),
-            has_rate_limit: self.pacer(group.id).is_some(),
+            has_rate_limit: self.pacers(group).any(|(pacer, _)| pacer.has_reader(tp))
+                || self.pacer(group.id, None).is_some(),
             is_exempt: catches_up_alone
                 || self.queues.is_unaided(group.id, member_id)
                 || may_expire_soon(group.id, tp, at.offset()),

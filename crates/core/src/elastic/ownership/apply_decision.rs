@@ -41,6 +41,7 @@ impl Ownership {
     pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
         let mut rebalance = Rebalance::needed_if(are_targets_stale(group.view()));
         rebalance |= self.end_forbidden_splits(group);
+        rebalance |= self.revoke_suspended_keys(group);
         rebalance |= self.align_siblings(group);
         // A crash may have come between an assignment and the listing of its member.
         let view = group.view();
@@ -48,7 +49,8 @@ impl Ownership {
         for tp in unlisted.map(|(tp, _)| tp).collect::<Vec<_>>() {
             rebalance |= self.keep_sharers(group, tp, Sharers::new(), |_| true);
         }
-        let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
+        let all = shared(group.view()).filter(|(tp, _)| !self.is_withheld(group.id, **tp));
+        let all = all.map(|(tp, sharers)| (*tp, sharers.clone()));
         for (tp, sharers) in all.collect::<Vec<_>>() {
             let needed = self.needed_sharers(group.view(), tp, &sharers);
             rebalance |= self.keep_sharers(group, tp, needed, |_| true);

@@ -83,6 +83,9 @@ impl Ownership {
         topics: &dyn Topics,
         tp: TopicPartition,
     ) -> bool {
+        if group.brakes().suspends_keys() {
+            return false;
+        }
         let split = self.splits.get(group.id, tp);
         // A deferral ends by its own step, so that all its partitions and its history agree.
         let deferral = group.split_cursor(tp).and_then(Divided::deferral);
@@ -99,7 +102,7 @@ impl Ownership {
 
     /// Counts the free slice ids of a partition that any member could get without its offsets falling, and the
     /// resting ones that the group may take.
-    pub(super) fn ids_left(&self, group: &GroupEdit<'_, '_>, tp: TopicPartition) -> u32 {
+    pub(in crate::elastic) fn ids_left(&self, group: &GroupEdit<'_, '_>, tp: TopicPartition) -> u32 {
         let view = group.view();
         let now_ms = group.now().wall_ms;
         let early = self.count_early_ids(view, group.topics(), tp, None, now_ms);

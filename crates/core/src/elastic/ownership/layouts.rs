@@ -1,4 +1,4 @@
-//! What holds for the assignments of a group that defers.
+//! What holds for the assignments of a group with a layout, which defers or keeps some keys apart.
 //!
 //! - In a *pause* every owner yields its partitions, and no member may take one. Each owner has a pending grant of what it
 //!   had, so lifting the pause restores the group. A restart lifts it too.
@@ -6,7 +6,7 @@
 //!   sides of the boundary.
 //! - After a cancel, no member gets the new records of a key without all that is left of its backlog.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::sibling_moves::start_if_empty;
 use super::{Ownership, places_by_load};
@@ -25,6 +25,8 @@ use crate::slots::SlotSet;
 pub(super) struct Layout {
     paused: BTreeSet<TopicId>,
     keepers: BTreeSet<String>,
+    /// The slots of loud and limited keys, which are not for the keepers.
+    later: BTreeMap<TopicPartition, SlotSet>,
 }
 
 /// Returns whether the sides of a partition's boundary go to different members.
@@ -54,6 +56,12 @@ impl Ownership {
             .is_some_and(|layout| layout.keepers.contains(member_id))
     }
 
+    /// Returns the keepers of a group's latest layout.
+    pub(crate) fn keepers(&self, group: &str) -> BTreeSet<String> {
+        let layout = self.layouts.get(group);
+        layout.map(|layout| layout.keepers.clone()).unwrap_or_default()
+    }
+
     pub(crate) fn is_paused(&self, group: &str, topic: TopicId) -> bool {
         self.layouts
             .get(group)
@@ -66,8 +74,11 @@ impl Ownership {
         group: &str,
         keepers: BTreeSet<String>,
         placed: &[(TopicPartition, String)],
+        later: BTreeMap<TopicPartition, SlotSet>,
     ) {
-        self.layouts.entry(group.to_owned()).or_default().keepers = keepers;
+        let layout = self.layouts.entry(group.to_owned()).or_default();
+        layout.keepers = keepers;
+        layout.later = later;
         for (tp, member_id) in placed {
             for sibling in self.siblings.of(group, *tp) {
                 self.placements.place(group, sibling, member_id);
@@ -202,6 +213,17 @@ impl Ownership {
         last: &SlotSet,
         own: &SlotSet,
     ) -> SlotSet {
+        if let Some(later) = self
+            .layouts
+            .get(group.id)
+            .and_then(|layout| layout.later.get(&tp))
+        {
+            return if own.is_subset(later) {
+                SlotSet::empty()
+            } else {
+                last.difference(later)
+            };
+        }
         let Some((split, deferral)) = group.split_cursor(tp).and_then(|it| Some((it, it.deferral()?))) else {
             return last.clone();
         };

@@ -22,6 +22,7 @@
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
 //! - `boundaries`: the start and the end of a deferral; `layouts`: its pauses, and who may take its slots;
+//! - `suspended`: keys and partitions that no member may get;
 //! - `skipped`: records that an operator has skipped; `resets`: offsets that tools commit;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
@@ -49,6 +50,7 @@ mod sibling_moves;
 mod siblings;
 mod skipped;
 mod small_ids;
+mod suspended;
 mod transactions;
 mod unsplit;
 
@@ -61,6 +63,7 @@ pub(super) use placements::{places_by_load, whole_owner};
 
 pub(crate) use positions::Positions;
 pub(super) use sharers::finish_yields;
+pub(super) use sibling_moves::{start_at, start_if_empty};
 
 use super::partition_map::PartitionMap;
 use super::slot_schemes::declared_scheme;
@@ -311,6 +314,7 @@ impl Ownership {
         self.placements.forget_group(group);
         self.handovers.forget_group(group);
         self.siblings.forget_group(group);
+        self.siblings.set_withheld(group, [].into());
         self.last_records.remove_group(group);
         self.small_ids.forget_group(group);
         self.forget_shortages(group);

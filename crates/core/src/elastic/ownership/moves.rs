@@ -164,7 +164,8 @@ impl Ownership {
     ) -> bool {
         let view = group.view();
         let epoch = view.member(member_id).map(|state| state.current.epoch);
-        let Some(epoch) = epoch.filter(|_| self.ids_left(group, tp) > 0) else {
+        let Some(epoch) = epoch.filter(|_| self.ids_left(group, tp) > 0 && !view.brakes().suspends_keys())
+        else {
             return false;
         };
         if view.sharers(tp).is_none() {
@@ -277,7 +278,7 @@ impl Ownership {
         let gets_one_side =
             is_separated(group.view(), tp) && !self.grants.of_member(group.id, tp, member_id).is_all();
         if sharers <= 1 && !gets_one_side {
-            if is_split || sharers == 1 {
+            if is_split || sharers == 1 || group.view().brakes().suspends_keys() {
                 self.assign_whole(group, tp, member_id, epoch);
             }
             return;
@@ -303,6 +304,13 @@ impl Ownership {
         let withheld = split.map(|split| split.set_aside.difference(&pending));
         let slots = SlotSet::all().difference(&withheld.unwrap_or_default());
         self.grants.cancel_partition(group.id, tp);
+        // A split that has to end is withheld instead, from the next epoch on.
+        if group.view().brakes().suspends_keys() && (group.view().is_split(tp) || self.divide(group, tp)) {
+            self.note_revocation(group.id, tp);
+            group.set_sharers(tp, [(member_id.to_owned(), Sharing::Holds)].into());
+            self.grant(group, tp, member_id, epoch, &slots);
+            return;
+        }
         let member = group.view().member(member_id);
         let admission = Admission::of(group.view(), group.topics());
         // A member that has read slices keeps their offsets. One that has not must not begin with an untested client.
@@ -342,7 +350,8 @@ impl Ownership {
         epoch: i32,
         slots: &SlotSet,
     ) -> Option<Refusal> {
-        let slots = &self.in_key_order(group.view(), tp, member_id, slots.clone());
+        let slots = slots.difference(&group.view().suspended_slots(tp));
+        let slots = &self.in_key_order(group.view(), tp, member_id, slots);
         let floor = self
             .splits
             .get(group.id, tp)

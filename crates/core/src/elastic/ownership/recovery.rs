@@ -34,7 +34,7 @@ impl Ownership {
                 state.floors = IdFloors::after_restart(group, tp);
                 state.recovered = split.chains().map(|(name, _)| name).collect();
                 // The members of a suspended group hold no slice, and only the broker causes their next assignment.
-                let is_suspended = group.brakes().is_suspended && group.members().next().is_some();
+                let is_suspended = group.brakes().suspends_any() && group.members().next().is_some();
                 state.was_revoked = !state.floors.is_empty() || is_suspended;
                 state
                     .live

@@ -47,12 +47,15 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         problem: &mut Problem,
     ) -> Plan {
+        let _ = self.revoke_suspended_keys(group);
         self.drop_unsubscribed(group, problem);
+        self.yield_withheld(group);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
         self.update_siblings(group, subscriptions);
         // This is the new epoch that a consolidation asks for.
         let _ = self.align_siblings(group);
         let mut assignment = self.assign_unshared(group.view(), problem);
+        self.leave_out_withheld(group.id, &mut assignment);
         self.await_old_positions(group, &mut assignment);
         for ((topic, partition), sharers) in shared(group.view()) {
             for (member_id, sharing) in sharers {
@@ -89,7 +92,11 @@ impl Ownership {
     /// its old slice, which no longer exists, and would never read the new one.
     fn await_old_positions(&mut self, group: &mut GroupEdit<'_, '_>, assignment: &mut Plan) {
         let view = group.view();
-        let split = view.split_cursors().map(|(tp, _)| tp);
+        let all = view
+            .state
+            .into_iter()
+            .flat_map(|state| state.cursors.keys().copied());
+        let split = all.filter(|tp| view.is_split(*tp) || view.brakes().suspends_keys());
         let unshared = Vec::from_iter(split.filter(|tp| view.sharers(*tp).is_none()));
         for (topic, partition) in unshared {
             let tp = (topic, partition);
@@ -187,7 +194,7 @@ impl Ownership {
                 .consumer()
                 .is_some_and(|consumer| consumer.is_free_for(tp, member_id)),
         };
-        if !is_free || self.is_paused(group.id, tp.0) {
+        if !is_free || self.is_paused(group.id, tp.0) || self.would_expose_keys(group, tp) {
             return false;
         }
         // Without a committed offset there is nothing to split.
@@ -267,7 +274,10 @@ impl Ownership {
     pub(in crate::elastic) fn waiting_holders(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
         let mut waiting = Vec::new();
         for (tp, split, live) in self.splits(group) {
-            let has_free_slots = !split.grantable(live).is_empty();
+            let has_free_slots = !split
+                .grantable(live)
+                .slots()
+                .is_subset(&group.suspended_slots(tp));
             let held = split
                 .chains()
                 .filter(|(_, chain)| chain.state() == ChainState::Held);
@@ -315,7 +325,8 @@ impl Ownership {
         match group.cursor(tp) {
             Some(Cursor::Divided(split)) if !pending.is_empty() => {
                 let free = self.positions(group).with_live(tp, |live| split.grantable(live));
-                self.in_key_order(group, tp, member_id, pending.intersection(&free.slots()))
+                let free = free.slots().difference(&group.suspended_slots(tp));
+                self.in_key_order(group, tp, member_id, pending.intersection(&free))
             }
             _ => pending,
         }

@@ -20,6 +20,7 @@ use crate::group::assign::Plan;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
+use crate::ids::Offset;
 use crate::slots::SlotSet;
 
 /// Who has and who is to get which slots of one partition.
@@ -227,7 +228,14 @@ fn whole_holder<'a>(group: GroupView<'a>, siblings: &[TopicPartition]) -> Option
 
 fn holds_all_slots(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
     let chain = group.held_chain(tp, member_id);
-    chain.is_some_and(|(_, chain)| chain.tail().pieces.slots().is_all())
+    chain.is_some_and(|(_, chain)| {
+        chain
+            .tail()
+            .pieces
+            .slots()
+            .union(&group.suspended_slots(tp))
+            .is_all()
+    })
 }
 
 /// Returns the sharer that has most siblings to itself, and among those the one with most slots.
@@ -250,14 +258,28 @@ fn main_sharer(group: GroupView<'_>, siblings: &[TopicPartition]) -> Option<Stri
 }
 
 /// Commits the start of an empty log for a group without an offset there. `earliest` and `latest` agree on it.
-pub(super) fn start_if_empty(group: &mut GroupEdit<'_, '_>, tp @ (topic, partition): TopicPartition) {
+pub(in crate::elastic) fn start_if_empty(
+    group: &mut GroupEdit<'_, '_>,
+    tp @ (topic, partition): TopicPartition,
+) {
     let start = group.topics().log_start(topic, partition);
+    if start >= group.topics().log_end(topic, partition) {
+        start_at(group, tp, start);
+    }
+}
+
+/// Commits the offset at which a group has begun a partition, unless it has one there.
+pub(in crate::elastic) fn start_at(
+    group: &mut GroupEdit<'_, '_>,
+    tp @ (topic, partition): TopicPartition,
+    start: Offset,
+) {
     let has_offset = match group.view().cursor(tp) {
         Some(Cursor::Plain(plain)) => plain.offset >= 0,
         Some(Cursor::Divided(_)) => true,
         None => false,
     };
-    if has_offset || start < group.topics().log_end(topic, partition) {
+    if has_offset {
         return;
     }
     let cursor = Cursor::Plain(Plain {

@@ -19,6 +19,8 @@ use crate::node::is_internal;
 #[derive(Debug, Default)]
 pub(crate) struct Siblings {
     groups: BTreeMap<String, CoPartitioned>,
+    /// The partitions that no member may get. They take part in no move.
+    withheld: BTreeMap<String, BTreeSet<TopicPartition>>,
 }
 
 #[derive(Debug, Default)]
@@ -69,11 +71,26 @@ impl Siblings {
         self.set(group, topic).is_some()
     }
 
-    /// Returns a partition and its siblings, in the order of topic names. The planner sees the first for all.
+    /// Returns a partition and its siblings, in the order of topic names. Those that are withheld are left out.
     pub(crate) fn of(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
-        match self.set(group, tp.0) {
+        let mut all = match self.set(group, tp.0) {
             Some(set) => set.iter().map(|topic| (*topic, tp.1)).collect(),
             None => vec![tp],
+        };
+        all.retain(|tp| !self.withheld(group).contains(tp));
+        all
+    }
+
+    pub(crate) fn withheld(&self, group: &str) -> &BTreeSet<TopicPartition> {
+        static NONE: BTreeSet<TopicPartition> = BTreeSet::new();
+        self.withheld.get(group).unwrap_or(&NONE)
+    }
+
+    pub(super) fn set_withheld(&mut self, group: &str, partitions: BTreeSet<TopicPartition>) {
+        if partitions.is_empty() {
+            self.withheld.remove(group);
+        } else {
+            self.withheld.insert(group.to_owned(), partitions);
         }
     }
 

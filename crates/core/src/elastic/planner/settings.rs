@@ -110,6 +110,8 @@ pub struct GroupElasticSettings {
     pub balance_cooldown_ms: u64,
     /// `elastic.split.standing`. In a snapshot it is false unless the group is declared.
     pub is_standing: bool,
+    /// `elastic.keepers`.
+    pub keepers: u16,
 }
 
 /// The keys of a topic with its overrides in a group with others, to be read one by one.
@@ -247,6 +249,7 @@ impl GroupElasticSettings {
         Self {
             interval_ms: read.count("elastic.interval.ms"),
             balance_cooldown_ms: read.count("elastic.balance.cooldown.ms"),
+            keepers: u16::try_from(read.count("elastic.keepers")).unwrap_or(u16::MAX),
             is_standing: read
                 .text("elastic.split.standing")
                 .trim()

@@ -171,11 +171,13 @@ fn a_long_response_counts_before_the_next_fetch_shows_its_end() {
             ahead_ms: 0,
         };
         let group = bench.coordinator.model().view("g");
-        let exceeds_limit =
-            bench
-                .coordinator
-                .elastic()
-                .may_have_prefetched(group, &bench.topics, limit, bench.now.mono_ms);
+        let exceeds_limit = bench.coordinator.elastic().may_have_prefetched(
+            group,
+            &bench.topics,
+            None,
+            limit,
+            bench.now.mono_ms,
+        );
         assert_eq!(exceeds_limit, is_too_long);
         share(&mut room, How::Divide, [&a, &b]);
         room.bench.now.mono_ms += 3_000;

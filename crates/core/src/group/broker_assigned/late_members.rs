@@ -95,7 +95,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn bind_recovered(&mut self, now_ms: u64, group: &str, id: &str) {
         let view = self.model.view(group);
         let has_moved = self.model.decisions().get(group).is_some()
-            || view.brakes().is_suspended
+            || view.brakes().needs_broker()
             || view
                 .consumer()
                 .is_some_and(|consumer| !consumer.shared.is_empty() || consumer.topics_hash == 0);

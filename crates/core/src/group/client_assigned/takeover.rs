@@ -121,7 +121,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 && topics.record_order(group, topic) != RecordOrder::Partition
         };
         self.always_assigns()
-            || self.model.view(group).brakes().is_suspended
+            || self.model.view(group).brakes().needs_broker()
             || names.iter().any(|name| {
                 self.is_topic_split(topics, group, name)
                     || follows_queues(topics, group, name)
@@ -142,7 +142,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let subscribed: BTreeSet<&String> = view.members().flat_map(|state| &state.member.topics).collect();
         let must = self.always_assigns()
             || view.is_returning()
-            || view.brakes().is_suspended
+            || view.brakes().needs_broker()
             || view
                 .consumer()
                 .is_some_and(|consumer| !consumer.shared.is_empty())

@@ -1,12 +1,24 @@
 //! The settings by which an operator slows a group down or stops it. They are stored with the group's other settings.
 
+use std::collections::BTreeMap;
+
+use super::braked_parts::{self, Part, PartBrake};
 use super::state::MemberState;
-use super::{GroupView, Model};
+use super::{GroupView, Model, TopicPartition};
 use crate::config::Values;
 use crate::group::TopicView;
+use crate::slots::SlotSet;
+
+static NONE: Brakes = Brakes {
+    is_suspended: false,
+    rate: None,
+    slices_max: None,
+    parts: BTreeMap::new(),
+    ahead_ms: None,
+};
 
 /// The brakes that are set on one group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brakes {
     /// Whether its members are assigned nothing.
     pub is_suspended: bool,
@@ -14,6 +26,10 @@ pub struct Brakes {
     pub rate: Option<RateLimit>,
     /// The most members that share a partition; `None` if the topic or the broker decides.
     pub slices_max: Option<u64>,
+    /// The keys, topics and partitions that have a brake of their own.
+    pub parts: BTreeMap<Part, PartBrake>,
+    /// [`RateLimit::ahead_ms`] for the limits of those; `None` if there are no parts.
+    ahead_ms: Option<u64>,
 }
 
 /// How fast a group gets records.
@@ -41,15 +57,19 @@ impl Brakes {
     pub const AHEAD: &str = "elastic.rate.ahead.ms";
     /// The setting behind [`Self::slices_max`].
     pub const SLICES_MAX: &str = "elastic.slices.max";
+    /// The setting behind the keys among [`Self::parts`].
+    pub const KEYS: &str = "elastic.brakes.keys";
+    /// The setting behind the topics and partitions among [`Self::parts`].
+    pub const TOPICS: &str = "elastic.brakes.topics";
     pub(crate) const AHEAD_DEFAULT: &str = "30000";
 
     /// Reads a group's own settings.
     pub(crate) fn of(values: &Values) -> Self {
         let text = |name: &str| values.get(name).map(|value| value.trim());
         let number = |text: &str| text.parse::<u64>().ok().filter(|number| *number > 0);
-        let rate = text(Self::RATE)
-            .and_then(number)
-            .zip(number(text(Self::AHEAD).unwrap_or(Self::AHEAD_DEFAULT)));
+        let ahead_ms = number(text(Self::AHEAD).unwrap_or(Self::AHEAD_DEFAULT));
+        let rate = text(Self::RATE).and_then(number).zip(ahead_ms);
+        let parts = braked_parts::read(values);
         Self {
             is_suspended: text(Self::SUSPENDED).is_some_and(|value| value.eq_ignore_ascii_case("true")),
             rate: rate.map(|(records_per_second, ahead_ms)| RateLimit {
@@ -57,12 +77,68 @@ impl Brakes {
                 ahead_ms,
             }),
             slices_max: text(Self::SLICES_MAX).and_then(number),
+            ahead_ms: ahead_ms.filter(|_| !parts.is_empty()),
+            parts,
         }
     }
 
     /// Returns the rate limit in records a second, if there is one.
-    pub fn records_per_second(self) -> Option<u64> {
+    pub fn records_per_second(&self) -> Option<u64> {
         self.rate.map(|rate| rate.records_per_second)
+    }
+
+    /// Returns the brakes of one part.
+    pub fn part(&self, part: &Part) -> PartBrake {
+        self.parts.get(part).copied().unwrap_or_default()
+    }
+
+    /// Iterates over the suspended parts.
+    pub fn suspended_parts(&self) -> impl Iterator<Item = &Part> {
+        let suspended = self.parts.iter().filter(|(_, brake)| brake.is_suspended);
+        suspended.map(|(part, _)| part)
+    }
+
+    /// Returns whether the group or a part of it is suspended.
+    pub fn suspends_any(&self) -> bool {
+        self.is_suspended || self.suspended_parts().next().is_some()
+    }
+
+    /// Returns whether a key is suspended.
+    pub fn suspends_keys(&self) -> bool {
+        self.suspended_parts().any(|part| part.key().is_some())
+    }
+
+    /// Returns whether a key is suspended or limited.
+    pub fn has_keys(&self) -> bool {
+        self.parts.keys().any(|part| part.key().is_some())
+    }
+
+    /// Returns whether the group or a part of it has a rate limit.
+    pub fn limits_any(&self) -> bool {
+        self.limits().next().is_some()
+    }
+
+    /// Returns whether only the broker can give the members the assignments that these brakes ask for.
+    pub fn needs_broker(&self) -> bool {
+        self.suspends_any() || self.has_keys()
+    }
+
+    /// Iterates over the rate limits: the group's, which has no part, and then those of its parts.
+    pub(crate) fn limits(&self) -> impl Iterator<Item = (Option<&Part>, RateLimit)> {
+        let of_parts = self.parts.iter().filter_map(|(part, brake)| {
+            let limit = RateLimit {
+                records_per_second: brake.records_per_second?,
+                ahead_ms: self.ahead_ms?,
+            };
+            Some((Some(part), limit))
+        });
+        self.rate.map(|limit| (None, limit)).into_iter().chain(of_parts)
+    }
+
+    /// Returns whether a partition may have records that are suspended.
+    pub(crate) fn suspends_some_of(&self, topic: &str, partition: i32) -> bool {
+        let concerns = |part: &Part| part.key().is_some() || part.covers(topic, partition);
+        self.is_suspended || self.suspended_parts().any(concerns)
     }
 }
 
@@ -71,29 +147,36 @@ impl Model {
         self.brakes.remove(group);
         self.rate_limited.remove(group);
         self.suspended.remove(group);
-        if brakes != Brakes::default() {
+        self.rate_limited
+            .extend(brakes.limits_any().then(|| group.to_owned()));
+        self.suspended
+            .extend(brakes.suspends_any().then(|| group.to_owned()));
+        if brakes != NONE {
             self.brakes.insert(group.to_owned(), brakes);
         }
-        self.rate_limited.extend(brakes.rate.map(|_| group.to_owned()));
-        self.suspended
-            .extend(brakes.is_suspended.then(|| group.to_owned()));
     }
 
-    /// Iterates over the suspended groups, which need not exist.
+    /// Iterates over the groups that are suspended wholly or in part. They need not exist.
     pub(crate) fn suspended(&self) -> impl Iterator<Item = GroupView<'_>> {
         self.suspended.iter().map(|id| self.view(id))
     }
 
     /// Iterates over the existing groups that have a rate limit.
-    pub(crate) fn rate_limits(&self) -> impl Iterator<Item = (GroupView<'_>, RateLimit)> {
-        let groups = self.rate_limited.iter().filter_map(|id| self.existing(id));
-        groups.filter_map(|group| Some((group, group.brakes().rate?)))
+    pub(crate) fn rate_limited(&self) -> impl Iterator<Item = GroupView<'_>> {
+        self.rate_limited.iter().filter_map(|id| self.existing(id))
     }
 }
 
-impl GroupView<'_> {
-    pub(crate) fn brakes(self) -> Brakes {
-        self.model.brakes.get(self.id).copied().unwrap_or_default()
+impl<'a> GroupView<'a> {
+    pub(crate) fn brakes(self) -> &'a Brakes {
+        self.model.brakes.get(self.id).unwrap_or(&NONE)
+    }
+
+    /// Returns the slots of a split partition that no member may get, because their keys are suspended.
+    pub(crate) fn suspended_slots(self, tp: TopicPartition) -> SlotSet {
+        let keys = self.brakes().suspended_parts().filter_map(Part::key);
+        keys.filter_map(|key| self.split_cursor(tp)?.slot_scheme().slot_of_value(key))
+            .collect()
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
 mod access;
+pub(crate) mod braked_parts;
 pub(crate) mod brakes;
 pub(crate) mod change;
 mod chronicle;

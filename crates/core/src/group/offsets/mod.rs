@@ -276,7 +276,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(crate) fn expire(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
         let mut step = Step::new(now, topics);
         for id in ids {
-            if self.model.view(&id).brakes().is_suspended {
+            if self.model.view(&id).brakes().suspends_any() {
                 continue;
             }
             let expired = self.expired_cursors(now, topics, &id);

@@ -38,6 +38,8 @@ pub(crate) struct TestTopics {
     pub(crate) order_by: &'static str,
     /// `elastic.removed.wait.ms` of all groups.
     pub(crate) removed_wait_ms: Option<u64>,
+    /// `elastic.keepers` of all groups.
+    pub(crate) keepers: u16,
     made: u8,
 }
 
@@ -149,7 +151,10 @@ impl Topics for TestTopics {
         self.splits_transactional
     }
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
-        crate::elastic::GroupElasticSettings::default()
+        crate::elastic::GroupElasticSettings {
+            keepers: self.keepers,
+            ..Default::default()
+        }
     }
     fn excluded_from_division(&self, _: TopicId) -> Option<String> {
         self.excluded.clone()

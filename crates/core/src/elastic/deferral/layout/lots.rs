@@ -21,6 +21,8 @@ pub(super) struct Lot<'a> {
     /// The uncommitted records of its partition.
     pub(super) lag: u64,
     pub(super) may_even: bool,
+    /// Whether it adds to the load of its receivers.
+    pub(super) is_counted: bool,
     /// Set if it has both sides of this boundary.
     pub(super) keys_of: Option<&'a Deferral>,
 }
@@ -45,13 +47,13 @@ impl<'a> Loads<'a> {
 
     fn add(&mut self, id: &'a MemberId, lot: &Lot<'_>) {
         let load = self.0.entry(id).or_default();
-        load.lots += 1;
+        load.lots += usize::from(lot.is_counted);
         load.records = load.records.saturating_add(lot.lag / lot.width as u64);
     }
 
     fn remove(&mut self, id: &'a MemberId, lot: &Lot<'_>) {
         let load = self.0.entry(id).or_default();
-        load.lots -= 1;
+        load.lots -= usize::from(lot.is_counted);
         load.records = load.records.saturating_sub(lot.lag / lot.width as u64);
     }
 }
@@ -64,6 +66,7 @@ pub(super) fn choose_receivers<'a>(
 ) -> Vec<Receivers<'a>> {
     let mut loads = Loads::default();
     let mut chosen = Vec::new();
+    let mut gained = BTreeSet::new();
     for lot in lots {
         let holding = lot.candidates.iter().filter(|id| lot.holders.contains_key(**id));
         let mut receivers = Receivers::from_iter(holding.copied());
@@ -71,6 +74,7 @@ pub(super) fn choose_receivers<'a>(
             receivers.clear();
         }
         receivers.iter().for_each(|id| loads.add(id, lot));
+        gained.extend(receivers.iter().map(|id| (lot.tp, *id)));
         chosen.push(receivers);
     }
     let mut largest_first = Vec::from_iter(lots.iter().zip(&mut chosen));
@@ -81,10 +85,13 @@ pub(super) fn choose_receivers<'a>(
         let mut others = Vec::from_iter(others.copied());
         others.sort_by_key(|id| {
             let is_new = !lot.holders.contains_key(*id);
-            (is_new, readers[*id].readiness, loads.of(id))
+            // Single slots in one slice would wait for each other, and share a rate limit.
+            let shares_slice = lot.slots.len() == 1 && gained.contains(&(lot.tp, *id));
+            (is_new, readers[*id].readiness, shares_slice, loads.of(id))
         });
         for id in others.into_iter().take(lot.width - receivers.len()) {
             loads.add(id, lot);
+            gained.insert((lot.tp, id));
             receivers.insert(id);
         }
     }

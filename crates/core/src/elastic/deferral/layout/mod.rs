@@ -1,14 +1,15 @@
-//! Who reads which slots while a group defers: a pure function of who has them now. No speed is estimated.
+//! Who reads which slots while a group defers, or keeps some keys apart: a pure function of who has them now. No speed is estimated.
 //!
 //! 1. `roles` chooses the keepers, and the *helpers*: members that have committed their backlog, and read new records too.
 //! 2. Each partition becomes *lots*, which are sets of slots with the members that may have them. One with a boundary
 //!    has a lot for the keepers and one for the others. One without is a single lot: for the others if it lags, and
-//!    otherwise for the keepers.
+//!    otherwise for the keepers. Where keys are kept apart, `key_lots` makes the lots.
 //! 3. `lots` gives each lot its receivers, and each receiver an equal part.
 //!
 //! A member keeps what it may keep, so the layout of a layout is the same one, and a restart moves nothing. Where the
 //! sides cannot be kept apart, as after a cancel, `keys` has one member read both slots of a key.
 
+mod key_lots;
 mod keys;
 mod lots;
 mod roles;
@@ -17,6 +18,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use key_lots::KeySides;
 pub(super) use roles::Roles;
 
 use crate::elastic::MemberId;
@@ -52,6 +54,8 @@ pub(super) struct Reader {
 #[derive(Clone, Debug)]
 pub(super) struct Partition<'a> {
     pub(super) deferral: Option<&'a Deferral>,
+    /// Set in a group that keeps keys apart, which has no boundaries.
+    pub(super) keys: Option<KeySides>,
     /// Who has its slots, or is about to.
     pub(super) holders: Holders,
     /// The most members that may share it; at least 1.
@@ -62,6 +66,14 @@ pub(super) struct Partition<'a> {
     pub(super) backlog: SlotSet,
     /// Whether slots may leave a member. None may while slice ids are short.
     pub(super) is_movable: bool,
+}
+
+impl Partition<'_> {
+    /// Returns the slots that are for the keepers, if it has sides.
+    fn first(&self) -> Option<SlotSet> {
+        let of_keys = self.keys.as_ref().map(KeySides::first);
+        of_keys.or_else(|| Some(self.deferral?.freed().clone()))
+    }
 }
 
 /// Everything that a layout depends on.
@@ -153,14 +165,29 @@ impl Problem<'_> {
             width,
             lag: partition.lag,
             may_even: partition.is_movable,
+            is_counted: true,
             keys_of: None,
         };
+        // While a role is vacant its slots wait, and do not go to the other side.
+        let is_vacant = roles.vacant_topics.contains(&tp.0);
+        if let Some(sides) = &partition.keys {
+            let members = key_lots::Members {
+                keepers,
+                others,
+                is_vacant,
+            };
+            return key_lots::lots(
+                partition,
+                sides,
+                members,
+                self.first_width(partition, roles),
+                &lot,
+            );
+        }
         if !partition.is_movable {
             let width = partition.holders.len().max(1);
             return vec![lot(SlotSet::all(), subscribers, width)];
         }
-        // While a role is vacant its slots wait, and do not go to the other side.
-        let is_vacant = roles.vacant_topics.contains(&tp.0);
         let Some(deferral) = partition.deferral else {
             let candidates = if !partition.backlog.is_empty() && !others.is_empty() {
                 others

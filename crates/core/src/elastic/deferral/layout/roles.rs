@@ -63,13 +63,14 @@ impl Candidate<'_> {
 }
 
 impl Problem<'_> {
-    /// Keeps the present keepers as far as they are wanted, and adds the members with the fewest slots. Each pool has
-    /// at least one member for the backlog.
+    /// Keeps the present keepers as far as they are wanted, and adds the members with the fewest slots. Each pool with
+    /// a backlog has at least one member for that.
     pub(in crate::elastic::deferral) fn roles(&self) -> Roles {
         let tallies = self.tallies();
         let mut roles = Roles::default();
         for pool in self.deferring_pools() {
-            let wanted = self.keepers.min(pool.members.len() - 1);
+            let beside_keys = self.keepers_beside_keys(&pool);
+            let wanted = beside_keys.unwrap_or(self.keepers.min(pool.members.len() - 1));
             if wanted == 0 {
                 continue;
             }
@@ -103,14 +104,15 @@ impl Problem<'_> {
     fn tallies(&self) -> BTreeMap<&MemberId, Tally> {
         let mut tallies: BTreeMap<&MemberId, Tally> = BTreeMap::new();
         for partition in self.partitions.values() {
+            let first = partition.first();
             for (id, slots) in &partition.holders {
                 let tally = tallies.entry(id).or_default();
                 let has_backlog = !slots.is_disjoint(&partition.backlog);
                 tally.has_backlog |= has_backlog;
-                match partition.deferral {
+                match &first {
                     None => tally.whole += usize::from(!has_backlog),
-                    Some(deferral) if slots.is_subset(deferral.freed()) => tally.new += slots.len(),
-                    Some(deferral) if slots.is_disjoint(deferral.freed()) => tally.backlog += slots.len(),
+                    Some(first) if slots.is_subset(first) => tally.new += slots.len(),
+                    Some(first) if slots.is_disjoint(first) => tally.backlog += slots.len(),
                     Some(_) => tally.both += slots.len(),
                 }
             }

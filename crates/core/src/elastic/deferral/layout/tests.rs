@@ -12,6 +12,7 @@ fn deferral() -> Deferral {
 fn partition(deferral: Option<&Deferral>, width: usize) -> Partition<'_> {
     Partition {
         deferral,
+        keys: None,
         holders: Holders::new(),
         width,
         lag: 1_000,

@@ -1,6 +1,9 @@
 //! An enabled group whose members process and commit records, and a book of what they have processed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use anabranch_wire::slot::slot_of_key;
 
 use super::super::moves::slot;
 use super::super::planning::{Uncounted, slot_of};
@@ -20,6 +23,9 @@ use crate::ordering::SlotScheme;
 /// The offset that the group has committed in each partition at first.
 pub(super) const FIRST: Offset = 10;
 
+/// The key of [`Incident::import`].
+pub(super) const LOUD: &[u8] = b"acme";
+
 pub(super) struct Incident {
     pub(super) bench: Bench,
     /// The topics that the members subscribe to.
@@ -32,6 +38,8 @@ pub(super) struct Incident {
     pub(super) frozen: Vec<&'static str>,
     /// Whether one key has every second record.
     pub(super) has_hot_key: bool,
+    /// Where one key has nine records of ten.
+    pub(super) import: Range<Offset>,
     /// The members that fetch and process records, and commit none.
     pub(super) uncommitting: Vec<&'static str>,
     /// Each processed record, in order, with its member and the offset that the member saw.
@@ -66,6 +74,7 @@ impl Incident {
             paused: Vec::new(),
             frozen: Vec::new(),
             has_hot_key: false,
+            import: 0..0,
             uncommitting: Vec::new(),
             processed: Vec::new(),
         };
@@ -223,7 +232,10 @@ impl Incident {
 
     pub(super) fn record(&self, scheme: &SlotScheme, offset: Offset) -> Record {
         let is_hot = self.has_hot_key && offset % 2 == 0;
-        let ordinary = slot(if is_hot { 0 } else { slot_of(offset) });
+        let mut ordinary = slot(if is_hot { 0 } else { slot_of(offset) });
+        if self.import.contains(&offset) && offset % 10 != 0 {
+            ordinary = slot_of_key(LOUD);
+        }
         Record {
             offset,
             slot: scheme.place(ordinary, offset),
@@ -307,8 +319,14 @@ impl Incident {
     pub(super) fn round(&mut self) {
         poll(&mut self.bench, &[self.paused.as_slice(), &self.frozen].concat());
         let bench = &mut self.bench;
-        let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Uncounted);
+        let (wanted, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Uncounted);
         bench.take(effects);
+        if !wanted.is_empty() && self.bench.topics.keepers > 0 {
+            let counted = self.count(&wanted);
+            let bench = &mut self.bench;
+            let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &counted);
+            bench.take(effects);
+        }
     }
 
     /// Lets seconds pass in which nothing is processed.

@@ -1,6 +1,7 @@
 //! `group defer` from its start to its end. `elastic::deferral::layout` has the tests of who gets which slots.
 
 mod fixture;
+mod keys;
 mod lags;
 mod rules;
 

@@ -1,0 +1,177 @@
+//! The planning rounds of a group with loud or braked keys. The layout stands in for the planner.
+
+use std::collections::BTreeSet;
+
+use super::Coordinator;
+use crate::elastic::Snapshot;
+use crate::elastic::deferral::Authority;
+use crate::elastic::key_layout::{KeyLayout, KeyLayouts, KeySources};
+use crate::group::history::{Event, EventKind};
+use crate::group::hooks::Rebalance;
+use crate::group::step::Step;
+use crate::group::{Brakes, CountWanted, Topics};
+
+impl Coordinator {
+    /// Returns whether the layout for keys stands in for the planner in a group.
+    pub fn has_key_layout(&self, group: &str) -> bool {
+        self.elastic().key_layouts.is_active(group)
+    }
+
+    /// Returns that layout, as of the latest planning round.
+    pub fn key_layout(&self, topics: &dyn Topics, group: &str) -> Option<KeyLayout> {
+        let elastic = self.elastic();
+        elastic.key_layouts.report(KeySources {
+            group: self.model().view(group),
+            topics,
+            ownership: &elastic.ownership,
+            now_ms: 0,
+        })
+    }
+
+    /// Has the assignment of a group follow what may have changed about the partitions that no member may get.
+    pub(super) fn review_withheld(&mut self, step: &mut Step<'_>, group: &str) {
+        if !self.model().view(group).brakes().suspends_any() {
+            return;
+        }
+        let Some(subscriptions) = self.inner.subscriptions(step.topics, group) else {
+            return;
+        };
+        self.change(step, group, |elastic, group| {
+            let is_led = group
+                .view()
+                .consumer()
+                .is_some_and(|consumer| consumer.led.is_some());
+            let is_here = group.view().passed().is_none();
+            let mut rebalance = elastic.review_withheld(group, subscriptions.into_values().flatten());
+            rebalance |= Rebalance::needed_if(is_led && is_here);
+            rebalance
+        });
+    }
+
+    /// Takes the partitions that no member may get out of a snapshot for decisions.
+    pub(super) fn leave_out_withheld(&self, group: &str, snapshot: &mut Snapshot) {
+        for (topic, partition) in self.elastic().ownership.siblings().withheld(group) {
+            if let Some(view) = snapshot.topics.get_mut(topic) {
+                view.partitions.remove(partition);
+            }
+        }
+    }
+
+    /// Runs the round of a group with loud or braked keys. Returns `false` if something else is to decide instead.
+    pub(super) fn review_keys(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        snapshot: &Snapshot,
+        authority: Authority,
+    ) -> bool {
+        let was_active = self.has_key_layout(group);
+        let is_concerned =
+            was_active || snapshot.settings.keepers > 0 || self.model().view(group).brakes().has_keys();
+        if is_concerned && self.is_deferring(group) {
+            self.inner.parts_mut().1.key_layouts.forget_group(group);
+            return false;
+        }
+        let is_active = self.with_keys(step, group, |keys, sources| keys.review(sources, snapshot));
+        if self.model().view(group).passed().is_some() {
+            return is_active && self.want_for_keys(group);
+        }
+        if is_active != was_active {
+            self.switch_key_layout(step, group, is_active);
+        }
+        if !is_active {
+            return was_active;
+        }
+        let needs_keepers = self.elastic().deferrals.needs_keepers(group);
+        let goal = self.with_keys(step, group, |keys, sources| {
+            keys.goal(sources, snapshot, needs_keepers)
+        });
+        let (model, elastic) = self.inner.parts_mut();
+        let split = Vec::from_iter(model.view(group).split_cursors().map(|(tp, _)| tp));
+        elastic
+            .control
+            .set_planner_aside(group, &mut elastic.delivery, &split);
+        let sources = self.sources(step.topics, group, snapshot);
+        let exceeds_limit = split.iter().any(|tp| sources.exceeds_limit(*tp));
+        if !(exceeds_limit && self.lay_out(step, group, snapshot, &goal, Authority::Limit)) {
+            self.lay_out(step, group, snapshot, &goal, authority);
+        }
+        true
+    }
+
+    /// Starts the moves that follow from an operator's change of the brakes on keys, which were those `before`.
+    pub(super) fn lay_out_keys_for_operator(&mut self, step: &mut Step<'_>, group: &str, before: &Brakes) {
+        self.with_keys(step, group, |keys, sources| keys.note_brakes(sources, before));
+        let view = self.model().view(group);
+        if view.brakes().is_suspended || view.is_returning() || view.members().next().is_none() {
+            return;
+        }
+        if !self.inner.awaits_leader(group) {
+            let mut snapshot = self.operators_snapshot(step, group);
+            self.leave_out_withheld(group, &mut snapshot);
+            self.review_keys(step, group, &snapshot, Authority::Operator);
+        }
+    }
+
+    /// Begins a search for loud keys if one is due, and returns what it needs counted.
+    pub(super) fn search_loud_keys(
+        &mut self,
+        step: &Step<'_>,
+        group: &str,
+        next_round_ms: u64,
+    ) -> BTreeSet<CountWanted> {
+        self.with_keys(step, group, |keys, sources| {
+            keys.begin_search(sources, next_round_ms)
+        })
+    }
+
+    /// Has a node take a group from Kafka for its layout. Returns whether that can be done now.
+    fn want_for_keys(&mut self, group: &str) -> bool {
+        let is_settled = self.is_settled(group);
+        let passed = self.model_mut().passed_mut(group);
+        let Some(passed) =
+            passed.filter(|passed| is_settled && passed.has_committed && passed.obstacle.is_none())
+        else {
+            return false;
+        };
+        passed.is_wanted = true;
+        true
+    }
+
+    fn switch_key_layout(&mut self, step: &mut Step<'_>, group: &str, is_active: bool) {
+        self.change(step, group, |elastic, group| {
+            let text = if is_active {
+                "loud or braked keys are kept apart from all others"
+            } else {
+                "no keys are kept apart any more"
+            };
+            group.note(Event::new(EventKind::Pause, text));
+            group.notice(text.to_owned());
+            elastic.deferrals.forget_group(group.id);
+            if is_active {
+                return Rebalance::NotNeeded;
+            }
+            elastic
+                .control
+                .set_planner_aside(group.id, &mut elastic.delivery, &[]);
+            elastic.control.plan_soon(group);
+            elastic.ownership.end_layout(group.view())
+        });
+    }
+
+    fn with_keys<T>(
+        &mut self,
+        step: &Step<'_>,
+        group: &str,
+        call: impl FnOnce(&mut KeyLayouts, KeySources<'_>) -> T,
+    ) -> T {
+        let (model, elastic) = self.inner.parts_mut();
+        let sources = KeySources {
+            group: model.view(group),
+            topics: step.topics,
+            ownership: &elastic.ownership,
+            now_ms: step.now.mono_ms,
+        };
+        call(&mut elastic.key_layouts, sources)
+    }
+}

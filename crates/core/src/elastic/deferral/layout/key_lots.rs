@@ -1,0 +1,122 @@
+//! The lots of a partition in a group that keeps some keys apart.
+
+use super::lots::Lot;
+use super::{Partition, Pool, Problem, Roles};
+use crate::elastic::MemberId;
+use crate::slots::SlotSet;
+
+/// The slots of one partition that are not for the keepers. The sets are disjoint, except as noted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeySides {
+    /// For the other members.
+    pub(crate) later: SlotSet,
+    /// Those of `later` that have yet to catch up.
+    pub(crate) behind: SlotSet,
+    /// For nobody.
+    pub(crate) held: SlotSet,
+    /// Whether the keepers' slots have a backlog too, which all keepers are to share.
+    pub(crate) is_first_behind: bool,
+}
+
+impl KeySides {
+    /// Returns the slots that are for the keepers.
+    pub(crate) fn first(&self) -> SlotSet {
+        SlotSet::all().difference(&self.later).difference(&self.held)
+    }
+}
+
+/// The subscribers of a topic by their role.
+pub(super) struct Members<'a> {
+    pub(super) keepers: Vec<&'a MemberId>,
+    pub(super) others: Vec<&'a MemberId>,
+    /// Whether a member has yet to change its role.
+    pub(super) is_vacant: bool,
+}
+
+impl Problem<'_> {
+    /// Returns the number of keepers in a pool that keeps keys apart, or `None` if it defers.
+    ///
+    /// Members for which no slot is left are keepers too. If the operator has named no number, there are just enough
+    /// others that no two such slots of a partition share a slice.
+    pub(super) fn keepers_beside_keys(&self, pool: &Pool<'_>) -> Option<usize> {
+        let own = self
+            .partitions
+            .iter()
+            .filter(|(tp, _)| pool.topics.contains(&tp.0));
+        let counts =
+            Vec::from_iter(own.filter_map(|(_, partition)| Some(partition.keys.as_ref()?.later.len())));
+        let members = pool.members.len();
+        let others = match (*counts.iter().max()?, self.keepers) {
+            (0, _) => return Some(members),
+            (most, 0) => most.min(members / 2),
+            (_, keepers) => counts.iter().sum::<usize>().min(members.saturating_sub(keepers)),
+        };
+        Some(members - others.max(1))
+    }
+
+    /// Returns how many keepers are to share a partition: enough that each has work, and no fewer than do already.
+    pub(super) fn first_width(&self, partition: &Partition<'_>, roles: &Roles) -> usize {
+        let keepers = roles.keepers.len();
+        if partition.keys.as_ref().is_some_and(|sides| sides.is_first_behind) {
+            return keepers.max(1);
+        }
+        let present = partition.holders.keys().filter(|id| roles.keepers.contains(*id));
+        keepers
+            .div_ceil(self.partitions.len())
+            .max(present.count())
+            .max(1)
+    }
+}
+
+/// Returns one lot for the keepers, and one for each slot of the others. `lot` makes one of slots, candidates and a width.
+pub(super) fn lots<'a>(
+    partition: &Partition<'_>,
+    sides: &KeySides,
+    members: Members<'a>,
+    first_width: usize,
+    lot: &dyn Fn(SlotSet, Vec<&'a MemberId>, usize) -> Lot<'a>,
+) -> Vec<Lot<'a>> {
+    let Members {
+        keepers,
+        others,
+        is_vacant,
+    } = members;
+    let open = SlotSet::all().difference(&sides.held);
+    let subscribers = [keepers.as_slice(), &others].concat();
+    if !partition.is_movable {
+        return vec![lot(open, subscribers, partition.holders.len().max(1))];
+    }
+    if sides.later.is_empty() {
+        let waits = is_vacant && !partition.holders.is_empty();
+        let candidates = if keepers.is_empty() && !waits {
+            others
+        } else {
+            keepers
+        };
+        return vec![lot(open, candidates, first_width.min(partition.width))];
+    }
+    let has_both_roles = is_vacant || !(keepers.is_empty() || others.is_empty());
+    if !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
+        // Its backlog would delay the other partitions of a keeper.
+        return vec![lot(open, if others.is_empty() { keepers } else { others }, 1)];
+    }
+    let first_width = first_width.min(partition.width - 1);
+    let mut lots = vec![lot(sides.first(), keepers, first_width)];
+    // Slots share a lot only if more members could otherwise share the partition than may.
+    let room = partition.width - first_width;
+    let count = if others.len() > room { room } else { usize::MAX };
+    let mut parts = vec![SlotSet::empty(); sides.later.len().min(count)];
+    for (index, slot) in (0..parts.len()).cycle().zip(sides.later.iter()) {
+        parts[index].insert(slot);
+    }
+    lots.extend(parts.into_iter().map(|slots| {
+        // A slot that has caught up stays where it is.
+        let is_behind = !slots.is_disjoint(&sides.behind);
+        Lot {
+            may_even: is_behind,
+            is_counted: is_behind,
+            ..lot(slots, others.clone(), 1)
+        }
+    }));
+    lots
+}

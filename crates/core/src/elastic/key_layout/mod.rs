@@ -1,0 +1,325 @@
+//! Keeps loud and braked keys apart, so that the other keys do not wait for them.
+//!
+//! With a tenant as the ordering key, a tenant is one slot of each partition. This part says which slots are *later*: those
+//! of loud keys, of limited ones, and of those that catch up after a brake. The [layout](super::deferral) gives them to some
+//! members, and all others to keepers. No record changes its slot, so there is no pause at either end.
+//!
+//! ```text
+//!             a slot is loud, or a key has a brake
+//! planner  ---------------------------------------->  layout
+//!          <----------------------------------------
+//!             no key has a brake, and all have caught up
+//! ```
+//!
+//! Everything here is volatile. `loud` finds loud slots, and `log_ends` tells the age of an offset. The steps of a round are in
+//! `coordinator::key_layout`.
+
+mod log_ends;
+mod loud;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::deferral::report::MIN_LAG_DEFAULT;
+use super::deferral::{Goal, KeySides, WINDOW_MS};
+use super::ownership::Ownership;
+use super::slot_schemes::slot_scheme;
+use super::{Mode, Snapshot};
+use crate::cursor::Pieces;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
+use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
+use crate::slots::SlotSet;
+use log_ends::LogEnds;
+use loud::{Search, Unread};
+
+/// Beyond so many later slots in a partition, those that have caught up return to the keepers.
+const LATER_SLOTS_MAX: usize = 32;
+
+/// How a group keeps loud and braked keys apart.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyLayout {
+    /// The ids of the members that read all other keys.
+    pub keepers: BTreeSet<String>,
+    /// The partitions that the group reads, except those that are withheld.
+    pub partitions: Vec<KeySlots>,
+}
+
+/// The slots of one partition in a [`KeyLayout`]. Those in neither set are the quiet keys'.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeySlots {
+    /// The partition.
+    pub key: TopicPartition,
+    /// The slots that are loud, limited or catching up. Members that are no keepers read them.
+    pub later: SlotSet,
+    /// The slots of suspended keys.
+    pub held: SlotSet,
+    /// Where each slot resumes; empty without a committed offset.
+    pub resume: Pieces,
+}
+
+/// Everything that is read of a group in one step.
+#[derive(Clone, Copy)]
+pub(crate) struct KeySources<'a> {
+    pub(crate) group: GroupView<'a>,
+    pub(crate) topics: &'a dyn Topics,
+    pub(crate) ownership: &'a Ownership,
+    /// The moment, in monotonic milliseconds.
+    pub(crate) now_ms: u64,
+}
+
+/// The groups that have keepers for loud keys, or keys with a brake.
+#[derive(Debug, Default)]
+pub(crate) struct KeyLayouts {
+    groups: BTreeMap<String, GroupKeys>,
+}
+
+#[derive(Debug, Default)]
+struct GroupKeys {
+    partitions: BTreeMap<TopicPartition, PartitionKeys>,
+    search: Search,
+    is_active: bool,
+    /// The keepers that were added because the others fell behind.
+    added_keepers: u16,
+    /// Since when they fall behind, in monotonic milliseconds.
+    falling_behind_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct PartitionKeys {
+    ends: LogEnds,
+    /// `later` includes `held` here.
+    sides: KeySides,
+    /// Whether its slots may go to different members.
+    may_split: bool,
+}
+
+impl KeySources<'_> {
+    fn slots_of<'a>(self, tp: TopicPartition, keys: impl Iterator<Item = &'a Part>) -> SlotSet {
+        let mut values = keys.filter_map(Part::key).peekable();
+        if values.peek().is_none() {
+            return SlotSet::empty();
+        }
+        let scheme = slot_scheme(self.group, self.topics, tp);
+        values.filter_map(|value| scheme.slot_of_value(value)).collect()
+    }
+
+    fn resume(self, tp: TopicPartition) -> Pieces {
+        let resume = self.ownership.positions(self.group).resume(tp);
+        resume.raised(self.topics.log_start(tp.0, tp.1))
+    }
+
+    /// Returns how long a record may wait before its slot counts as behind, in milliseconds.
+    fn wait_ms(self, tp: TopicPartition) -> u64 {
+        let wait_ms = self.topics.quiet_wait_ms(self.group.id, tp.0);
+        wait_ms.max(COMMIT_INTERVAL_ASSUMED_MS)
+    }
+
+    /// Counts the records of all slots from the slowest of these pieces on.
+    fn lag(self, tp: TopicPartition, pieces: &Pieces) -> u64 {
+        pieces
+            .lowest()
+            .map_or(0, |from| self.topics.records_from(tp.0, tp.1, from))
+    }
+}
+
+impl PartitionKeys {
+    /// Notes the brakes, and which later slots have caught up.
+    fn review(&mut self, sources: KeySources<'_>, tp: TopicPartition) {
+        let wait_ms = sources.wait_ms(tp);
+        self.ends
+            .observe(sources.now_ms, sources.topics.log_end(tp.0, tp.1), wait_ms);
+        let brakes = sources.group.brakes();
+        let sides = &mut self.sides;
+        if !sides.behind.is_empty() {
+            let recent = self.ends.at(sources.now_ms.saturating_sub(wait_ms / 2));
+            let resume = sources.resume(tp);
+            let lagging = resume.iter().filter(|(from, _)| *from < recent);
+            let lagging = lagging.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
+            sides.behind = sides.behind.intersection(&lagging);
+        }
+        sides.held = sources.slots_of(tp, brakes.suspended_parts());
+        self.add(&sources.slots_of(tp, brakes.parts.keys()));
+    }
+
+    /// Makes slots later ones that have yet to catch up.
+    fn add(&mut self, slots: &SlotSet) {
+        self.sides.behind.insert_all(slots);
+        self.sides.later.insert_all(slots);
+        if self.sides.later.len() > LATER_SLOTS_MAX {
+            self.sides.later = self.sides.behind.clone();
+        }
+    }
+
+    /// Returns where the keepers' slots resume.
+    fn first_pieces(&self, sources: KeySources<'_>, tp: TopicPartition) -> Pieces {
+        sources.resume(tp).restricted(&self.sides.first())
+    }
+
+    /// Returns the offset below which records have waited too long.
+    fn old_below(&self, sources: KeySources<'_>, tp: TopicPartition) -> i64 {
+        self.ends.at(sources.now_ms.saturating_sub(sources.wait_ms(tp)))
+    }
+}
+
+impl KeyLayouts {
+    /// Returns whether the layout stood in for the planner in a group's latest round.
+    pub(crate) fn is_active(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|state| state.is_active)
+    }
+
+    /// Notes a planning round, whose snapshot has no withheld partitions. Returns whether the group needs the layout.
+    pub(crate) fn review(&mut self, sources: KeySources<'_>, snapshot: &Snapshot) -> bool {
+        let group = sources.group;
+        let has_brake = group.brakes().has_keys();
+        if snapshot.settings.keepers == 0 && !has_brake && !self.groups.contains_key(group.id) {
+            return false;
+        }
+        let state = self.groups.entry(group.id.to_owned()).or_default();
+        let letters = sources.topics.dead_letter_topic(group.id);
+        let mut before = std::mem::take(&mut state.partitions);
+        let mut has_to_end = false;
+        for (id, topic) in &snapshot.topics {
+            let is_read = snapshot.members.values().any(|member| member.topics.contains(id));
+            if !is_read || Some(topic.name.as_str()) == letters {
+                continue;
+            }
+            let is_allowed = topic.settings.mode == Mode::Slices && topic.excluded.is_none();
+            for tp in topic.partitions.keys().map(|partition| (*id, *partition)) {
+                let mut own = before.remove(&tp).unwrap_or_default();
+                let has_slots = || {
+                    slot_scheme(group, sources.topics, tp)
+                        .slot_of_value(&[])
+                        .is_some()
+                };
+                own.may_split = is_allowed && !snapshot.ending.contains(&tp) && has_slots();
+                has_to_end |=
+                    !own.may_split && (group.is_split(tp) || sources.topics.read_queues(*id).is_some());
+                own.review(sources, tp);
+                if !own.may_split {
+                    own.sides = KeySides::default();
+                }
+                state.partitions.insert(tp, own);
+            }
+        }
+        let is_behind = state.partitions.values().any(|own| !own.sides.behind.is_empty());
+        // Only the planner ends splits, and places queues.
+        state.is_active =
+            group.brakes().suspends_keys() || (is_behind && !has_to_end && group.never_split().is_none());
+        let may_search = !snapshot.paused && !has_to_end && group.never_split().is_none();
+        let members = if may_search { snapshot.members.len() } else { 0 };
+        state.search.set_roles(members, snapshot.settings.keepers.into());
+        if !state.is_active {
+            state.added_keepers = 0;
+            state.falling_behind_ms = None;
+            state
+                .partitions
+                .values_mut()
+                .for_each(|own| own.sides = KeySides::default());
+        }
+        let is_active = state.is_active;
+        if !is_active && snapshot.settings.keepers == 0 {
+            self.forget_group(group.id);
+        }
+        is_active
+    }
+
+    /// Notes the keys of brakes that were just changed. Those that have lost theirs have a backlog.
+    pub(crate) fn note_brakes(&mut self, sources: KeySources<'_>, before: &Brakes) {
+        let Some(state) = sources.group.state else { return };
+        let keys = self.groups.entry(sources.group.id.to_owned()).or_default();
+        for tp in state.cursors.keys() {
+            let slots = sources.slots_of(*tp, before.parts.keys());
+            keys.partitions.entry(*tp).or_default().add(&slots);
+        }
+    }
+
+    /// Returns what the layout of a group is for. `needs_keepers` says whether the keepers fall behind.
+    pub(crate) fn goal(&mut self, sources: KeySources<'_>, snapshot: &Snapshot, needs_keepers: bool) -> Goal {
+        let state = self.groups.entry(sources.group.id.to_owned()).or_default();
+        let now_ms = sources.now_ms;
+        let since_ms = state.falling_behind_ms.unwrap_or(now_ms);
+        state.falling_behind_ms = needs_keepers.then_some(since_ms);
+        let keepers = snapshot.settings.keepers;
+        if needs_keepers && keepers > 0 && now_ms > since_ms + WINDOW_MS {
+            let present = sources.ownership.keepers(sources.group.id).len();
+            let wanted = (present + 1).min(snapshot.members.len().saturating_sub(1));
+            let added = u16::try_from(wanted).unwrap_or(u16::MAX).saturating_sub(keepers);
+            state.added_keepers = state.added_keepers.max(added);
+            state.falling_behind_ms = None;
+        }
+        let mut total = 0;
+        let each = state.partitions.iter().map(|(tp, own)| {
+            let first = own.first_pieces(sources, *tp);
+            let lag = sources.lag(*tp, &first);
+            total += lag;
+            let sides = KeySides {
+                later: own.sides.later.difference(&own.sides.held),
+                is_first_behind: lag >= MIN_LAG_DEFAULT && first.lowest() < Some(own.old_below(sources, *tp)),
+                ..own.sides.clone()
+            };
+            (*tp, sides)
+        });
+        let sides = each.collect();
+        Goal::of_keys(sides, keepers.saturating_add(state.added_keepers), total)
+    }
+
+    /// Begins a search for loud slots if one is due, and returns what it needs counted. The group's next planning round is
+    /// due at `next_round_ms`.
+    pub(crate) fn begin_search(
+        &mut self,
+        sources: KeySources<'_>,
+        next_round_ms: u64,
+    ) -> BTreeSet<CountWanted> {
+        let state = self.groups.get_mut(sources.group.id);
+        let Some(state) = state.filter(|state| state.search.is_due(sources.now_ms)) else {
+            return BTreeSet::new();
+        };
+        let splittable = state.partitions.iter().filter(|(_, own)| own.may_split);
+        let unread = splittable.map(|(tp, own)| {
+            let pieces = own.first_pieces(sources, *tp);
+            Unread {
+                tp: *tp,
+                scheme: slot_scheme(sources.group, sources.topics, *tp),
+                records_max: sources.lag(*tp, &pieces),
+                old_below: own.old_below(sources, *tp),
+                pieces,
+            }
+        });
+        state.search.begin(unread.collect(), next_round_ms)
+    }
+
+    /// Ends a search with its counts. Returns when the next planning round is due, which is at once if slots are loud; `None`
+    /// if no search has begun.
+    pub(crate) fn end_search(&mut self, group: &str, counts: &dyn Counts, now_ms: u64) -> Option<u64> {
+        let state = self.groups.get_mut(group)?;
+        let each = state.partitions.values();
+        let known = each.fold(SlotSet::empty(), |all, own| all.union(&own.sides.behind));
+        let (loud, next_round_ms) = state.search.end(counts, &known, now_ms)?;
+        for (tp, slots) in &loud {
+            state.partitions.entry(*tp).or_default().add(slots);
+        }
+        Some(if loud.is_empty() { next_round_ms } else { now_ms })
+    }
+
+    /// Returns the layout of a group for operators, if it has one.
+    pub(crate) fn report(&self, sources: KeySources<'_>) -> Option<KeyLayout> {
+        let state = self
+            .groups
+            .get(sources.group.id)
+            .filter(|state| state.is_active)?;
+        let each = state.partitions.iter().map(|(tp, own)| KeySlots {
+            key: *tp,
+            later: own.sides.later.difference(&own.sides.held),
+            held: own.sides.held.clone(),
+            resume: sources.resume(*tp),
+        });
+        Some(KeyLayout {
+            keepers: sources.ownership.keepers(sources.group.id),
+            partitions: each.collect(),
+        })
+    }
+
+    pub(crate) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}

@@ -1,0 +1,221 @@
+//! The brakes on single keys, topics and partitions of a group, and their text in its settings.
+//!
+//! A setting is a list of `PART=suspended` and `PART=RECORDS_PER_SECOND`. Keys are percent-encoded.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+use super::brakes::Brakes;
+use crate::config::Values;
+
+const SUSPENDED: &str = "suspended";
+
+/// The bytes of a key that its entry has as `%XX`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// A part of what a group reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The records of all topics whose ordering key has this value.
+    Key(Vec<u8>),
+    /// All partitions of a topic, by its name.
+    Topic(String),
+    /// One partition of a topic.
+    Partition(String, i32),
+}
+
+/// The brakes on one [`Part`]. The default is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartBrake {
+    /// Whether no member gets its records.
+    pub is_suspended: bool,
+    /// The most of its records that all members together get in a second; at least 1.
+    pub records_per_second: Option<u64>,
+}
+
+pub(crate) type BrakedParts = BTreeMap<Part, PartBrake>;
+
+impl Part {
+    /// The most parts of one group that can have a brake.
+    pub const MAX: usize = 64;
+    /// The longest key that can have one, in bytes.
+    pub const KEY_BYTES_MAX: usize = 256;
+
+    /// Returns the value of a key; `None` for a topic or a partition.
+    pub fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Key(value) => Some(value),
+            Self::Topic(_) | Self::Partition(..) => None,
+        }
+    }
+
+    /// Returns the name of a topic, or of a partition's topic; `None` for a key.
+    pub fn topic(&self) -> Option<&str> {
+        match self {
+            Self::Key(_) => None,
+            Self::Topic(name) | Self::Partition(name, _) => Some(name),
+        }
+    }
+
+    /// Returns whether it has all records of a partition.
+    pub fn covers(&self, topic: &str, partition: i32) -> bool {
+        match self {
+            Self::Key(_) => false,
+            Self::Topic(name) => name == topic,
+            Self::Partition(name, number) => name == topic && *number == partition,
+        }
+    }
+
+    fn setting(&self) -> &'static str {
+        self.key().map_or(Brakes::TOPICS, |_| Brakes::KEYS)
+    }
+
+    fn encode(&self) -> String {
+        match self {
+            Self::Key(value) => percent_encode(value, ESCAPED).to_string(),
+            Self::Topic(name) => name.clone(),
+            Self::Partition(name, number) => format!("{name}:{number}"),
+        }
+    }
+
+    fn decode(setting: &str, text: &str) -> Result<Self, String> {
+        if setting == Brakes::KEYS {
+            let value = Vec::from_iter(percent_decode_str(text));
+            if value.len() > Self::KEY_BYTES_MAX {
+                return Err(format!("a key may have at most {} bytes", Self::KEY_BYTES_MAX));
+            }
+            return Ok(Self::Key(value));
+        }
+        let is_name = |name: &str| {
+            !name.is_empty()
+                && name
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        };
+        let part = match text.split_once(':') {
+            Some((name, number)) => {
+                let number = number.parse().ok().filter(|number| *number >= 0);
+                number.map(|number| Self::Partition(name.to_owned(), number))
+            }
+            None => Some(Self::Topic(text.to_owned())),
+        };
+        part.filter(|part| part.topic().is_some_and(is_name))
+            .ok_or_else(|| format!("{text:?} is neither TOPIC nor TOPIC:PARTITION"))
+    }
+}
+
+/// Reads the value of [`Brakes::KEYS`] or [`Brakes::TOPICS`]. The error says what is allowed.
+pub(crate) fn parse(setting: &str, text: &str) -> Result<BrakedParts, String> {
+    let form = || format!("each entry must end in ={SUSPENDED}, or in = and at least 1 record a second");
+    let mut parts = BrakedParts::new();
+    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let (part, value) = entry.rsplit_once('=').ok_or_else(form)?;
+        let brake = parts.entry(Part::decode(setting, part.trim())?).or_default();
+        if value.trim() == SUSPENDED {
+            brake.is_suspended = true;
+        } else {
+            let rate = value
+                .trim()
+                .parse()
+                .ok()
+                .filter(|rate| *rate > 0)
+                .ok_or_else(form)?;
+            if brake.records_per_second.replace(rate).is_some() {
+                return Err("it must not have two limits for one key, topic or partition".to_owned());
+            }
+        }
+        if parts.len() > Part::MAX {
+            return Err(format!(
+                "it may name at most {} keys, topics and partitions",
+                Part::MAX
+            ));
+        }
+    }
+    Ok(parts)
+}
+
+/// Returns the error for a group that would have more than [`Part::MAX`] parts with a brake.
+pub(crate) fn too_many_parts(group: &str) -> String {
+    format!(
+        "group {group:?} can have brakes on at most {} keys, topics and partitions; lift one first",
+        Part::MAX
+    )
+}
+
+/// Reads both settings, whose syntax was checked.
+pub(super) fn read(values: &Values) -> BrakedParts {
+    let each = [Brakes::KEYS, Brakes::TOPICS].into_iter();
+    each.filter_map(|setting| parse(setting, values.get(setting)?).ok())
+        .flatten()
+        .collect()
+}
+
+/// Replaces the brakes of one part in a group's own settings.
+pub(crate) fn write(values: &mut Values, part: &Part, brake: PartBrake) {
+    let setting = part.setting();
+    let mut parts = read(values);
+    parts.insert(part.clone(), brake);
+    let mut entries = Vec::new();
+    for (part, brake) in parts.iter().filter(|(part, _)| part.setting() == setting) {
+        let name = part.encode();
+        entries.extend(brake.is_suspended.then(|| format!("{name}={SUSPENDED}")));
+        entries.extend(brake.records_per_second.map(|rate| format!("{name}={rate}")));
+    }
+    if entries.is_empty() {
+        values.remove(setting);
+    } else {
+        values.insert(setting.to_owned(), entries.join(","));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_part_is_read_as_it_was_written_and_leaves_nothing_behind() {
+        let keys = [
+            &b""[..],
+            b"acme",
+            b" a,b=c%20 ",
+            "z\u{fc}rich".as_bytes(),
+            b"\xff\0",
+        ];
+        let mut parts = keys.map(|key| Part::Key(key.to_vec())).to_vec();
+        parts.extend([Part::Topic("t".to_owned()), Part::Partition("t".to_owned(), 2)]);
+        let brake = PartBrake {
+            is_suspended: true,
+            records_per_second: Some(10),
+        };
+        let mut values = Values::new();
+        parts.iter().for_each(|part| write(&mut values, part, brake));
+        assert_eq!(values[Brakes::TOPICS], "t=suspended,t=10,t:2=suspended,t:2=10");
+        assert_eq!(
+            read(&values),
+            parts.iter().map(|part| (part.clone(), brake)).collect()
+        );
+        parts
+            .iter()
+            .for_each(|part| write(&mut values, part, PartBrake::default()));
+        assert!(values.is_empty());
+    }
+
+    #[test]
+    fn a_wrong_entry_names_what_is_allowed() {
+        let many = Vec::from_iter((0..=Part::MAX).map(|number| format!("t:{number}=1"))).join(",");
+        for (text, expected) in [
+            ("t", "=suspended"),
+            ("t=0", "at least 1"),
+            ("t=1,t=2", "two limits"),
+            ("t:-1=suspended", "TOPIC:PARTITION"),
+            ("a b=suspended", "TOPIC:PARTITION"),
+            (&many, "at most 64"),
+        ] {
+            assert!(
+                parse(Brakes::TOPICS, text).unwrap_err().contains(expected),
+                "{text}"
+            );
+        }
+    }
+}
