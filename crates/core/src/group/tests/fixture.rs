@@ -152,7 +152,11 @@ impl Bench {
         let bytes = self.coordinator.snapshot_encode();
         let settings = self.coordinator.settings().clone();
         let always_assigns = self.coordinator.inner_mut().always_assigns;
+        let brakes = self.coordinator.brakes("g");
         self.coordinator = Coordinator::snapshot_decode(settings, &bytes).unwrap();
+        if !brakes.parts.is_empty() {
+            self.coordinator.inner_mut().parts_mut().0.set_brakes("g", brakes);
+        }
         self.coordinator.inner_mut().always_assigns = always_assigns;
         self.coordinator.restart_sessions(self.now);
     }

@@ -319,13 +319,18 @@ impl Incident {
     pub(super) fn round(&mut self) {
         poll(&mut self.bench, &[self.paused.as_slice(), &self.frozen].concat());
         let bench = &mut self.bench;
-        let (wanted, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Uncounted);
+        let (mut wanted, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &Uncounted);
         bench.take(effects);
-        if !wanted.is_empty() && self.bench.topics.keepers > 0 {
+        // Only a search for loud keys needs counts. It follows those of the planner.
+        for _ in 0..4 {
+            if wanted.is_empty() || self.bench.topics.keepers == 0 {
+                break;
+            }
             let counted = self.count(&wanted);
             let bench = &mut self.bench;
-            let (_, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &counted);
+            let (more, effects) = bench.coordinator.plan_all(bench.now, &bench.topics, &counted);
             bench.take(effects);
+            wanted.extend(more);
         }
     }
 

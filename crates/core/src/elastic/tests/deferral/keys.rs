@@ -42,8 +42,8 @@ impl Incident {
 
     /// Returns a group of four members, in whose partitions one key has nine tenths of a backlog.
     fn importing(names: &[&'static str], assignor: &'static str, partitions: usize) -> Self {
-        let mut incident = Self::new(names, assignor, &vec![3_000; partitions], &["a", "b", "c", "d"]);
-        incident.import = FIRST..FIRST + 3_000;
+        let mut incident = Self::new(names, assignor, &vec![1_500; partitions], &["a", "b", "c", "d"]);
+        incident.import = FIRST..FIRST + 1_500;
         incident
     }
 
