@@ -49,3 +49,54 @@ test("the brakes show in the group's state, and a suspended group can be reset",
   await button("Suspend…").waitFor();
   await close();
 });
+
+test("a key and a partition are braked, listed and lifted, and a dialog sends only what it shows", { timeout: 180_000 }, async () => {
+  await broker.run(["topic", "create", "jobs", "-p", "2"]);
+  // t002 and t166 have the same slot.
+  for (const partition of ["0", "1"]) await broker.run(["produce", "jobs", "-p", partition, "--input", "kv"], "t001:a\nt002:b\nt166:c\n");
+  await broker.run(["group", "reset", "tenants", "--topic", "jobs", "--to-earliest", "--execute"]);
+  await broker.enable("tenants");
+  const { page, close } = await open(browser, `${broker.url}/#/groups/tenants`);
+  /** @type {object[]} */
+  const sent = [];
+  page.on("request", (request) => request.method() === "POST" && sent.push(request.postDataJSON()));
+  const dialog = page.getByRole("dialog");
+  const panel = page.getByRole("region", { name: "Brakes" });
+  /** @param {string} name */
+  const button = (name) => page.getByRole("button", { name, exact: true });
+  /** @param {string} name */
+  async function submit(name) {
+    await button(name).click();
+    await dialog.waitFor({ state: "detached" });
+    return sent.at(-1);
+  }
+
+  await button("Suspend…").click();
+  await page.getByLabel("Applies to").selectOption("topic");
+  await page.getByLabel("Name of the topic").fill("jobs");
+  await page.getByLabel("Applies to").selectOption("key");
+  await page.getByLabel("Value of the ordering key").fill("t002");
+  await button("Suspend").click();
+  await dialog.getByText('has the same slot as "t166"').waitFor();
+  await page.getByLabel("Also if other keys").check();
+  assert.match(await dialog.locator(".command").textContent(), /^anabranch group suspend tenants --key t002 --force --admin/);
+  assert.deepEqual(await submit("Suspend"), { key: "t002", force: true });
+  await panel.getByRole("row", { name: /key "t002".*suspended/ }).waitFor();
+
+  await button("Limit…").click();
+  await page.getByLabel("Members for a partition").fill("2");
+  await page.getByLabel("Applies to").selectOption("topic");
+  await page.getByLabel("Name of the topic").fill("jobs");
+  await page.getByLabel("Number of the partition").fill("1");
+  await page.getByLabel("Records a second").fill("7");
+  assert.deepEqual(await submit("Limit"), { topic: "jobs", partition: 1, records_per_second: 7 });
+  await panel.getByRole("row", { name: /partition jobs-1.*at most 7 records a second/ }).waitFor();
+
+  await button("Remove limit: partition jobs-1").click();
+  assert.deepEqual(await submit("Remove limit"), { topic: "jobs", partition: 1, records_per_second: null });
+  await button('Continue: key "t002"').click();
+  assert.deepEqual(await submit("Continue"), { key: "t002" });
+  await panel.waitFor({ state: "hidden" });
+  assert.deepEqual((await broker.api("groups/tenants/brakes")).parts, []);
+  await close();
+});

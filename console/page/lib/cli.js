@@ -40,6 +40,8 @@ const both = (command, names, options = []) => http(command, names, [...options,
 const pairs = (flag, values) => Object.entries(values).map(([name, value]) => [flag, `${name}=${value}`]);
 /** A limit that is null is removed, and one that is undefined stays. */
 const limit = (value) => (value === null ? "none" : value);
+/** The flags for the key, topic or partition of a brake. */
+const part = ({ key, topic, partition, force }) => [["--key", key], ["--topic", partition == null ? topic : `${topic}:${partition}`], ["--force", force]];
 
 export const cli = {
   cluster: () => kafka("cluster"),
@@ -48,8 +50,8 @@ export const cli = {
   topics: () => kafka("topic list"),
   group: (group) => both("group describe", [group]),
   members: (group) => both("group describe", [group], [["--members", true]]),
-  suspension: (group, verb) => http(`group ${verb}`, [group]),
-  limit: (group, limits) => http("group limit", [group], [["--records-per-second", limit(limits.records_per_second)], ["--slices-max", limit(limits.slices_max)]]),
+  suspension: (group, verb, target = {}) => http(`group ${verb}`, [group], part(target)),
+  limit: (group, limits) => http("group limit", [group], [...part(limits), ["--records-per-second", limit(limits.records_per_second)], ["--slices-max", limit(limits.slices_max)]]),
   defer: (group, request) => http("group defer", [group], [["--keepers", request.keepers], ["--min-lag", request.min_lag], ["--cancel", request.cancel], ["--execute", true]]),
   explain: (group) => http("group explain", [group]),
   enable: (group, choice = {}) => kafka("group enable", [group], [["--order", choice.order], ["--order-by", choice.order_by || null], ["--keepers", choice.keepers], ["--slices-max", choice.slices_max], ["--accept", choice.accept?.join(",")]]),

@@ -11,7 +11,7 @@ import { readers, unread } from "../lib/slots.js";
 import { canResume, orderBadge, statusBadge, statusText, suspension } from "../lib/status.js";
 import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
-import { limitDialog, suspensionDialog } from "./brakes.js";
+import { brakesPanel, continueDialog, limitDialog, suspendDialog, suspensions } from "./brakes.js";
 import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
 import { cancelDeferralDialog, deferDialog } from "./deferral.js";
@@ -44,6 +44,7 @@ export function groupView(app, name) {
   const buttons = actions(app, name, owners);
   const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, buttons.element);
   const [banner, lag, shared] = [healthBanner(name), lagPanel(), shareGroupPanels(name)];
+  const braked = brakesPanel(name);
   let health = null;
   const sums = tiles(["Lag", "Unread", "New records", "Backlog", "Drain", "Out", "Members", "Partitions", "In transit"]);
   sums.hide(["New records", "Backlog"]);
@@ -90,6 +91,7 @@ export function groupView(app, name) {
     if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
     buttons.showCustody(health?.custody);
     buttons.showBrakes(health);
+    braked.show(health?.brakes);
     if (!group) return rowOnly(row);
     // A topic that is deleted just before its group would leave nothing to show.
     if (!last || group.partitions.length > 0) last = group;
@@ -158,7 +160,7 @@ export function groupView(app, name) {
 
   return {
     title: name,
-    element: [heading, banner.element, about, summary, lag.element, shared.element, columns, events.element],
+    element: [heading, banner.element, about, braked.element, summary, lag.element, shared.element, columns, events.element],
     health(news) {
       banner.show((health = news));
       draw();
@@ -224,7 +226,9 @@ function actions(app, name, owners) {
   let brakes;
   let deferral;
   const limit = button("Limit…", () => limitDialog(name, brakes));
-  const suspend = button("Suspend…", () => suspensionDialog(name, brakes));
+  const suspend = button("Suspend…", () => suspendDialog(name));
+  const proceed = button("Continue…", () => continueDialog(name, suspensions(brakes)));
+  proceed.hidden = true;
   const defer = button("Defer…", () => deferDialog(name, deferral));
   const cancel = button("Cancel deferral…", () => cancelDeferralDialog(name));
   cancel.hidden = true;
@@ -238,7 +242,7 @@ function actions(app, name, owners) {
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
-    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, limit, suspend, defer, cancel, reset, copy),
+    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, limit, suspend, proceed, defer, cancel, reset, copy),
     showBrakes(health) {
       brakes = health?.brakes;
       deferral = health?.deferral;
@@ -246,7 +250,8 @@ function actions(app, name, owners) {
       put(defer, hasKeepers(deferral) ? "Keepers…" : "Defer…");
       attribute(defer, "title", hasKeepers(deferral) ? "Change the number of members that read new records" : "Read new records first, and the backlog beside them");
       cancel.hidden = !hasKeepers(deferral);
-      put(suspend, brakes?.suspended ? "Continue…" : "Suspend…");
+      suspend.hidden = Boolean(brakes?.suspended);
+      proceed.hidden = suspensions(brakes).length === 0;
     },
     showCustody(now) {
       custody = now;
