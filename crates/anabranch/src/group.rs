@@ -49,6 +49,7 @@ Examples:
   anabranch group apply groups.toml --dry-run                      compare the groups with a file
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
+  anabranch group suspend billing --key acme                       stop one tenant, while the others go on
   anabranch group defer billing --keepers 1                        the plan to read new records first
   anabranch group explain billing                                  why it is split as it is, or not at all
   anabranch group history billing --key k7 --at 03:00              which member had this key then
@@ -109,12 +110,12 @@ enum GroupCommand {
     Split(elastic::SplitArgs),
     /// Merge slices: one member's slice goes to the others.
     Merge(elastic::MoveArgs),
-    /// Slow a group down: limit its records a second, or the members that share a partition.
+    /// Slow a group down: limit its records a second, those of a key or a topic, or the members that share a partition.
     Limit(brakes::LimitArgs),
-    /// Stop a group while its members run: they stay in it with nothing assigned, and its offsets can be reset.
+    /// Stop a group while its members run: they stay in it with nothing assigned, and its offsets can be reset. Or stop only a key, a topic or a partition.
     Suspend(brakes::SuspendArgs),
-    /// Let a suspended group work again.
-    Continue(elastic::GroupArgs),
+    /// Let a suspended group work again, or a suspended key, topic or partition.
+    Continue(brakes::ContinueArgs),
     /// Read new records first: some members become keepers and read from the end of the log, while the others read the backlog. A key's new records overtake its old ones.
     Defer(defer::Args),
     /// Stop automatic splits and merges of a group until it is resumed. Members keep consuming; `group suspend` stops them. A split that has to end still ends.
@@ -157,7 +158,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Merge(what) => elastic::merge(&api()?, what, format),
         GroupCommand::Limit(what) => brakes::limit(&args.admin, what, format),
         GroupCommand::Suspend(what) => brakes::suspend(&args.admin, what, format),
-        GroupCommand::Continue(what) => brakes::end_suspension(&args.admin, what.name(), format),
+        GroupCommand::Continue(what) => brakes::end_suspension(&args.admin, what, format),
         GroupCommand::Defer(what) => defer::run(&args.admin, what, format),
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),

@@ -1,6 +1,7 @@
 //! `anabranch group config` and `anabranch cluster config`: show and change the settings that a running broker stores.
 
 use anabranch_core::config::{GroupPattern, Source};
+use anabranch_core::group::Brakes;
 use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
@@ -100,7 +101,13 @@ pub(crate) fn run(admin: &Admin, owner: ConfigOwner<'_>, changes: &Changes, form
             let has_inherited = rows.iter().any(|row| row.source == INHERITED);
             for row in rows {
                 let origin = crate::config::origin_text(&row.name, row.source, row.is_default);
-                table.row(vec![row.name, row.value, origin]);
+                let is_hidden = row.name == Brakes::KEYS && !row.is_default;
+                let value = if is_hidden {
+                    "(hidden)".to_owned()
+                } else {
+                    row.value
+                };
+                table.row(vec![row.name, value, origin]);
             }
             table.print()?;
             if has_inherited {

@@ -7,7 +7,7 @@ use rdkafka::ClientConfig;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::client::{Admin, AdminApi, Alteration, ApiError, ConfigChange, Connection, NewTopic};
+use crate::client::{Admin, AdminApi, Alteration, ApiError, ConfigChange, Connection, NewTopic, ValueEdit};
 use crate::failure::{Failure, Outcome};
 use crate::output;
 use crate::running::Running;
@@ -165,7 +165,11 @@ impl Place {
             let names = own.unwrap_or_default().into_keys();
             let removals = Vec::from_iter(names.map(|name| ConfigChange { name, value: None }));
             if !removals.is_empty() {
-                groups.extend(admin.alter_groups(&[(group, removals)], Alteration::Store)?);
+                groups.extend(admin.alter_groups(
+                    &[(group, removals)],
+                    ValueEdit::Replace,
+                    Alteration::Store,
+                )?);
             }
         }
         for (name, result) in topics.into_iter().chain(groups) {

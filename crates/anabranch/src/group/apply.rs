@@ -8,6 +8,7 @@
 
 pub(super) mod export;
 mod file;
+mod part_limits;
 mod plan;
 mod report;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use std::path::PathBuf;
 use anabranch_client::printable;
 use anabranch_core::config::Values;
 use anabranch_core::elastic::SignKind;
+use anabranch_core::group::Brakes;
 use anabranch_core::limits::ORDERING_KEYS_MAX;
 use anabranch_ordering::{OrderBy, OrderingKey, SETTING as ORDER_BY};
 use serde::Serialize;
@@ -26,7 +28,7 @@ use serde::Serialize;
 use self::file::{Entry, FORCE, VOUCH, quoted};
 use self::plan::{CONNECTOR, Change, ORDER, Plan, Present};
 use super::enable::{Checked, Checker, Wanted};
-use crate::client::{Admin, AdminUrl, Alteration, ConfigChange, Connection, read_text};
+use crate::client::{Admin, AdminUrl, Alteration, ApiError, ConfigChange, Connection, ValueEdit, read_text};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Format, plural};
 
@@ -36,6 +38,7 @@ The file has a table for each group, with the settings of `anabranch group confi
   [groups.billing]
   \"elastic.order\" = \"key\"                    # enables the group
   \"elastic.slices.max\" = 8
+  \"elastic.brakes.keys\" = \"acme=10\"          # records a second; topics have elastic.brakes.topics
 
   [groups.\"eu.prices\"]
   \"elastic.order\" = \"key\"
@@ -88,12 +91,18 @@ impl GroupPlan<'_> {
         }
     }
 
-    /// Returns the group's part of a request, with the value that `pick` takes of each change.
-    fn request(&self, pick: fn(&Change) -> &Option<String>) -> (String, Vec<ConfigChange>) {
-        let changes = self.plan.changes.iter().map(|change| ConfigChange {
-            name: change.name.clone(),
-            value: pick(change).clone(),
-        });
+    /// Returns the group's part of a request of one kind, with the value that `pick` takes of each change.
+    fn request(&self, edit: ValueEdit, pick: fn(&Change) -> &Option<String>) -> (String, Vec<ConfigChange>) {
+        let is_of_kind = |change: &&Change| change.is_appended() == (edit == ValueEdit::Append);
+        let changes = self
+            .plan
+            .changes
+            .iter()
+            .filter(is_of_kind)
+            .map(|change| ConfigChange {
+                name: change.name.clone(),
+                value: pick(change).clone(),
+            });
         (self.group.to_owned(), changes.collect())
     }
 }
@@ -149,7 +158,17 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     if args.prune {
         names.extend(all_groups(&admin)?);
     }
-    let present = read_present(&admin, names)?;
+    let mut present = read_present(&admin, names)?;
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.settings.contains_key(Brakes::KEYS))
+    {
+        if let Some(present) = present.get_mut(&entry.group)
+            && present.own.contains_key(Brakes::KEYS)
+        {
+            present.keys = Some(part_limits::read_keys(url, &entry.group)?);
+        }
+    }
     let plans = present.iter().filter_map(|(group, present)| {
         let entry = listed.get(group.as_str()).copied();
         let plan = match entry {
@@ -168,13 +187,18 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     let mut plans = Vec::from_iter(plans);
     let mut problems = check_enabling(&admin, connection, url, &mut plans)?;
     let changed = Vec::from_iter(plans.iter().filter(|group| !group.plan.changes.is_empty()));
-    let requests = Vec::from_iter(changed.iter().map(|group| group.request(|change| &change.to)));
-    for (group, (_, result)) in changed
-        .iter()
-        .zip(admin.alter_groups(&requests, Alteration::Validate)?)
-    {
-        let failure = result.err().map(|error| error.failure("change its settings"));
-        problems.extend(failure.map(|failure| problem_of(group, failure)).transpose()?);
+    problems.extend(validate(&admin, &changed, ValueEdit::Replace)?);
+    // The broker would judge a key by the settings from before the file enables its group.
+    let settled = Vec::from_iter(changed.iter().copied().filter(|group| !group.plan.needs_check()));
+    problems.extend(validate(&admin, &settled, ValueEdit::Append)?);
+    for group in &changed {
+        problems.extend(part_limits::check_neighbours(&admin, connection, group)?);
+        if group.plan.change_of(Brakes::KEYS).is_some()
+            && group.plan.order != "key"
+            && group.plan.change_of(ORDER).is_some()
+        {
+            problems.push(group.problem(&format!("{} needs \"{ORDER}\" = \"key\"", Brakes::KEYS)));
+        }
     }
     if problems.is_empty() {
         problems = check_ordering_keys(&admin, &plans);
@@ -183,9 +207,37 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         return Err(Failure::failed(args.rejection(problems)));
     }
     if !args.dry_run {
-        store(&admin, &changed, &requests)?;
+        store(&admin, &changed)?;
+        append_limits(&admin, &changed)?;
     }
     report::print(&plans, url, args.dry_run, format)
+}
+
+/// Sends the changes of one kind. Returns the result of each group that has such a change.
+fn alter<'a>(
+    admin: &Admin,
+    groups: &[&'a GroupPlan<'a>],
+    edit: ValueEdit,
+    alteration: Alteration,
+) -> Outcome<Vec<(&'a GroupPlan<'a>, Result<(), ApiError>)>> {
+    let requests = groups
+        .iter()
+        .map(|group| (*group, group.request(edit, |change| &change.to)));
+    let (groups, requests): (Vec<_>, Vec<_>) =
+        requests.filter(|(_, (_, changes))| !changes.is_empty()).unzip();
+    let results = admin.alter_groups(&requests, edit, alteration)?.into_iter();
+    Ok(groups
+        .into_iter()
+        .zip(results.map(|(_, result)| result))
+        .collect())
+}
+
+/// Returns what the broker has against the changes of one kind.
+fn validate(admin: &Admin, groups: &[&GroupPlan<'_>], edit: ValueEdit) -> Outcome<Vec<Problem>> {
+    let results = alter(admin, groups, edit, Alteration::Validate)?.into_iter();
+    let problems = results
+        .filter_map(|(group, result)| Some(problem_of(group, result.err()?.failure("change its settings"))));
+    problems.collect()
 }
 
 /// Returns the groups that have settings, and those that exist.
@@ -225,7 +277,14 @@ fn read_present(admin: &Admin, names: BTreeSet<String>) -> Outcome<BTreeMap<Stri
             Failure::unreachable("the broker, or one of the nodes, is older than this command")
                 .hint("upgrade it first")
         })?;
-        Ok((group, Present { own, status }))
+        Ok((
+            group,
+            Present {
+                own,
+                status,
+                keys: None,
+            },
+        ))
     });
     present.collect()
 }
@@ -379,26 +438,38 @@ fn check_ordering_keys(admin: &Admin, plans: &[GroupPlan<'_>]) -> Vec<Problem> {
 }
 
 /// Stores the changes. If the broker rejects one that it had found valid, the others are taken back.
-fn store(admin: &Admin, changed: &[&GroupPlan<'_>], requests: &[(String, Vec<ConfigChange>)]) -> Outcome {
-    let in_part =
-        |failure: Failure| failure.hint("some groups may have their new settings; run the command again");
-    let results = admin.alter_groups(requests, Alteration::Store).map_err(in_part)?;
+fn store(admin: &Admin, changed: &[&GroupPlan<'_>]) -> Outcome {
+    let results = alter(admin, changed, ValueEdit::Replace, Alteration::Store).map_err(in_part)?;
     let Some((group, error)) = results
         .iter()
-        .find_map(|(group, result)| Some((group, result.as_ref().err()?)))
+        .find_map(|(group, result)| Some((group.group, result.as_ref().err()?)))
     else {
         return Ok(());
     };
     let failure = error.failure(&format!("change the settings of group \"{group}\""));
-    let stored = changed
-        .iter()
-        .zip(&results)
-        .filter(|(_, (_, result))| result.is_ok());
-    let undoing = Vec::from_iter(stored.map(|(group, _)| group.request(|change| &change.from)));
-    match admin.alter_groups(&undoing, Alteration::Store) {
+    let stored = results.iter().filter(|(_, result)| result.is_ok());
+    let undoing =
+        Vec::from_iter(stored.map(|(group, _)| group.request(ValueEdit::Replace, |change| &change.from)));
+    match admin.alter_groups(&undoing, ValueEdit::Replace, Alteration::Store) {
         Ok(undone) if undone.iter().all(|(_, result)| result.is_ok()) => {
             Err(failure.hint("the changes of the other groups were taken back"))
         }
         _ => Err(in_part(failure)),
     }
+}
+
+/// Stores the limits of keys, topics and partitions.
+fn append_limits(admin: &Admin, changed: &[&GroupPlan<'_>]) -> Outcome {
+    let results = alter(admin, changed, ValueEdit::Append, Alteration::Store).map_err(in_part)?;
+    results.into_iter().try_for_each(|(group, result)| {
+        result.map_err(|error| {
+            error
+                .failure(&format!("set the limits of group \"{}\"", group.group))
+                .hint("all other settings of the file are stored; mend that, and run the command again")
+        })
+    })
+}
+
+fn in_part(failure: Failure) -> Failure {
+    failure.hint("some groups may have their new settings; run the command again")
 }

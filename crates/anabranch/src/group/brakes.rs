@@ -1,13 +1,19 @@
-//! `anabranch group suspend`, `continue` and `limit`: slow a group down or stop it while its members run.
+//! `anabranch group suspend`, `continue` and `limit`: slow a group down or stop it while its members run, or only a
+//! key, a topic or a partition of it.
+
+mod parts;
+pub(super) mod report;
 
 use std::time::{Duration, Instant};
 
 use anabranch_core::group::Brakes;
-use anabranch_server::admin::model::{GroupBrakes, GroupLimits, NewLimit};
+use anabranch_server::admin::model::{BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, NewLimit, PartName};
 use anabranch_wire::ErrorCode;
 
+use self::parts::PartArgs;
+use self::report::print;
 use super::waiting::{MAY_BE_STORED, Wait, unless_rejected, with_in_force};
-use crate::client::{Admin, AdminUrl, ApiError, ConfigChange, ConfigOwner};
+use crate::client::{Admin, AdminApi, AdminUrl, ApiError, ConfigChange, ConfigOwner};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
@@ -18,14 +24,30 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// How often the members that a suspension waits for are named.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 
+const RESTART_HELPS: &str = "if a member no longer polls, restarting it helps";
+
 #[derive(Debug, clap::Args)]
 pub(super) struct SuspendArgs {
     /// The group.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
+    #[command(flatten)]
+    parts: PartArgs,
+    /// Suspend a key although other keys have the same slot, and wait with it.
+    #[arg(long, requires = "key", conflicts_with = "topic")]
+    force: bool,
     /// How long to wait until all members have stopped. The suspension stays in force afterwards.
     #[arg(long, value_name = "TIME", default_value = "6m", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ContinueArgs {
+    /// The group. Without a flag, its suspended keys, topics and partitions stay so.
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    group: String,
+    #[command(flatten)]
+    parts: PartArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -39,6 +61,11 @@ pub(super) struct LimitArgs {
     /// The most members that share one partition, or `none` for the topic's value. The slices of further members merge.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = |text: &str| new_limit(text, 4_096))]
     slices_max: Option<NewLimit>,
+    #[command(flatten)]
+    parts: PartArgs,
+    /// Limit a key although other keys have the same slot, and are limited with it.
+    #[arg(long, requires = "key", conflicts_with = "topic")]
+    force: bool,
     /// How long to wait until a node applies the rate limit in full. The limit stays in force afterwards.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
@@ -60,86 +87,187 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
         in_force: MAY_BE_STORED,
         format,
     };
+    let parts = args.parts.names();
     let mut was_reached = false;
-    let response = storing.until(api.clone(), |api, _| {
-        let response = api.clone().brake(group, "suspend", &GroupLimits::default());
-        // A broker that is down from the start fails the command at once.
-        was_reached |= began.elapsed() > CONNECT_TIME
-            || response
-                .as_ref()
-                .is_err_and(|failure| failure.exit != Exit::Unreachable);
+    let stored = request_each(&api, group, &parts, format, |part| {
+        let target = BrakeTarget {
+            force: args.force,
+            part,
+        };
+        let response = storing.until(api.clone(), |api, _| {
+            let response = api.clone().brake(group, "suspend", &target);
+            // A broker that is down from the start fails the command at once.
+            was_reached |= began.elapsed() > CONNECT_TIME
+                || response
+                    .as_ref()
+                    .is_err_and(|failure| failure.exit != Exit::Unreachable);
+            match response {
+                Err(failure) if failure.is_transient && was_reached => Err(failure),
+                response => Ok(Some(response)),
+            }
+        })?;
         match response {
-            Err(failure) if failure.is_transient && was_reached => Err(failure),
-            response => Ok(Some(response)),
-        }
-    })?;
-    let stored = match response {
-        // A mistyped name must not pass for a group that has stopped.
-        Err(failure) if failure.exit == Exit::NotFound => {
-            return Err(failure.hint(format!(
+            // A mistyped name must not pass for a group that has stopped.
+            Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => Err(failure.hint(format!(
                 "`anabranch group list` shows all groups. For one whose members have yet to connect here, set {}=true with `anabranch group config`",
                 Brakes::SUSPENDED
-            )));
+            ))),
+            result => result.map_err(unless_rejected),
         }
-        result => result.map_err(unless_rejected)?,
-    };
+    })?;
     let wait = Wait {
         limit: limit.saturating_sub(began.elapsed()),
         in_force: "the suspension stays in force",
         ..storing
     };
+    let notes = stored.notes.clone();
     let mut first = Some(stored);
     let mut noted = Instant::now();
     let brakes = wait.until(api, |api, is_over| {
         let brakes = first.take().map_or_else(|| api.brakes(group), Ok)?;
-        if brakes.stopped || !brakes.suspended || is_over {
-            return Ok(Some(brakes));
+        match Stopping::of(&brakes, &parts) {
+            Stopping::Pending { why, .. } if !is_over => {
+                if noted.elapsed() >= NOTE_INTERVAL {
+                    output::note(&format!("{why}; {RESTART_HELPS}"), format);
+                    noted = Instant::now();
+                }
+                Ok(None)
+            }
+            _ => Ok(Some(brakes)),
         }
-        if noted.elapsed() >= NOTE_INTERVAL {
-            output::note(&brakes.why_not_stopped(), format);
-            noted = Instant::now();
-        }
-        Ok(None)
     })?;
-    if !brakes.suspended {
-        return Err(Failure::failed(format!(
-            "group \"{group}\" was continued before it had stopped"
-        )));
+    match Stopping::of(&brakes, &parts) {
+        Stopping::Done => print(&GroupBrakes { notes, ..brakes }, url, format),
+        Stopping::Continued { subject } => Err(Failure::failed(format!(
+            "{subject} was continued before it had stopped"
+        ))),
+        Stopping::Pending { subject, why } => {
+            let failure = Failure::failed(format!("{subject} has not stopped yet; {why}"));
+            let failure = failure.hint("restart members that no longer poll, and run this again");
+            Err(with_in_force(failure, wait.in_force))
+        }
     }
-    if !brakes.stopped {
-        let failure = Failure::failed(format!(
-            "group \"{group}\" has not stopped yet; {}",
-            brakes.why_not_stopped()
-        ));
-        let failure = failure.hint("restart members that no longer poll, and run this again");
-        return Err(with_in_force(failure, wait.in_force));
-    }
-    print(&brakes, format)
 }
 
-pub(super) fn end_suspension(url: &AdminUrl, group: &str, format: Format) -> Outcome {
-    let brakes = url.open()?.brake(group, "continue", &GroupLimits::default());
-    print(&brakes.map_err(unless_rejected)?, format)
+/// How far a suspension has come. `subject` names the group or the part.
+enum Stopping {
+    Done,
+    Pending { subject: String, why: String },
+    Continued { subject: String },
+}
+
+impl Stopping {
+    /// Judges these parts, or the whole group if there is none.
+    fn of(brakes: &GroupBrakes, parts: &[PartName]) -> Self {
+        let group = format!("group \"{}\"", brakes.group);
+        if parts.is_empty() && !brakes.suspended {
+            return Self::Continued { subject: group };
+        }
+        if parts.is_empty() && !brakes.stopped {
+            return Self::Pending {
+                subject: group,
+                why: brakes.why_not_stopped(None),
+            };
+        }
+        for name in parts {
+            let subject = format!("{} of {group}", name.text());
+            // A key whose name is hidden may be this one.
+            let may_be_it = |part: &&BrakedPart| {
+                part.name == *name || (name.key.is_some() && part.name == PartName::default())
+            };
+            let suspended = brakes
+                .parts
+                .iter()
+                .filter(may_be_it)
+                .filter(|part| part.suspended);
+            match suspended.min_by_key(|part| part.stopped) {
+                None => return Self::Continued { subject },
+                Some(part) if !part.stopped => {
+                    let why = brakes.why_not_stopped(Some(part));
+                    return Self::Pending { subject, why };
+                }
+                Some(_) => {}
+            }
+        }
+        Self::Done
+    }
+}
+
+/// Sends a request for each part, or one for the whole group if there is none. Prints the notes of the responses, and
+/// returns the last response with all of them.
+fn request_each(
+    api: &AdminApi,
+    group: &str,
+    parts: &[PartName],
+    format: Format,
+    mut request: impl FnMut(PartName) -> Outcome<GroupBrakes>,
+) -> Outcome<GroupBrakes> {
+    if parts.is_empty() {
+        return request(PartName::default());
+    }
+    api.require_part_brakes(group)?;
+    let mut latest = GroupBrakes::default();
+    for (done, part) in parts.iter().enumerate() {
+        let response = request(part.clone()).map_err(|failure| {
+            if done == 0 {
+                return failure;
+            }
+            let names = Vec::from_iter(parts[..done].iter().map(PartName::text));
+            with_in_force(
+                failure,
+                &format!("the change of {} stays in force", names.join(", ")),
+            )
+        })?;
+        response.notes.iter().for_each(|note| output::note(note, format));
+        let notes = [latest.notes, response.notes.clone()].concat();
+        latest = GroupBrakes { notes, ..response };
+    }
+    Ok(latest)
+}
+
+pub(super) fn end_suspension(url: &AdminUrl, args: &ContinueArgs, format: Format) -> Outcome {
+    let api = url.open()?;
+    let brakes = request_each(&api, &args.group, &args.parts.names(), format, |part| {
+        let target = BrakeTarget { part, force: false };
+        let response = api.clone().brake(&args.group, "continue", &target);
+        response.map_err(unless_rejected)
+    })?;
+    print(&brakes, url, format)
 }
 
 pub(super) fn limit(url: &AdminUrl, args: &LimitArgs, format: Format) -> Outcome {
     let group = &args.group;
-    let mut api = url.open()?;
+    let parts = args.parts.names();
+    if !parts.is_empty() && (args.records_per_second.is_none() || args.slices_max.is_some()) {
+        return Err(
+            Failure::usage("--key and --topic take --records-per-second, and no --slices-max")
+                .hint("without any flag, the command shows all brakes of the group"),
+        );
+    }
+    let api = url.open()?;
     let limits = GroupLimits {
         records_per_second: args.records_per_second,
         slices_max: args.slices_max,
+        part: PartName::default(),
+        force: args.force,
     };
     if limits == GroupLimits::default() {
-        return print(&api.brakes(group)?, format);
+        return print(&api.brakes(group)?, url, format);
     }
-    let stored = match api.brake(group, "limit", &limits) {
-        Err(failure) if failure.exit == Exit::NotFound => {
-            return print(&limit_in_advance(url, group, &limits, format)?, format);
+    let stored = request_each(&api, group, &parts, format, |part| {
+        let limits = GroupLimits {
+            part,
+            ..limits.clone()
+        };
+        match api.clone().brake(group, "limit", &limits) {
+            Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => {
+                limit_in_advance(url, group, &limits, format)
+            }
+            result => result.map_err(unless_rejected),
         }
-        result => result.map_err(unless_rejected)?,
-    };
+    })?;
     if !stored.limit_pending || limits.records_per_second.is_none() {
-        return print(&stored, format);
+        return print(&stored, url, format);
     }
     let why = stored.obstacle.as_deref().unwrap_or_default();
     output::note(&format!("the limit is stored; waiting, since {why}"), format);
@@ -152,8 +280,10 @@ pub(super) fn limit(url: &AdminUrl, args: &LimitArgs, format: Format) -> Outcome
     let latest = wait.until(api, |api, is_over| {
         Ok(Some(api.brakes(group)?).filter(|brakes| !brakes.limit_pending || is_over))
     });
+    let notes = stored.notes.clone();
     // The limit is stored, which is what the exit code has always said.
-    print(&latest.unwrap_or(stored), format)
+    let latest = latest.unwrap_or(stored);
+    print(&GroupBrakes { notes, ..latest }, url, format)
 }
 
 /// Returns the failure to delete a group that has no members, if a node has locked it for its suspension.
@@ -165,17 +295,26 @@ pub(super) fn locked_failure(admin: &Admin, group: &str, error: &ApiError) -> Op
     let is_suspended = settings.iter().any(|setting| {
         setting.name == Brakes::SUSPENDED && setting.value.trim().eq_ignore_ascii_case("true")
     });
+    let has_parts = settings
+        .iter()
+        .any(|setting| [Brakes::KEYS, Brakes::TOPICS].contains(&setting.name.as_str()) && !setting.default);
     let is_empty = super::find(admin, group)
         .ok()?
         .is_none_or(|found| found.members.is_empty());
-    (is_suspended && is_empty).then(|| {
+    let id = output::argument(group);
+    let (what, hint) = if is_suspended {
+        ("it", format!("run `anabranch group continue {id}` first"))
+    } else {
+        (
+            "a part of it",
+            format!("continue that first; `anabranch group limit {id}` lists its brakes"),
+        )
+    };
+    ((is_suspended || has_parts) && is_empty).then(|| {
         Failure::failed(format!(
-            "cannot delete group \"{group}\": it is suspended, so the node keeps it locked in Kafka"
+            "cannot delete group \"{group}\": {what} is suspended, so the node keeps it locked in Kafka"
         ))
-        .hint(format!(
-            "run `anabranch group continue {}` first",
-            output::argument(group)
-        ))
+        .hint(hint)
     })
 }
 
@@ -210,41 +349,4 @@ fn limit_in_advance(
         slices_max: limits.slices_max.and_then(|limit| limit.0),
         ..GroupBrakes::default()
     })
-}
-
-fn print(brakes: &GroupBrakes, format: Format) -> Outcome {
-    if format == Format::Json {
-        return output::print_json(brakes);
-    }
-    let group = &brakes.group;
-    let id = output::argument(group);
-    let mut lines = vec![if brakes.stopped {
-        format!(
-            "Group {group} is suspended. `anabranch group reset` changes its offsets, and `anabranch group continue {id}` lets it work again."
-        )
-    } else if brakes.suspended {
-        format!("Group {group} is being suspended.")
-    } else {
-        format!("Group {group} is not suspended.")
-    }];
-    let shown = |limit: Option<u64>, none: &str| {
-        limit.map_or_else(|| none.to_owned(), |most| format!("at most {most}"))
-    };
-    lines.push(format!(
-        "Records a second: {}.",
-        shown(brakes.records_per_second, "no limit")
-    ));
-    lines.push(format!(
-        "Members for a partition: {}.",
-        shown(brakes.slices_max, "as the topic allows")
-    ));
-    lines.extend(
-        brakes
-            .obstacle
-            .iter()
-            .map(|why| format!("This does not hold in full yet: {why}.")),
-    );
-    lines
-        .iter()
-        .try_for_each(|line| output::print(&output::line(line)))
 }

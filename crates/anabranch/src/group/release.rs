@@ -7,6 +7,7 @@ use anabranch_server::admin::model::{Custody, Health};
 use anabranch_server::upstream::Unlocked;
 use serde_json::json;
 
+use super::brakes::report::HoldingBrake;
 use super::uncommitted::{self, Doubt, Uncommitted, WATCH_TIME};
 use super::waiting::{Wait, unless_rejected, with_in_force};
 use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
@@ -22,6 +23,8 @@ const STALL_INTERVAL: Duration = Duration::from_secs(3);
 const FALL_WARNING: &str = "offsets will fall from slice offsets to log offsets: restart members that compare offsets, and check stores that use them as versions";
 
 const DEFERRAL_WARNING: &str = "this ends the group's deferral: new records wait behind the backlog again, and Kafka would repeat those that are done if it got the group before the backlog is read";
+
+const BRAKES_WARNING: &str = "Warning: the group has a suspension or a rate limit. Kafka knows neither, and gives its consumers all records, also those of a suspended key or topic.";
 
 const SWITCH_WARNING: &str = "Stop its consumers before their address leads to Kafka. One that keeps running can store a slice offset there, and the group then skips its backlog: those records are lost.";
 
@@ -72,13 +75,12 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     }
     let api = url.open()?;
     let before = api.custody(group)?;
-    if is_suspended(&api, group)? {
+    if let Some(brake) = held_by(&api, url, group)? {
         let text = format!(
-            "group \"{group}\" cannot be released: it is suspended, and Kafka would let its members work"
+            "group \"{group}\" cannot be released: {}, and Kafka would let its members work",
+            brake.state
         );
-        return Err(Failure::failed(text).hint(format!(
-            "nothing was changed; run `anabranch group continue {id}` first"
-        )));
+        return Err(Failure::failed(text).hint(format!("nothing was changed; run `{}` first", brake.remedy)));
     }
     let has_readers = before.split_partitions > 0 && before.state != "free";
     let split = if has_readers {
@@ -154,11 +156,11 @@ fn doubt_note(owner: &Uncommitted) -> Option<String> {
     ))
 }
 
-/// Returns whether a group is suspended. None is at a node of a release without brakes.
-fn is_suspended(api: &AdminApi, group: &str) -> Outcome<bool> {
+/// Returns a brake that keeps a group at its node. None does at a node of a release without brakes.
+fn held_by(api: &AdminApi, url: &AdminUrl, group: &str) -> Outcome<Option<HoldingBrake>> {
     match api.brakes(group) {
         Err(failure) if failure.is_transient => Err(failure),
-        brakes => Ok(brakes.is_ok_and(|brakes| brakes.suspended)),
+        brakes => Ok(brakes.ok().and_then(|brakes| HoldingBrake::of(&brakes, url))),
     }
 }
 
@@ -203,7 +205,7 @@ fn await_release(
         if let Some(result) = end_of_release(
             group,
             &custody,
-            || is_suspended(api, group),
+            || held_by(api, url, group),
             || is_turned_on(admin, group),
         )? {
             return Ok(Some(result.map(|()| custody)));
@@ -254,17 +256,17 @@ fn await_release(
 fn end_of_release(
     group: &str,
     custody: &Custody,
-    is_suspended: impl FnOnce() -> Outcome<bool>,
+    held_by: impl FnOnce() -> Outcome<Option<HoldingBrake>>,
     is_turned_on: impl FnOnce() -> bool,
 ) -> Outcome<Option<Outcome>> {
     if !matches!(custody.state.as_str(), "passed" | "free" | "held") {
         return Ok(None);
     }
     let stays_held = |why: &str| Failure::failed(format!("group \"{group}\" stays held: {why}"));
-    Ok(Some(if is_suspended()? {
-        Err(stays_held("it was suspended meanwhile").hint(format!(
-            "elastic.mode=off stays in force, so it is given back after `anabranch group continue {}`",
-            output::argument(group)
+    Ok(Some(if let Some(brake) = held_by()? {
+        Err(stays_held(&format!("{} now", brake.state)).hint(format!(
+            "elastic.mode=off stays in force, so it is given back after `{}`",
+            brake.remedy
         )))
     } else if custody.state != "held" {
         Ok(())
@@ -405,6 +407,7 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
             "repeats": Vec::from_iter(rows),
             "repeats_unknown": unlocked.repeats.as_ref().err(),
             "slice_offsets": unlocked.slice_commits,
+            "has_brakes": unlocked.has_brakes,
         }));
     }
     let mut lines = vec![match &unlocked.placeholder {
@@ -432,6 +435,7 @@ fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {
             .iter()
             .map(|one| format!("Warning: {one}.")),
     );
+    lines.extend(unlocked.has_brakes.then(|| BRAKES_WARNING.to_owned()));
     lines.push(SWITCH_WARNING.to_owned());
     lines.push(format!(
         "If that has happened, stop them and run `anabranch group release {} --upstream HOST:PORT --rewind` before a node starts.",
@@ -450,7 +454,7 @@ mod tests {
             state: "held".to_owned(),
             ..Custody::default()
         };
-        let end = |is_turned_on| end_of_release("g", &custody, || Ok(false), || is_turned_on).unwrap();
+        let end = |is_turned_on| end_of_release("g", &custody, || Ok(None), || is_turned_on).unwrap();
         assert!(end(false).is_none());
         let failure = end(true).unwrap().unwrap_err();
         assert!(

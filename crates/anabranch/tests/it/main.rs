@@ -10,6 +10,7 @@ mod advise;
 #[cfg(test)]
 mod apply;
 #[cfg(test)]
+mod braked_parts;
 mod brakes;
 #[cfg(test)]
 mod broken_connection;

@@ -21,7 +21,7 @@ pub enum AlterOp {
     Set = 0,
     /// Takes it back to what applies without it.
     Delete = 1,
-    /// Adds words to a list.
+    /// Adds words to a list, or brakes on parts to those of a group.
     Append = 2,
     /// Removes words from a list.
     Subtract = 3,
@@ -199,6 +199,18 @@ impl Node {
                 AlterOp::Delete => {
                     values.remove(key.name);
                 }
+                AlterOp::Append if [Brakes::KEYS, Brakes::TOPICS].contains(&key.name) => {
+                    let added = change.value.as_deref().unwrap_or_default();
+                    key.check(added)?;
+                    let mut all = Brakes::of(&values).parts;
+                    all.extend(Brakes::parts_in(key.name, added));
+                    if let Resource::Group(group) = resource
+                        && all.len() > Part::MAX
+                    {
+                        return Err(Refused::new(ErrorCode::InvalidConfig, too_many_parts(group)));
+                    }
+                    braked_parts::append(&mut values, key.name, added);
+                }
                 AlterOp::Append | AlterOp::Subtract => {
                     let before = self.value_of(resource, key);
                     let list = edited(key, &before, change)?;
@@ -230,6 +242,11 @@ impl Node {
 
     fn entry(&self, resource: &Resource, key: &'static ConfigKey) -> ConfigEntry {
         let mut synonyms = self.candidates(resource, key);
+        // A tool learns that a group has brakes on keys, though not on which.
+        let hidden_source = synonyms
+            .first()
+            .map(|first| first.source)
+            .filter(|source| *source == Source::Group);
         if key.is_sensitive() {
             synonyms.clear();
         }
@@ -237,7 +254,10 @@ impl Node {
         ConfigEntry {
             name: key.name,
             value: first.map(|first| first.value.clone()),
-            source: first.map_or(Source::Default, |first| first.source),
+            source: first
+                .map(|first| first.source)
+                .or(hidden_source)
+                .unwrap_or(Source::Default),
             read_only: key.update == Update::ReadOnly,
             sensitive: key.is_sensitive(),
             kind: key.kind,

@@ -114,6 +114,16 @@ impl Node {
             .collect()
     }
 
+    /// Returns whether a group is enabled with keepers for loud keys.
+    pub fn has_keepers(&self, id: &str) -> bool {
+        let keepers = self
+            .state
+            .group_configs(id)
+            .and_then(|own| own.get("elastic.keepers"));
+        keepers.is_some_and(|count| count.parse::<u16>().is_ok_and(|count| count > 0))
+            && self.order_of(id) == crate::elastic::RecordOrder::Key
+    }
+
     /// Returns the known topics that a group of either kind subscribes to, is assigned, or has own positions in.
     pub fn topics_read_by(&self, id: &str) -> BTreeSet<String> {
         let group = self.groups.model().view(id);

@@ -2,6 +2,14 @@
 //!
 //! A request is either rejected before anything changes, or stores its setting. It waits for no member: the status says
 //! how far the brake has taken effect.
+//!
+//! - `parts` does the same for a key, a topic or a partition.
+//! - `sample` finds the other keys that a brake on a key would hit.
+//! - `viewer` decides who learns the names of keys.
+
+mod parts;
+pub(super) mod sample;
+mod viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +17,18 @@ use std::time::Duration;
 use anabranch_core::group::{Brakes, Topics};
 use anabranch_core::meta::Resource;
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use tokio::time::{Instant, sleep};
 
+use self::parts::{PartChange, PartRequest};
+pub(super) use self::viewer::KeyViewer;
 use super::custody::{changes_of, store};
 use super::durably::unavailable;
 use super::health::plural;
-use super::model::{GroupBrakes, GroupLimits};
+use super::model::{BrakeTarget, Custody, GroupBrakes, GroupLimits};
 use super::routes::{Live, Rejection, bad_request, refused};
 use crate::broker::Broker;
 use crate::broker::backend::Hold;
@@ -27,49 +38,65 @@ const TAKEOVER_TIME: Duration = Duration::from_secs(2);
 const TAKEOVER_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the brakes of a group, which need not exist.
-pub(super) fn status(broker: &Broker, group: &str) -> GroupBrakes {
-    let mut status = broker.with(|core| {
+pub(super) fn status(broker: &Broker, viewer: &KeyViewer, group: &str) -> GroupBrakes {
+    let (mut status, brakes) = broker.with(|core| {
         let groups = core.node().groups();
         let topics = core.node().partitions();
         let brakes = groups.brakes(group);
         let of_suspension = brakes
-            .is_suspended
+            .suspends_any()
             .then(|| groups.suspension_obstacle(&topics, group));
-        GroupBrakes {
+        let status = GroupBrakes {
             group: group.to_owned(),
             suspended: brakes.is_suspended,
             stopped: groups.has_stopped(group),
             stopping_members: groups.stopping_members(group).map(str::to_owned).collect(),
             records_per_second: brakes.records_per_second(),
             slices_max: brakes.slices_max,
-            obstacle: of_suspension
-                .flatten()
-                .or_else(|| brakes.rate.and_then(|_| groups.rate_obstacle(&topics, group))),
+            obstacle: of_suspension.flatten().or_else(|| {
+                brakes
+                    .limits_any()
+                    .then(|| groups.rate_obstacle(&topics, group))?
+            }),
             limit_pending: false,
             waits_for: brakes
                 .is_suspended
                 .then(|| groups.awaited_by_suspension(group))
                 .flatten(),
-        }
+            parts: parts::describe(core.node(), viewer, group, &brakes),
+            waiting_partitions: parts::waiting_partitions(core.node(), &viewer.visible, group),
+            notes: Vec::new(),
+        };
+        (status, brakes)
     });
-    // Without the lock, Kafka would let a consumer work.
-    if status.suspended
-        && let Some(custody) = broker
-            .backend
-            .custody(group)
-            .filter(|custody| custody.state != "held")
+    if brakes.suspends_any()
+        && let Some(custody) = unlocked_custody(broker, group)
     {
         status.stopped = false;
+        status.parts.iter_mut().for_each(|part| part.stopped = false);
         status.obstacle = status.obstacle.or(custody.obstacle);
     }
-    if status.records_per_second.is_some() && status.obstacle.is_none() {
-        describe_rate_limit(broker, &mut status);
+    if brakes.limits_any() && status.obstacle.is_none() {
+        describe_rate_limit(broker, &brakes, &mut status);
     }
     status
 }
 
+/// Returns whether a whole group is suspended, and has stopped.
+pub(super) fn has_stopped(broker: &Broker, group: &str) -> bool {
+    broker.with(|core| core.node().groups().has_stopped(group)) && unlocked_custody(broker, group).is_none()
+}
+
+/// Returns the custody of a group unless it is locked in Kafka, which would otherwise let a consumer work.
+fn unlocked_custody(broker: &Broker, group: &str) -> Option<Custody> {
+    broker
+        .backend
+        .custody(group)
+        .filter(|custody| custody.state != "held")
+}
+
 /// Adds why a rate limit does not hold at a node, and whether waiting helps.
-fn describe_rate_limit(broker: &Broker, status: &mut GroupBrakes) {
+fn describe_rate_limit(broker: &Broker, brakes: &Brakes, status: &mut GroupBrakes) {
     let group = &status.group;
     let (read, keeps_prefetched, will_drop) = broker.with(|core| {
         let groups = core.node().groups();
@@ -83,6 +110,14 @@ fn describe_rate_limit(broker: &Broker, status: &mut GroupBrakes) {
         status.obstacle = Some(why);
     } else if read.iter().any(|topic| broker.backend.is_elsewhere(topic)) {
         status.obstacle = Some("one of its topics has yet to move to the group's node".to_owned());
+        status.limit_pending = true;
+    } else if brakes.has_keys()
+        && !brakes.suspends_any()
+        && ["passed", "taking"]
+            .iter()
+            .any(|state| is_in_state(broker, group, state))
+    {
+        status.obstacle = Some("the node has yet to take the group from Kafka".to_owned());
         status.limit_pending = true;
     } else if keeps_prefetched {
         let why = if will_drop {
@@ -183,9 +218,15 @@ pub(super) async fn topic_if_empty(broker: &Broker, group: &str) -> Result<Optio
 /// Returns the rejection of a request that would move slots of a suspended group; `None` if it is not suspended.
 pub(super) fn reject_move(broker: &Broker, group: &str) -> Option<Response> {
     let text = "the group is suspended; run `anabranch group continue` first";
-    broker
-        .with(|core| core.node().groups().brakes(group).is_suspended)
-        .then(|| refused(StatusCode::CONFLICT, "suspended", text))
+    let brakes = broker.with(|core| core.node().groups().brakes(group));
+    if brakes.is_suspended {
+        return Some(refused(StatusCode::CONFLICT, "suspended", text));
+    }
+    let text =
+        "a key of the group has a brake, which decides its slices; `anabranch group limit` lists its brakes";
+    brakes
+        .has_keys()
+        .then(|| refused(StatusCode::CONFLICT, "braked", text))
 }
 
 fn not_possible(group: &str, what: &str, why: &str) -> Rejection {
@@ -199,83 +240,136 @@ fn not_possible(group: &str, what: &str, why: &str) -> Rejection {
 
 async fn apply(
     broker: &Arc<Broker>,
+    viewer: &KeyViewer,
     group: &str,
     settings: &[(&str, Option<String>)],
 ) -> Result<Json<GroupBrakes>, Rejection> {
     store(broker, group, settings).await?;
-    Ok(Json(status(broker, group)))
+    Ok(Json(status(broker, viewer, group)))
+}
+
+/// Makes a node ready for a new suspension, of the group or a part. The group stays locked while the result lives.
+async fn prepare_suspension<'a>(
+    broker: &'a Broker,
+    group: &'a str,
+    topic_if_empty: Option<&'a str>,
+) -> Result<Option<Hold<'a>>, Rejection> {
+    if broker.with(|core| core.node().groups().brakes(group).suspends_any()) {
+        return Ok(None);
+    }
+    if let Some(why) = direct_members(broker, group) {
+        return Err(not_possible(group, "be suspended", &why));
+    }
+    let held = lock_if_empty(broker, group, topic_if_empty).await;
+    held.map_err(|why| not_possible(group, "be suspended now", &why))
+}
+
+/// Makes a node ready for a rate limit, of the group or a part. The group stays locked while the result lives.
+async fn prepare_limit<'a>(
+    broker: &'a Broker,
+    group: &'a str,
+    topic_if_empty: Option<&'a str>,
+) -> Result<Option<Hold<'a>>, Rejection> {
+    if let Some(why) = direct_members(broker, group) {
+        return Err(not_possible(group, "have a rate limit", &why));
+    }
+    // First, since members that have revoked would otherwise prefetch from another node again.
+    broker.backend.gather_topics(group).await;
+    let held = lock_if_empty(broker, group, topic_if_empty).await;
+    held.map_err(|why| not_possible(group, "have a rate limit now", &why))
+}
+
+/// Waits briefly until a node has taken a group from Kafka.
+async fn await_takeover(broker: &Broker, group: &str) {
+    let deadline = Instant::now() + TAKEOVER_TIME;
+    while unlocked_custody(broker, group).is_some() && Instant::now() < deadline {
+        sleep(TAKEOVER_INTERVAL).await;
+    }
+}
+
+/// Reads the body of `suspend` or `continue`, which may be empty. Its content type does not count: a body that was
+/// ignored would make the request one for the whole group.
+fn target_of(body: &[u8]) -> Result<BrakeTarget, Rejection> {
+    if body.trim_ascii().is_empty() {
+        return Ok(BrakeTarget::default());
+    }
+    serde_json::from_slice(body)
+        .map_err(|error| bad_request(&format!("the body is not valid: {error}")).into())
 }
 
 pub(super) async fn brakes(
     Live(broker): Live,
+    viewer: KeyViewer,
     Path(group): Path<String>,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     require_known(&broker, &group)?;
-    Ok(Json(status(&broker, &group)))
+    Ok(Json(status(&broker, &viewer, &group)))
 }
 
 /// Starts a suspension. The members hear of it with their next heartbeats.
 pub(super) async fn suspend(
     Live(broker): Live,
+    viewer: KeyViewer,
     Path(group): Path<String>,
+    body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
+    let target = target_of(&body)?;
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target.part, target.force)? {
+        return request.run(PartChange::Suspend).await.map(Json);
+    }
     let settings = [(Brakes::SUSPENDED, Some("true".to_owned()))];
     check(&broker, &group, &settings).await?;
-    let is_new = !broker.with(|core| core.node().groups().brakes(&group).is_suspended);
-    if let Some(why) = direct_members(&broker, &group).filter(|_| is_new) {
-        return Err(not_possible(&group, "be suspended", &why));
-    }
-    let topic = topic_if_empty(&broker, &group).await?.filter(|_| is_new);
-    let held = lock_if_empty(&broker, &group, topic.as_deref()).await;
-    let _held = held.map_err(|why| not_possible(&group, "be suspended now", &why))?;
+    let topic = topic_if_empty(&broker, &group).await?;
+    let _held = prepare_suspension(&broker, &group, topic.as_deref()).await?;
     store(&broker, &group, &settings).await?;
-    let deadline = Instant::now() + TAKEOVER_TIME;
-    while broker
-        .backend
-        .custody(&group)
-        .is_some_and(|custody| custody.state != "held")
-        && Instant::now() < deadline
-    {
-        sleep(TAKEOVER_INTERVAL).await;
-    }
-    Ok(Json(status(&broker, &group)))
+    await_takeover(&broker, &group).await;
+    Ok(Json(status(&broker, &viewer, &group)))
 }
 
+/// Ends the suspension of the group, which leaves those of its parts, or that of one part.
 pub(super) async fn end_suspension(
     Live(broker): Live,
+    viewer: KeyViewer,
     Path(group): Path<String>,
+    body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
+    let target = target_of(&body)?;
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target.part, target.force)? {
+        return request.run(PartChange::Continue).await.map(Json);
+    }
     require_known(&broker, &group)?;
-    apply(&broker, &group, &[(Brakes::SUSPENDED, None)]).await
+    apply(&broker, &viewer, &group, &[(Brakes::SUSPENDED, None)]).await
 }
 
 pub(super) async fn limit(
     Live(broker): Live,
+    viewer: KeyViewer,
     Path(group): Path<String>,
-    Json(request): Json<GroupLimits>,
+    Json(limits): Json<GroupLimits>,
 ) -> Result<Json<GroupBrakes>, Rejection> {
-    let settings = request.settings();
+    let settings = limits.settings();
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, limits.part, limits.force)? {
+        let Some(rate) = limits.records_per_second.filter(|_| limits.slices_max.is_none()) else {
+            let text = "a key, a topic or a partition takes `records_per_second`, and no `slices_max`";
+            return Err(bad_request(text).into());
+        };
+        return request.run(PartChange::Limit(rate.0)).await.map(Json);
+    }
     if settings.is_empty() {
         return Err(bad_request("give `records_per_second`, `slices_max` or both").into());
     }
     check(&broker, &group, &settings).await?;
-    if request.slices_max.is_some() && broker.share_view(&group).is_some() {
+    if limits.slices_max.is_some() && broker.share_view(&group).is_some() {
         return Err(not_possible(
             &group,
             "have fewer slices",
             "it is a share group, which has none",
         ));
     }
-    if request.records_per_second.and_then(|limit| limit.0).is_none() {
-        return apply(&broker, &group, &settings).await;
+    if limits.records_per_second.and_then(|limit| limit.0).is_none() {
+        return apply(&broker, &viewer, &group, &settings).await;
     }
-    if let Some(why) = direct_members(&broker, &group) {
-        return Err(not_possible(&group, "have a rate limit", &why));
-    }
-    // First, since members that have revoked would otherwise prefetch from another node again.
-    broker.backend.gather_topics(&group).await;
     let topic = topic_if_empty(&broker, &group).await?;
-    let held = lock_if_empty(&broker, &group, topic.as_deref()).await;
-    let _held = held.map_err(|why| not_possible(&group, "have a rate limit now", &why))?;
-    apply(&broker, &group, &settings).await
+    let _held = prepare_limit(&broker, &group, topic.as_deref()).await?;
+    apply(&broker, &viewer, &group, &settings).await
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::config::group::RELEASED;
-use anabranch_core::meta::Resource;
-use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_core::meta::{Command, Resource};
+use anabranch_core::node::{AlterConfig, AlterOp, Node};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -71,19 +71,27 @@ pub(super) async fn store(
     settings: &[(&str, Option<String>)],
 ) -> Result<(), Rejection> {
     let changes = changes_of(settings);
+    let resource = Resource::Group(group.to_owned());
+    store_with(broker, |node| node.incremental_alter_configs(&resource, &changes)).await?;
+    tracing::info!(group, ?settings, "group configured through the HTTP API");
+    Ok(())
+}
+
+/// Stores the change of settings that `decide` returns, and waits until it is durable and every node can read it.
+pub(super) async fn store_with(
+    broker: &Arc<Broker>,
+    decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused>,
+) -> Result<(), Rejection> {
     let refreshed = broker.backend.refresh_settings().await;
     refreshed.map_err(|why| unavailable("unavailable", &why))?;
-    let resource = Resource::Group(group.to_owned());
     let (result, after) = broker.update(|update| {
-        update.run(update.node().incremental_alter_configs(&resource, &changes)?);
+        update.run(decide(update.node())?);
         Ok::<_, Refused>(())
     });
     durable(broker, after).await?;
     result?;
     let published = broker.backend.publish_settings().await;
-    published.map_err(|why| unavailable("unavailable", &why))?;
-    tracing::info!(group, ?settings, "group configured through the HTTP API");
-    Ok(())
+    published.map_err(|why| unavailable("unavailable", &why).into())
 }
 
 /// Starts a release. Responds with the custody just before it, whose repeats are the price of a forced one.
@@ -93,11 +101,19 @@ pub(super) async fn release(
     Json(request): Json<Release>,
 ) -> Result<Json<Custody>, Rejection> {
     let before = of(&broker, &group)?;
-    if broker.with(|core| core.node().groups().brakes(&group).is_suspended) {
+    let brakes = broker.with(|core| core.node().groups().brakes(&group));
+    if brakes.is_suspended {
         let text = format!(
             "group {group:?} is suspended, which Kafka cannot keep up; run `anabranch group continue` first"
         );
         return Err(refused(StatusCode::CONFLICT, "suspended", &text).into());
+    }
+    if brakes.needs_broker() {
+        let text = format!(
+            "group {group:?} has a brake on a key, or a suspended topic or partition, which Kafka cannot keep up; lift \
+             it first. `anabranch group limit` lists the group's brakes"
+        );
+        return Err(refused(StatusCode::CONFLICT, "braked", &text).into());
     }
     if let Some(why) = before
         .obstacle

@@ -27,7 +27,9 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
-pub use brakes::{GroupBrakes, GroupLimits, NewLimit, PlannerSwitch};
+pub use brakes::{
+    BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, NewLimit, PartName, PlannerSwitch, WaitingPartition,
+};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use deferral::{DeferRequest, Deferral, DeferralMember, DeferralPartition};

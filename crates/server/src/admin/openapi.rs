@@ -121,10 +121,12 @@ fn operations() -> Vec<Operation> {
         post::<Decisions>("/api/v1/groups/{group}/merge", "Merge the slices of a partition").body::<Order>(),
         post::<Decisions>("/api/v1/groups/{group}/pause", "Pause the planner for a group; its members keep consuming"),
         post::<Decisions>("/api/v1/groups/{group}/resume", "Resume the planner for a group; the response also has `suspended`, which this does not change"),
-        get::<model::GroupBrakes>("/api/v1/groups/{group}/brakes", "The suspension and the limits of a group"),
-        post::<model::GroupBrakes>("/api/v1/groups/{group}/suspend", "Start taking all partitions from the members of a group"),
-        post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group"),
-        post::<model::GroupBrakes>("/api/v1/groups/{group}/limit", "Limit the records a second of a group, or the members of a partition")
+        get::<model::GroupBrakes>("/api/v1/groups/{group}/brakes", "The suspensions and the limits of a group, and of its keys, topics and partitions"),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/suspend", "Start taking all partitions from the members of a group, or one key, topic or partition; the body may be empty")
+            .body::<model::BrakeTarget>(),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group, or of one key, topic or partition; the body may be empty")
+            .body::<model::BrakeTarget>(),
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/limit", "Limit the records a second of a group, a key, a topic or a partition, or the members of a partition")
             .body::<model::GroupLimits>(),
         get::<model::Deferral>("/api/v1/groups/{group}/deferral", "Show whether a group reads new records first, with both lags"),
         post::<model::Deferral>(
@@ -223,8 +225,9 @@ fn described(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
     }
     if let Some(body) = operation.body {
         let schema = body(generator);
+        let is_optional = operation.path.ends_with("/suspend") || operation.path.ends_with("/continue");
         described["requestBody"] =
-            json!({ "required": true, "content": { "application/json": { "schema": schema } } });
+            json!({ "required": !is_optional, "content": { "application/json": { "schema": schema } } });
     }
     described
 }

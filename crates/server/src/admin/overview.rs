@@ -169,7 +169,7 @@ pub(super) fn outlooks(
         let samples = || admin.monitor().recent_lag(&row.group, visible);
         let drain = (row.unread > 0).then(|| drain::forecast(&samples(), is_stopped));
         let outlook = GroupOutlook {
-            stopping: state.suspended && !super::brakes::status(broker, &row.group).stopped,
+            stopping: state.suspended && !super::brakes::has_stopped(broker, &row.group),
             drain: drain.flatten(),
             ..state
         };

@@ -88,10 +88,11 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Returns whether the group has members here, is about to, or is suspended: Kafka would then let members work.
+    /// Returns whether the group has members here, is about to, or has a suspension, which Kafka would not keep.
     pub(super) fn is_in_use(&self, shard: &Shard<impl Host>, group: &str) -> bool {
         self.expects_join(shard.now())
-            || shard.read(|node| node.groups().has_members(group) || node.groups().brakes(group).is_suspended)
+            || shard
+                .read(|node| node.groups().has_members(group) || node.groups().brakes(group).suspends_any())
     }
 
     /// Returns whether the group is given back, and its placeholder waits in Kafka for the members.
@@ -309,7 +310,7 @@ impl Admission {
     }
 
     fn is_rate_limited(&self, shard: &Shard<impl Host>) -> bool {
-        shard.read(|node| node.groups().brakes(&self.group).rate.is_some())
+        shard.read(|node| node.groups().brakes(&self.group).limits_any())
     }
 
     /// Returns a topic of the member that another node serves, where the group's rate limit would not apply.

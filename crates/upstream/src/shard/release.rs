@@ -244,7 +244,7 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
         let stays = why_held(node, group, pinned);
         let slow = Vec::from_iter(groups.slow_to_revoke(group));
         let slow = (!slow.is_empty()).then(|| format!("members are slow to revoke: {}", slow.join(", ")));
-        let is_suspended = groups.brakes(group).is_suspended;
+        let is_suspended = groups.brakes(group).suspends_any();
         let refusal = refusal.as_ref().filter(|_| is_suspended).map(Refused::message);
         let (state, obstacle) = match is_held {
             Some(false) if entry.awaits_members() => ("returning", None),
@@ -297,6 +297,8 @@ pub struct Unlocked {
     pub repeats: Result<Vec<Repeat>, String>,
     /// The group's offsets in Kafka that are slice offsets.
     pub slice_commits: Vec<SliceCommit>,
+    /// Whether the group has a suspension or a rate limit, which Kafka does not keep up.
+    pub has_brakes: bool,
 }
 
 /// Removes a group's placeholder from Kafka while no node of its deployment runs.
@@ -332,6 +334,7 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
             placeholder: None,
             repeats: Ok(Vec::new()),
             slice_commits,
+            has_brakes: false,
         });
     };
     if let Some((_, member)) = lock {
@@ -345,15 +348,17 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
             .await
             .map_err(failed)?;
     }
-    let repeats = async {
-        let state = stored_state(cluster, deployment, index, group).await?;
+    let state = stored_state(cluster, deployment, index, group).await;
+    let brakes = state.as_ref().map(|state| state.node().groups().brakes(group));
+    let has_brakes = brakes.is_ok_and(|brakes| brakes.suspends_any() || brakes.limits_any());
+    let repeats = state.map(|state| {
         let (node, groups) = (state.node(), state.node().groups());
         let keys = groups
             .groups()
             .get(group)
             .into_iter()
             .flat_map(|state| state.cursors.keys());
-        Ok(Vec::from_iter(keys.filter_map(|&key @ (topic, partition)| {
+        Vec::from_iter(keys.filter_map(|&key @ (topic, partition)| {
             let topic = node.topic_by_id(topic)?.name.clone();
             let from = offsets
                 .get(&topic)
@@ -367,12 +372,13 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
                 upto,
                 records,
             })
-        })))
-    };
+        }))
+    });
     Ok(Unlocked {
         placeholder: lock.and_then(|(_, member)| member.instance.clone()),
-        repeats: repeats.await,
+        repeats,
         slice_commits,
+        has_brakes,
     })
 }
 

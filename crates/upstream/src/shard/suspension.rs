@@ -1,4 +1,5 @@
-//! Keeps suspended groups without members locked in Kafka, which would otherwise let a consumer work.
+//! Keeps suspended groups without members locked in Kafka, which would otherwise let a consumer work. That includes
+//! groups with a suspended key, topic or partition.
 //!
 //! A group with members has a task that holds or takes it. One without has none after a restart or a move, after its
 //! lock has lapsed, or if it was suspended before it had used the node.

@@ -33,6 +33,7 @@ const SOURCE_DEFAULT: i8 = 5;
 /// Kafka's numbers for the operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+const APPEND: i8 = 2;
 
 /// A group or a broker, as the owner of settings.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +72,13 @@ pub(crate) struct ConfigChange {
     pub(crate) name: String,
     /// `None` removes the resource's own value.
     pub(crate) value: Option<String>,
+}
+
+/// What the value of a change does to the present one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ValueEdit {
+    Replace,
+    Append,
 }
 
 /// What a broker does with changes of settings.
@@ -276,13 +284,14 @@ impl Admin {
     pub(crate) fn alter_groups(
         &self,
         groups: &[(String, Vec<ConfigChange>)],
+        edit: ValueEdit,
         alteration: Alteration,
     ) -> Outcome<PerName> {
         let mut all = Vec::new();
         for some in groups.chunks(GROUPS_PER_REQUEST) {
             let resources = some
                 .iter()
-                .map(|(group, changes)| altered(GROUP, group.clone(), changes));
+                .map(|(group, changes)| altered(GROUP, group.clone(), changes, edit));
             let results = self.alter_resources(Route::Controller, resources.collect(), alteration)?;
             all.extend(in_order(some.iter().map(|(group, _)| group), results.into_iter()));
         }
@@ -294,7 +303,7 @@ impl Admin {
         (route, resource_type, resource_name): (Route<'_>, i8, String),
         changes: &[ConfigChange],
     ) -> Outcome<Result<(), ApiError>> {
-        let resources = vec![altered(resource_type, resource_name, changes)];
+        let resources = vec![altered(resource_type, resource_name, changes, ValueEdit::Replace)];
         let result = self.alter_resources(route, resources, Alteration::Store)?.pop();
         Ok(result.map_or_else(|| Err(ApiError::missing()), |(_, result)| result))
     }
@@ -320,10 +329,23 @@ impl Admin {
     }
 }
 
-fn altered(resource_type: i8, resource_name: String, changes: &[ConfigChange]) -> AlterConfigsResource {
+fn altered(
+    resource_type: i8,
+    resource_name: String,
+    changes: &[ConfigChange],
+    edit: ValueEdit,
+) -> AlterConfigsResource {
+    let with_value = match edit {
+        ValueEdit::Replace => SET,
+        ValueEdit::Append => APPEND,
+    };
     let config = |change: &ConfigChange| AlterableConfig {
         name: change.name.clone(),
-        config_operation: if change.value.is_some() { SET } else { DELETE },
+        config_operation: if change.value.is_some() {
+            with_value
+        } else {
+            DELETE
+        },
         value: change.value.clone(),
     };
     AlterConfigsResource {

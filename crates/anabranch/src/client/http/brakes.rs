@@ -2,22 +2,36 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::model::{GroupBrakes, GroupLimits};
+use anabranch_server::admin::model::GroupBrakes;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{AdminApi, escape};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 
-/// A node may have to take the group from Kafka first, and to move a topic.
-const TAKEOVER_TIME: Duration = Duration::from_secs(20);
+/// A node may have to sample records first, take the group from Kafka, and move a topic.
+const TAKEOVER_TIME: Duration = Duration::from_secs(30);
 
 impl AdminApi {
     pub(crate) fn brakes(&self, group: &str) -> Outcome<GroupBrakes> {
         self.get(&format!("groups/{}/brakes", escape(group)), Duration::ZERO)
     }
 
-    /// Sends `suspend`, `continue` or `limit`. Only the last takes limits.
-    pub(crate) fn brake(&mut self, group: &str, verb: &str, limits: &GroupLimits) -> Outcome<GroupBrakes> {
+    /// Fails unless the broker that has a group knows brakes on parts. Another would apply the request to the whole group.
+    pub(crate) fn require_part_brakes(&self, group: &str) -> Outcome {
+        let brakes: Value = self.get(&format!("groups/{}/brakes", escape(group)), Duration::ZERO)?;
+        if brakes.get("parts").is_some() {
+            return Ok(());
+        }
+        Err(
+            Failure::failed("the broker is older than this command, and has no brakes on keys or topics")
+                .hint("nothing was changed; upgrade it first"),
+        )
+    }
+
+    /// Sends `suspend`, `continue` or `limit`.
+    pub(crate) fn brake(&mut self, group: &str, verb: &str, body: &impl Serialize) -> Outcome<GroupBrakes> {
         self.patience = self.patience.max(TAKEOVER_TIME);
-        self.post(&format!("groups/{}/{verb}", escape(group)), limits)
+        self.post(&format!("groups/{}/{verb}", escape(group)), body)
     }
 }

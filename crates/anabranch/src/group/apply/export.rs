@@ -57,6 +57,13 @@ impl Exported {
         if let Some(rate) = settings.remove(Brakes::RATE) {
             comments.push(format!("Left out: its rate limit of {rate} records a second."));
         }
+        if settings.remove(Brakes::KEYS).is_some() {
+            comments.push("Left out: its brakes on keys.".to_owned());
+        }
+        if let Some(parts) = settings.remove(Brakes::TOPICS) {
+            let parts = Brakes::parts_text(&Brakes::parts_in(Brakes::TOPICS, &parts));
+            comments.push(format!("Left out: its brakes on topics, {parts}."));
+        }
         if has(&settings, RELEASED, "true") && has(&settings, MODE, "off") {
             settings.remove(MODE);
             comments.push("Left out: it is released.".to_owned());

@@ -7,7 +7,7 @@ use anabranch_core::config::{self, ConfigKey, ConfigType, Scope, Values};
 use anabranch_core::group::Brakes;
 use toml::de::{DeTable, DeValue};
 
-use super::Problem;
+use super::{Problem, part_limits};
 
 /// The one table at the top of the file.
 pub(super) const GROUPS: &str = "groups";
@@ -200,6 +200,15 @@ impl Entry {
                 })?;
                 let text = text_of(key, value)?;
                 key.check(&text).map_err(|wrong| wrong.message().to_owned())?;
+                if part_limits::SETTINGS.contains(&key.name)
+                    && Brakes::parts_in(name, &text)
+                        .values()
+                        .any(|brake| brake.is_suspended)
+                {
+                    return Err(format!(
+                        "`{name}` takes only limits here, since a suspension is not for a file; use `anabranch group suspend`"
+                    ));
+                }
                 self.settings.insert(name.clone(), text);
             }
         }

@@ -11,6 +11,7 @@ use anabranch_server::discovery::GroupStatus;
 use serde::Serialize;
 
 use super::file::typed;
+use super::part_limits::{self, Parts};
 
 pub(super) const MODE: &str = "elastic.mode";
 pub(super) const ORDER: &str = "elastic.order";
@@ -29,6 +30,8 @@ const ENABLING: [&str; 5] = [SignKind::SETTING, CONNECTOR, MODE, ORDER, ORDER_BY
 pub(super) struct Present {
     pub(super) own: Values,
     pub(super) status: GroupStatus,
+    /// The keys that have a brake. They are read only if the group has some, and the file too.
+    pub(super) keys: Option<Parts>,
 }
 
 /// A setting that changes; `None` stands for no value of the group's own.
@@ -39,12 +42,21 @@ pub(super) struct Change {
     pub(super) to: Option<String>,
 }
 
+impl Change {
+    /// Returns whether its value is added to the present one.
+    pub(super) fn is_appended(&self) -> bool {
+        part_limits::SETTINGS.contains(&self.name.as_str())
+    }
+}
+
 /// What stays although the file says otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kept {
     Suspension,
     RateLimit,
+    /// A suspension or a limit of a key, a topic or a partition.
+    PartBrakes,
     Release,
     Deferral,
     /// `elastic.mode=slices`, since the group would inherit `off`, under which the offsets of a split fall.
@@ -116,7 +128,18 @@ impl Present {
             }
             kept.push(Kept::RateLimit);
         }
-        self.plan(after, kept)
+        for name in part_limits::SETTINGS {
+            self.keep(&mut after, name);
+        }
+        if self.has_other_brakes(settings) {
+            if !settings.contains_key(Brakes::AHEAD) {
+                self.keep(&mut after, Brakes::AHEAD);
+            }
+            kept.push(Kept::PartBrakes);
+        }
+        let mut plan = self.plan(after, kept);
+        plan.changes.extend(self.added_limits(settings));
+        plan
     }
 
     /// Plans to disable a group that the file lacks. The value is stored, so that it holds against any that is inherited.

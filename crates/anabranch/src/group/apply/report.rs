@@ -71,6 +71,10 @@ fn kept_line(group: &GroupPlan<'_>, kept: Kept, url: &AdminUrl) -> String {
             group.plan.after.get(Brakes::RATE).map_or("", String::as_str),
             command("limit", " --records-per-second none")
         ),
+        Kept::PartBrakes => format!(
+            "Group {name} keeps brakes on keys, topics or partitions that the file lacks; `{}` lists them.",
+            command("limit", "")
+        ),
         Kept::Release => format!(
             "Group {name} stays released, with {MODE}=off; to end that, run `{}`, and apply the file again.",
             command("config", &format!(" --unset {MODE}"))

@@ -22,6 +22,7 @@ fn present(own: &str, change: fn(&mut GroupStatus)) -> Present {
     Present {
         own: values(own),
         status,
+        keys: None,
     }
 }
 
@@ -73,6 +74,16 @@ fn a_mistake_is_named_with_its_line() {
         ("[groups.a]\nelastic.accept = 'client'\n", 2, "a list of texts"),
         ("[groups.a]\nelastic.accept = ['all']\n", 2, "compacted"),
         ("[groups.a]\nelastic.suspended = false\n", 2, "group continue"),
+        (
+            "[groups.a]\nelastic.brakes.topics = 't=suspended'\n",
+            2,
+            "group suspend",
+        ),
+        (
+            "[groups.a]\nelastic.brakes.keys = 'acme'\n",
+            2,
+            "each entry must end in",
+        ),
     ] {
         let problems = file::parse(text).unwrap_err();
         assert_eq!(problems.len(), 1, "{text}");

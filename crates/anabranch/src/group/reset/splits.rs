@@ -93,7 +93,7 @@ pub(super) fn require_stopped(admin: &Admin, url: &AdminUrl, group: &str, has_me
         Ok(brakes) if brakes.stopped => Ok(()),
         Ok(brakes) if brakes.suspended => Err(Failure::failed(format!(
             "cannot reset group \"{group}\": it is suspended, but has not stopped yet; {}",
-            brakes.why_not_stopped()
+            brakes.why_not_stopped(None)
         ))
         .hint(format!(
             "`anabranch group suspend {}` waits until it has",

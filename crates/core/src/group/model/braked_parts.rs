@@ -151,21 +151,61 @@ pub(super) fn read(values: &Values) -> BrakedParts {
         .collect()
 }
 
+/// Returns parts as the value of their setting.
+fn text_of<'a>(parts: impl Iterator<Item = (&'a Part, &'a PartBrake)>) -> String {
+    let mut entries = Vec::new();
+    for (part, brake) in parts {
+        let name = part.encode();
+        entries.extend(brake.is_suspended.then(|| format!("{name}={SUSPENDED}")));
+        entries.extend(brake.records_per_second.map(|rate| format!("{name}={rate}")));
+    }
+    entries.join(",")
+}
+
 /// Replaces the brakes of one part in a group's own settings.
 pub(crate) fn write(values: &mut Values, part: &Part, brake: PartBrake) {
     let setting = part.setting();
     let mut parts = read(values);
     parts.insert(part.clone(), brake);
-    let mut entries = Vec::new();
-    for (part, brake) in parts.iter().filter(|(part, _)| part.setting() == setting) {
-        let name = part.encode();
-        entries.extend(brake.is_suspended.then(|| format!("{name}={SUSPENDED}")));
-        entries.extend(brake.records_per_second.map(|rate| format!("{name}={rate}")));
-    }
-    if entries.is_empty() {
+    let text = text_of(parts.iter().filter(|(part, _)| part.setting() == setting));
+    if text.is_empty() {
         values.remove(setting);
     } else {
-        values.insert(setting.to_owned(), entries.join(","));
+        values.insert(setting.to_owned(), text);
+    }
+}
+
+/// Adds the brakes of a setting's value, whose syntax was checked, to a group's own settings. It lifts none: of two limits
+/// the lower one holds.
+pub(crate) fn append(values: &mut Values, setting: &str, text: &str) {
+    let before = read(values);
+    for (part, added) in parse(setting, text).unwrap_or_default() {
+        let brake = before.get(&part).copied().unwrap_or_default();
+        write(values, &part, brake.with(added));
+    }
+}
+
+impl PartBrake {
+    /// Returns the brakes that hold if another's are added to these.
+    #[must_use]
+    pub fn with(self, other: Self) -> Self {
+        let limits = [self.records_per_second, other.records_per_second];
+        Self {
+            is_suspended: self.is_suspended || other.is_suspended,
+            records_per_second: limits.into_iter().flatten().min(),
+        }
+    }
+}
+
+impl Brakes {
+    /// Reads a value of [`Self::KEYS`] or [`Self::TOPICS`]. One that is not valid has no parts.
+    pub fn parts_in(setting: &str, text: &str) -> BTreeMap<Part, PartBrake> {
+        parse(setting, text).unwrap_or_default()
+    }
+
+    /// Returns keys as a value of [`Self::KEYS`], or topics and partitions as one of [`Self::TOPICS`].
+    pub fn parts_text(parts: &BTreeMap<Part, PartBrake>) -> String {
+        text_of(parts.iter())
     }
 }
 
@@ -199,6 +239,13 @@ mod tests {
             .iter()
             .for_each(|part| write(&mut values, part, PartBrake::default()));
         assert!(values.is_empty());
+    }
+
+    #[test]
+    fn appending_lifts_no_brake() {
+        let mut values = Values::from([(Brakes::KEYS.to_owned(), "a=suspended,b=5,c=5".to_owned())]);
+        append(&mut values, Brakes::KEYS, "a=7,b=9,c=2,d=1");
+        assert_eq!(values[Brakes::KEYS], "a=suspended,a=7,b=5,c=2,d=1");
     }
 
     #[test]

@@ -322,10 +322,8 @@ mod tests {
         let mut keeping_up = deferral(1, &[Keeper, Backlog]);
         keeping_up.needs_keepers = false;
         assert_eq!(advice(&keeping_up, Brakes::default()), None);
-        let suspended = Brakes {
-            is_suspended: true,
-            ..Brakes::default()
-        };
+        let mut suspended = Brakes::default();
+        suspended.is_suspended = true;
         assert_eq!(advice(&deferral(1, &[Idle, Idle]), suspended), None);
         assert_eq!(advice(&deferral(1, &[]), Brakes::default()), None);
         assert_eq!(advice(&deferral(0, &[Both, Both]), Brakes::default()), None);

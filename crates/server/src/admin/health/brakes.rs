@@ -23,7 +23,7 @@ pub(super) fn describe(health: &mut Health, brakes: GroupBrakes, limiter: Option
             plural(most, "member")
         ));
     }
-    let has_brake = brakes.suspended || sentences.len() > 1;
+    let has_brake = brakes.suspended || !brakes.parts.is_empty() || sentences.len() > 1;
     sentences.extend(
         brakes
             .obstacle

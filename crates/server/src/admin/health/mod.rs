@@ -203,7 +203,11 @@ pub(super) async fn take(
     if let Some(wait) = broker.standing_wait(&health.group, &|topic| visible.topic(topic)) {
         health.summary = format!("{} {wait}", health.summary);
     }
-    let set = super::brakes::status(&broker, &health.group);
+    let viewer = super::brakes::KeyViewer {
+        visible: visible.clone(),
+        sees_records,
+    };
+    let set = super::brakes::status(&broker, &viewer, &health.group);
     brakes::describe(&mut health, set, limiter);
     if let Some(deferring) = deferring {
         deferral::describe(&mut health, deferring);

@@ -1,4 +1,5 @@
-//! The brakes of a consumer group: a suspension, a rate limit, and the most members of a partition.
+//! The brakes of a consumer group: a suspension, a rate limit, and the most members of a partition. The first two can
+//! also be on a *part* of what the group reads: a key, a topic or a partition.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -27,16 +28,97 @@ pub struct GroupBrakes {
     /// The members that keep a suspended group from stopping, in words; absent if none does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
+    /// The keys, topics and partitions that have a brake, without topics that the user may not describe.
+    #[serde(default)]
+    pub parts: Vec<BrakedPart>,
+    /// The partitions in which all records wait for a suspended key, because they cannot be split now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting_partitions: Vec<WaitingPartition>,
+    /// What the sender of a request should know about its effect, as sentences without a full stop.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 impl GroupBrakes {
-    /// Returns why a suspended group has not stopped, as a clause.
-    pub fn why_not_stopped(&self) -> String {
-        match self.obstacle.as_ref().or(self.waits_for.as_ref()) {
+    /// Returns why a suspended group, or a part of it, has not stopped, as a clause.
+    pub fn why_not_stopped(&self, part: Option<&BrakedPart>) -> String {
+        let waits_for = part.map_or(&self.waits_for, |part| &part.waits_for);
+        match self.obstacle.as_ref().or(waits_for.as_ref()) {
             Some(why) => why.clone(),
-            None => "the node has yet to lock it in Kafka".to_owned(),
+            None => "the node has yet to lock the group in Kafka".to_owned(),
         }
     }
+}
+
+/// Names a key, a topic or a partition of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct PartName {
+    /// A value of the group's ordering key, or else a record key, as UTF-8. It applies to all topics of the group. In a
+    /// response it is absent unless the user may read those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Name of a topic; absent for a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// A partition of `topic`; absent for all of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<i32>,
+}
+
+impl PartName {
+    /// Returns the part in words: `key "acme"`, `topic orders` or `partition orders-2`.
+    pub fn text(&self) -> String {
+        match (&self.key, &self.topic, self.partition) {
+            (Some(key), ..) => format!("key {key:?}"),
+            (None, Some(topic), Some(partition)) => format!("partition {topic}-{partition}"),
+            (None, Some(topic), None) => format!("topic {topic}"),
+            (None, None, _) => "a key that you may not read".to_owned(),
+        }
+    }
+}
+
+/// The brakes on a key, a topic or a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct BrakedPart {
+    /// Which part it is.
+    #[serde(flatten)]
+    pub name: PartName,
+    /// Whether no member is to get its records.
+    pub suspended: bool,
+    /// Whether it is suspended, and no member can get its records any more. At a node the group is also locked in Kafka.
+    pub stopped: bool,
+    /// The members that keep it from stopping, in words; absent if none does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    /// The most of its records that the members get in a second together; `None` without a limit.
+    pub records_per_second: Option<u64>,
+}
+
+/// A partition that no member gets while a key is suspended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct WaitingPartition {
+    /// Name of the topic.
+    pub topic: String,
+    /// Number of the partition.
+    pub partition: i32,
+    /// Why it cannot be split, as a clause.
+    pub reason: String,
+}
+
+/// What is to be suspended or continued: a key, a topic or a partition. Without any it is the whole group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BrakeTarget {
+    /// Which part it is.
+    #[serde(flatten)]
+    pub part: PartName,
+    /// Whether to suspend a key although other keys have the same slot, and wait with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The response to a pause of the planner, or to its end. It can be read as [`super::Decisions`].
@@ -49,7 +131,8 @@ pub struct PlannerSwitch {
     pub suspended: bool,
 }
 
-/// Changes the limits of a group. A field that is absent keeps its limit, and `null` removes it.
+/// Changes the limits of a group, or the rate limit of a key, a topic or a partition. A limit that is absent stays, and
+/// `null` removes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -68,6 +151,12 @@ pub struct GroupLimits {
         skip_serializing_if = "Option::is_none"
     )]
     pub slices_max: Option<NewLimit>,
+    /// The part that `records_per_second` is for.
+    #[serde(flatten)]
+    pub part: PartName,
+    /// Whether to limit a key although other keys have the same slot, and are limited with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// A number, or `null` for no limit.

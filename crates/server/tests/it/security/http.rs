@@ -162,7 +162,9 @@ pub(super) async fn open_at(
 }
 
 /// Starts a broker on which anonymous clients have no rights on the HTTP port, and returns an administrator.
-async fn start_with_admin(change: impl FnOnce(&mut anabranch_server::Config)) -> (TestServer, Client) {
+pub(super) async fn start_with_admin(
+    change: impl FnOnce(&mut anabranch_server::Config),
+) -> (TestServer, Client) {
     let server = start(|config| {
         http_too(config);
         config.security.authorizer.as_mut().unwrap().super_users = ["User:root".to_owned()].into();

@@ -1,6 +1,7 @@
 //! TLS, SASL, ACLs and quotas through the sockets.
 
 mod acls;
+mod braked_keys;
 mod http;
 mod login;
 mod matrix;

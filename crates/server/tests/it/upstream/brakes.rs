@@ -9,7 +9,7 @@ use super::spread::{leaders, spreading, with_topics};
 use super::*;
 use crate::common::group::*;
 
-async fn post(node: &Node, verb: &str, body: &str) -> String {
+pub(super) async fn post(node: &Node, verb: &str, body: &str) -> String {
     http_post(
         node.http_address().unwrap(),
         &format!("/api/v1/groups/g/{verb}"),
@@ -81,6 +81,14 @@ async fn brakes_are_rejected_beside_a_direct_member_and_with_bad_values() {
         ("limit", r#"{"slices_max":5000}"#, "elastic.slices.max"),
         ("limit", r#"{"rate":40}"#, "unknown field"),
         ("limit", "{}", "or both"),
+        ("suspend", r#"{"topic":"t"}"#, "directly"),
+        ("limit", r#"{"topic":"t","records_per_second":40}"#, "directly"),
+        ("limit", r#"{"topic":"t","slices_max":2}"#, "no `slices_max`"),
+        ("suspend", r#"{"kye":"a"}"#, "unknown field"),
+        ("continue", r#"{"key":"a""#, "not valid"),
+        ("suspend", r#"{"key":"a","topic":"t"}"#, "`key` or `topic`"),
+        ("suspend", r#"{"partition":0}"#, "needs `topic`"),
+        ("suspend", r#"{"force":true}"#, "needs `key`"),
     ] {
         let response = post(&node, verb, body).await;
         assert!(

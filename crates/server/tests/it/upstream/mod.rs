@@ -2,6 +2,7 @@
 
 mod abandoned_requests;
 mod admin;
+mod braked_parts;
 mod brakes;
 pub(crate) mod clocks;
 mod crash_loops;

@@ -169,7 +169,7 @@ pub(super) async fn open(shard: &Shard<impl Host>, group: &str, entry: &Arc<Lock
         let text = "the shard has its maximum of groups: delete some, or raise groups.max";
         return Err(Refused::new(ErrorCode::GroupMaxSizeReached, text));
     }
-    if shard.read(|node| node.groups().brakes(group).is_suspended) {
+    if shard.read(|node| node.groups().brakes(group).suspends_any()) {
         return Ok(false);
     }
     let failed = |failure: Failure| {

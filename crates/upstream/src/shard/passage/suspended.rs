@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use anabranch_core::group::Brakes;
 use anabranch_core::group::state::Member;
 
 use super::taking::{NotTaken, Urgency};
@@ -25,9 +26,8 @@ const INTERRUPTION_INTERVAL: Duration = Duration::from_millis(50);
 const INTERRUPTIONS_MAX: usize = 40;
 
 impl<H: Host> Mirror<H> {
-    pub(super) fn is_suspended(&self) -> bool {
-        self.shard
-            .read(|node| node.groups().brakes(&self.group).is_suspended)
+    pub(super) fn brakes(&self) -> Brakes {
+        self.shard.read(|node| node.groups().brakes(&self.group))
     }
 
     /// Takes a group that need not be stable, unless members have yet to revoke.

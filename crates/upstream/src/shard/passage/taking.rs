@@ -209,7 +209,7 @@ impl<H: Host> Mirror<H> {
         let revoked = async {
             // A suspension or a request waits for the members itself, and also sees those that Kafka removes.
             while !self.shard.read(|node| node.groups().has_revoked_all(&self.group))
-                && !self.is_suspended()
+                && !self.brakes().suspends_any()
                 && !self.is_urgent()
             {
                 self.lock.wake.notified().await;

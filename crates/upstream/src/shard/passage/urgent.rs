@@ -1,4 +1,5 @@
-//! Takes a group from Kafka for a skip, a dead letter or a split on request, also while its members keep crashing.
+//! Takes a group from Kafka for a skip, a dead letter, a split on request or a suspended part, also while its members
+//! keep crashing.
 //!
 //! - Classic members are taken in the middle of a rebalance, as [those of a suspended group](super::suspended) are. The
 //!   copy has all that they were assigned, so the shard's coordinator gives no partition to two members.
@@ -6,11 +7,14 @@
 //!   member fails there. The others keep working until its owner has revoked it, or Kafka has removed that member.
 //!
 //! That can take a session, which is longer than a request waits. So the takeover continues while the request is repeated.
+//! That for a suspended key, topic or partition continues until it succeeds. If a member is slow to revoke, its partitions
+//! count as those in question, so that the others do not wait for it without work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anabranch_core::Refused;
+use anabranch_core::group::Brakes;
 use anabranch_core::group::state::ConsumerGroup;
 use anabranch_core::ids::TopicId;
 use anabranch_core::node::Node;
@@ -25,9 +29,38 @@ use crate::shard::{Host, Shard};
 /// How long after the end of a request the next one may come.
 const REPEAT_TIME: Duration = Duration::from_secs(5);
 
-/// The partitions for which a group is to be taken, and until when.
+/// How long all members are without partitions for a suspended part, while one has yet to revoke.
+const ALL_WITHHELD_MAX: Duration = Duration::from_secs(10);
+
+/// The partitions for which a group is to be taken.
 #[derive(Default)]
-pub(super) struct UrgentPartitions(BTreeMap<(TopicId, i32), Instant>);
+pub(super) struct UrgentPartitions {
+    /// Those of requests, and until when.
+    requested: BTreeMap<(TopicId, i32), Instant>,
+    suspension: Option<PartSuspension>,
+}
+
+/// The takeover of a group with a suspended key, topic or partition.
+#[derive(Default)]
+struct PartSuspension {
+    /// Empty for a key, which can be in any partition.
+    suspended: BTreeSet<(TopicId, i32)>,
+    /// The partitions that were not revoked in time.
+    slow: BTreeSet<(TopicId, i32)>,
+    all_withheld_since: Option<Instant>,
+}
+
+/// Returns the partitions of the suspended topics, and the suspended partitions.
+fn suspended_partitions(node: &Node, brakes: &Brakes) -> BTreeSet<(TopicId, i32)> {
+    let mut partitions = BTreeSet::new();
+    for part in brakes.suspended_parts() {
+        if let Some(topic) = part.topic().and_then(|name| node.topic_by_name(name)) {
+            let covered = (0..topic.partitions()).filter(|index| part.covers(&topic.name, *index));
+            partitions.extend(covered.map(|index| (topic.id, index)));
+        }
+    }
+    partitions
+}
 
 fn consumer_of<'a>(node: &'a Node, group: &str) -> Option<&'a ConsumerGroup> {
     node.groups().groups().get(group)?.consumer()
@@ -35,15 +68,39 @@ fn consumer_of<'a>(node: &'a Node, group: &str) -> Option<&'a ConsumerGroup> {
 
 impl UrgentPartitions {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        !self.is_requested() && self.suspension.is_none()
+    }
+
+    pub(super) fn is_requested(&self) -> bool {
+        !self.requested.is_empty()
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &(TopicId, i32)> {
+        let of_suspension = self.suspension.iter();
+        let of_suspension = of_suspension.flat_map(|suspension| suspension.suspended.union(&suspension.slow));
+        self.requested.keys().chain(of_suspension)
+    }
+
+    /// Continues the takeover for suspended parts, of which these partitions are known.
+    fn suspend(&mut self, now: Instant, consumer: &ConsumerGroup, suspended: BTreeSet<(TopicId, i32)>) {
+        self.suspension.get_or_insert_default().suspended = suspended;
+        let withholds_all = self.owners(consumer).next().is_none();
+        let suspension = self.suspension.get_or_insert_default();
+        if !withholds_all {
+            suspension.all_withheld_since = None;
+        } else if now >= *suspension.all_withheld_since.get_or_insert(now) + ALL_WITHHELD_MAX {
+            suspension.slow = consumer.owners.keys().copied().collect();
+        }
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, until| now < *until);
+        self.requested.retain(|_, until| now < *until);
     }
 
     fn owners<'a>(&'a self, consumer: &'a ConsumerGroup) -> impl Iterator<Item = &'a String> {
-        self.0.keys().filter_map(|key| consumer.owners.get(key)).flatten()
+        self.partitions()
+            .filter_map(|key| consumer.owners.get(key))
+            .flatten()
     }
 
     /// Returns whether a member is told an empty assignment. `assignment` is Kafka's, or `None` if that is unchanged.
@@ -69,7 +126,7 @@ impl UrgentPartitions {
                 target.is_some_and(|all| all.contains(index))
             }
         };
-        self.owners(consumer).next().is_none() || self.0.keys().any(is_assigned)
+        self.owners(consumer).next().is_none() || self.partitions().any(is_assigned)
     }
 }
 
@@ -83,7 +140,7 @@ pub async fn take_urgently(
     let entry = shard.locks.of(group);
     let until = shard.now() + PASSED_WAIT_MAX + REPEAT_TIME;
     if let Some(mut passage) = Some(lock(&entry.passage)).filter(|passage| passage.is_open) {
-        passage.urgent.0.insert(key, until);
+        passage.urgent.requested.insert(key, until);
     }
     group_lock::await_takeover(shard, group).await
 }
@@ -111,6 +168,24 @@ pub fn awaited_by_takeover(shard: &Shard<impl Host>, group: &str) -> Option<Stri
 impl<H: Host> Mirror<H> {
     pub(super) fn is_urgent(&self) -> bool {
         !lock(&self.lock.passage).urgent.is_empty()
+    }
+
+    /// Starts, continues or ends the takeover for suspended parts. No member waits for one that `is_possible` rules out.
+    pub(super) fn follow_suspended_parts(&self, brakes: &Brakes, is_possible: bool) {
+        let urgent = &mut lock(&self.lock.passage).urgent;
+        if !is_possible || !brakes.suspends_any() {
+            urgent.suspension = None;
+            return;
+        }
+        self.shard.read(|node| {
+            let obstacle = node.groups().suspension_obstacle(&node.partitions(), &self.group);
+            match consumer_of(node, &self.group).filter(|_| obstacle.is_none()) {
+                Some(consumer) => {
+                    urgent.suspend(self.shard.now(), consumer, suspended_partitions(node, brakes))
+                }
+                None => urgent.suspension = None,
+            }
+        });
     }
 
     /// Takes a group with urgent partitions unless members have yet to revoke.

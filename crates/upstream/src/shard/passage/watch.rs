@@ -49,7 +49,7 @@ impl<H: Host> Mirror<H> {
                 let mut passage = lock(&self.lock.passage);
                 passage.requests.retain(|reply| !reply.is_closed());
                 passage.urgent.expire(self.shard.now());
-                !passage.requests.is_empty() || !passage.urgent.is_empty()
+                !passage.requests.is_empty() || passage.urgent.is_requested()
             };
             if self.end_if_empty(is_requested) {
                 return State::Free;
@@ -60,16 +60,22 @@ impl<H: Host> Mirror<H> {
                 }
                 poll_at = self.shard.now() + POLL_INTERVAL;
             }
-            let is_suspended = self.is_suspended();
+            let brakes = self.brakes();
+            let is_suspended = brakes.suspends_any();
             let is_newly_suspended = is_suspended && !was_suspended;
             was_suspended = is_suspended;
             failed.take_if(|(_, until)| is_newly_suspended || self.shard.now() >= *until);
-            if !self.review(failed.as_ref().map(|(why, _)| why), is_suspended) && !is_requested {
+            let is_wanted = self.review(failed.as_ref().map(|(why, _)| why), is_suspended);
+            self.follow_suspended_parts(&brakes, is_wanted);
+            if !is_wanted && !is_requested {
                 continue;
             }
-            let taken = if is_suspended {
+            let taken = if brakes.is_suspended {
                 patience = PATIENCE_MIN;
                 self.take_immediately().await
+            } else if is_suspended {
+                patience = PATIENCE_MIN;
+                self.take_for_request().await
             } else if !crate::shard::spread::gather(&self.shard, &self.group, None).await {
                 continue;
             } else if self.is_urgent() {

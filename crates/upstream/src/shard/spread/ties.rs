@@ -1,6 +1,6 @@
 //! Which topics must be in a group's shard, because the shard has to see the group's fetches of them.
 //!
-//! A share group needs all its topics, and so does a group that has a rate limit or defers its backlog.
+//! A share group needs all its topics, and so does a group that has a rate limit, a deferral, a brake on a key or keepers.
 //! A consumer group needs those that it has split or that a split would help, and those
 //! in which it has a record to skip, to [find](super::suspects) or to replay after a reset. Signs against a split can show in any topic, so a
 //! group that is not declared needs all topics while it needs one for a split. A group that the node may rebalance also
@@ -92,9 +92,15 @@ pub(super) fn needs(shard: &Shard<impl Host>, tenure: &Tenure, id: &str, more: O
             wish.ties.extend(worth_splitting(core, tenure, id, is_held));
         }
         // One bucket has to see all its fetches.
-        wish.is_tied = core.node().groups().brakes(id).rate.is_some();
-        // The layout of a deferral moves all its partitions, and must see which members consume.
-        wish.is_tied |= core.node().groups().is_deferring(id);
+        let node = core.node();
+        let brakes = node.groups().brakes(id);
+        wish.is_tied = brakes.limits_any();
+        // A layout moves all its partitions, and must see which members consume.
+        wish.is_tied |= node.groups().is_deferring(id)
+            || brakes.has_keys()
+            || node.groups().key_layout(&node.partitions(), id).is_some();
+        // Loud keys are found by counting records, which only the node of their topic does.
+        wish.is_tied |= node.has_keepers(id);
         wish.ties.extend(with_failing_records(core.node(), id));
         let node = core.node();
         if is_held || node.groups().is_wanted(id) || !wish.ties.is_empty() {
