@@ -26,7 +26,7 @@ pub enum Declaration {
 impl Declaration {
     /// Returns that of a seed's run.
     pub fn of(seed: u64, backend: Backend) -> Self {
-        let plan = Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
+        let plan = Plan::draw(&mut World::new(seed, Keep::Nothing), backend);
         plan.broker.declaration
     }
 }

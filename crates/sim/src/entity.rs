@@ -7,10 +7,10 @@ use anabranch_wire::batch::{BatchBuilder, HeaderField};
 use anabranch_wire::slot::{Slot, slot_of_key};
 
 use crate::oracle::Oracles;
-use crate::plan::Plan;
+use crate::plan::{Plan, tenants};
 use crate::record::{ENTITY_IDS, has_barriers};
 
-/// The runs of this seed and all above have an ordering key.
+/// The runs of this seed and all above have an ordering key, but for every second one with tenants.
 pub const FIRST_SEED: u64 = 1_000_000_000_000;
 pub(crate) const SETTING: &str = "elastic.order.by";
 /// Finds the entity wherever an [`Envelope`] has it.
@@ -18,7 +18,7 @@ pub(crate) const ORDER_BY: &str = "header:entity,key:/of/entity,key:#2.1";
 
 /// Gives the records of a run entities and its groups the ordering key, if its seed says so.
 pub(crate) fn arrange(seed: u64, plan: &mut Plan, oracle: &mut Oracles) {
-    if seed >= FIRST_SEED {
+    if seed >= FIRST_SEED && (seed < tenants::FIRST_SEED || seed.is_multiple_of(2)) {
         oracle.ledger.base = ENTITY_IDS;
         plan.configure_groups(SETTING, ORDER_BY);
     }

@@ -1,5 +1,7 @@
 //! `anabranch-sim --seeds N --first S`: runs seeds and prints a verdict.
 
+mod args;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::ExitCode;
@@ -7,141 +9,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
+use anabranch_sim::Outcome;
 use anabranch_sim::broker::brakes::Braking;
 use anabranch_sim::broker::deferring::Deferring;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
-use anabranch_sim::plan::{Backend, Layout, has_barriers};
+use anabranch_sim::plan::{Backend, has_barriers, tenants};
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::workloads::{letters, placement, share};
 use anabranch_sim::world::Keep;
-use anabranch_sim::{Outcome, Run};
+use args::Args;
 use clap::Parser;
 
 /// A run makes and drops small things all the time: with the system's allocator that is a sixth of its time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs brokers, clients and faults from seeds, and checks every invariant.
-#[derive(Debug, Parser)]
-struct Args {
-    /// How many seeds to run [default: 200; with mutants 3000, of which each needs as many as it takes].
-    #[arg(long)]
-    seeds: Option<u64>,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    first: u64,
-    /// Runs every seed whose number is a multiple of this twice, and compares the traces; 0 for none.
-    #[arg(long, default_value_t = 20)]
-    twice: u64,
-    /// Runs only seeds that have this focus, so many of them.
-    #[arg(long)]
-    focus: Option<Focus>,
-    /// Runs only seeds that set `elastic.order` in this way, so many of them.
-    #[arg(long, conflicts_with = "focus")]
-    declaration: Option<Declaration>,
-    /// Adds 10^12 to the seeds. From there on all groups have an ordering key, also with --share.
-    #[arg(long, conflicts_with_all = ["letters", "placement", "twins"])]
-    order_by: bool,
-    /// Runs only seeds in which an operator suspends and limits groups, so many of them.
-    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
-    braked: bool,
-    /// Runs only seeds in which an operator defers backlogs, so many of them.
-    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
-    deferred: bool,
-    /// Runs only seeds with rare records without a key and batches that cannot be opened, so many of them.
-    #[arg(long, conflicts_with_all = ["focus", "share", "letters", "placement", "twins"])]
-    barriers: bool,
-    /// Runs the seeds in upstream mode, in front of a model Kafka.
-    #[arg(long)]
-    upstream: bool,
-    /// With --upstream, runs two fixed shards instead of the default layout.
-    #[arg(long, requires = "upstream")]
-    fixed_shards: bool,
-    /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
-    #[arg(long, conflicts_with_all = ["focus", "declaration", "trace", "mutant", "twice", "jobs"])]
-    share: bool,
-    /// Runs a consumer group with a dead-letter topic, whose members fail at some records.
-    #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declaration", "mutants", "mutant", "twice", "jobs"])]
-    letters: bool,
-    /// Runs nodes that share topics and groups by a directory; with --mutants, breaks the rules of a move.
-    #[arg(long, conflicts_with_all = ["share", "letters", "upstream", "focus", "declaration", "trace", "mutant", "twice", "jobs"])]
-    placement: bool,
-    /// Runs an application without faults, with `elastic.mode=off` and with splitting, and compares the two.
-    #[arg(long, conflicts_with_all = ["share", "letters", "placement", "upstream", "focus", "declaration", "mutants", "mutant", "twice"])]
-    twins: bool,
-    /// With --twins, runs this named application or `all`, by default with its own seeds.
-    #[arg(long, value_name = "NAME", requires = "twins")]
-    case: Option<String>,
-    /// With --twins, draws only short incidents in which rebalances cost little, as --advise always does.
-    #[arg(long, requires = "twins", conflicts_with = "case")]
-    basic: bool,
-    /// With --twins, sets this for the elastic twin's group, or else for both brokers. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", requires = "twins", conflicts_with = "advise")]
-    set: Vec<anabranch_sim::twins::Setting>,
-    /// With --twins, requires only the oracles that forbid harm, of every seed.
-    #[arg(long, requires = "twins")]
-    no_harm: bool,
-    /// With --twins, writes all failing seeds of each oracle to this file, as tab-separated values.
-    #[arg(long, value_name = "FILE", requires = "twins", conflicts_with = "advise")]
-    failures: Option<std::path::PathBuf>,
-    /// With --twins, checks the verdicts of `anabranch advise` against the off twin and the ideal.
-    #[arg(long, requires = "twins", conflicts_with_all = ["no_harm", "jobs"])]
-    advise: bool,
-    /// Prints the whole trace of each run.
-    #[arg(long)]
-    trace: bool,
-    /// How many seeds are run at a time; 0 for as many as there are processors.
-    #[arg(long, default_value_t = 0)]
-    jobs: usize,
-    /// Goes on after a violation and counts them all; with mutants, runs all seeds and tells in how many each is noticed.
-    #[arg(long)]
-    keep_going: bool,
-    /// Breaks each rule of divided cursors and of upstream mode in turn, on up to so many seeds, and fails if no oracle notices.
-    #[arg(long)]
-    mutants: bool,
-    /// Only this one of them.
-    #[arg(long, value_name = "NAME")]
-    mutant: Option<String>,
-}
-
-impl Args {
-    fn seeds(&self) -> u64 {
-        if self.case.is_some() {
-            return self.seeds.unwrap_or(1);
-        }
-        let breaks = self.mutants || self.mutant.is_some();
-        self.seeds.unwrap_or(if breaks { 3_000 } else { 200 })
-    }
-
-    fn backend(&self) -> Backend {
-        match (self.upstream, self.fixed_shards) {
-            (false, _) => Backend::Embedded,
-            (true, false) => Backend::Upstream(Layout::Spread),
-            (true, true) => Backend::Upstream(Layout::Fixed),
-        }
-    }
-
-    fn run(&self, seed: u64, keep: Keep) -> Outcome {
-        match self.backend() {
-            Backend::Embedded => Run::new(seed, keep).finish(),
-            Backend::Upstream(layout) => Run::upstream(seed, layout, keep, None).finish(),
-        }
-    }
-
-    fn jobs(&self) -> usize {
-        match self.jobs {
-            0 => std::thread::available_parallelism().map_or(1, usize::from),
-            jobs => jobs,
-        }
-    }
-}
-
 /// From so many seeds on, every required situation must have been met.
 const SEEDS_FOR_ALL_SIGHTS: u64 = 2_000;
 /// The same in upstream mode, which has no situation as rare.
 const SEEDS_FOR_UPSTREAM_SIGHTS: u64 = 500;
+/// The same for the situations of tenants, with `--tenants`.
+const SEEDS_FOR_TENANT_SIGHTS: u64 = 100;
 
 /// After each so many seeds a long run says how far it is, so that one that is interrupted has not been in vain.
 const SEEDS_PER_PROGRESS: u64 = 1_000;
@@ -170,6 +60,9 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut args = Args::parse();
     if args.order_by {
         args.first = args.first.saturating_add(anabranch_sim::entity::FIRST_SEED);
+    }
+    if args.tenants {
+        args.first = args.first.saturating_add(tenants::FIRST_SEED);
     }
     let mut out = std::io::stdout().lock();
     if args.letters {
@@ -230,9 +123,12 @@ fn main() -> anyhow::Result<ExitCode> {
     };
     let has_all_kinds = args.focus.is_none()
         && args.declaration.is_none()
-        && !(args.braked || args.deferred || args.barriers);
+        && !(args.braked || args.deferred || args.barriers || args.tenants);
     let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
+    } else if args.tenants && args.seeds() >= SEEDS_FOR_TENANT_SIGHTS {
+        let all = Sight::ALL.iter().copied();
+        Vec::from_iter(all.filter(|sight| sight.is_of_tenants() && total.sights.count(*sight) == 0))
     } else {
         Vec::new()
     };
@@ -298,6 +194,7 @@ fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> a
     let seeds = seeds.filter(|seed| !args.braked || Braking::is_in(*seed, args.backend()));
     let seeds = seeds.filter(|seed| !args.deferred || Deferring::is_in(*seed, args.backend()));
     let seeds = seeds.filter(|seed| !args.barriers || has_barriers(*seed, args.backend()));
+    let seeds = seeds.filter(|seed| !args.tenants || tenants::has_tenants(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {

@@ -9,7 +9,7 @@ use anabranch_core::cursor::Fault;
 
 use crate::broker::Mutant;
 use crate::focus::Focus;
-use crate::plan::{Backend, Layout, Plan};
+use crate::plan::{Backend, Layout, Plan, tenants};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
@@ -32,6 +32,16 @@ const UPSTREAM: [Mutant; 13] = [
 
 /// Only the default layout has these rules.
 const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurable];
+
+/// They are tried on the seeds of `--tenants`.
+const OF_TENANTS: [Fault; 6] = [
+    Fault::StoppedBeforeRevoked,
+    Fault::HeldSlotGranted,
+    Fault::SuspendedRecordPassed,
+    Fault::LoudSlotsMixed,
+    Fault::KeyLayoutStays,
+    Fault::KeepersWithoutLoudKey,
+];
 
 /// The rule that a mutant breaks.
 #[derive(Clone, Copy)]
@@ -198,7 +208,7 @@ fn focus_for(fault: Fault) -> Option<Focus> {
 
 /// Returns whether a run is of the kind in which a fault is likely to show.
 fn can_show(rule: Rule, seed: u64) -> bool {
-    let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
+    let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing), backend);
     let fault = match rule {
         Rule::Split(fault) => fault,
         Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_declared(),
@@ -228,6 +238,11 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         | Fault::BoundaryStays
         | Fault::LastSlotLeavesKey
         | Fault::KeeperNotAwaited => return plan.broker.deferring.is_some(),
+        Fault::StoppedBeforeRevoked | Fault::HeldSlotGranted | Fault::SuspendedRecordPassed => {
+            return plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_brakes);
+        }
+        Fault::LoudSlotsMixed => plan.groups.iter().any(|group| group.backlog_until_ms.is_some()),
+        Fault::KeepersWithoutLoudKey => return plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_twins),
         // Only `seamless` has releases, fences and transits.
         _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),
         _ => true,
@@ -247,6 +262,9 @@ fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
 /// Runs seeds with a fault until an oracle notices it. `run` runs one seed, with the fault or without.
 fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Outcome) -> (Caught, Effort) {
     let (mut seed, mut effort, mut first) = (trial.first, Effort::default(), Caught::Not);
+    if matches!(fault, Rule::Split(fault) if OF_TENANTS.contains(&fault)) && seed < tenants::FIRST_SEED {
+        seed += tenants::FIRST_SEED;
+    }
     while effort.seeds < trial.seeds && (trial.is_counted || effort.caught == 0) {
         if can_show(fault, seed) {
             effort.seeds += 1;

@@ -6,6 +6,7 @@ mod deferral;
 mod elastic;
 mod long_batches;
 mod signs;
+pub mod tenants;
 
 use anabranch_core::elastic::SignKind;
 pub use barriers::has_barriers;
@@ -28,6 +29,7 @@ use crate::faults::Faults;
 use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
+use crate::world::World;
 use elastic::{declare, draw_declaration, draw_elastic, draw_quiet_wait};
 
 pub(crate) use elastic::splits_by_defaults;
@@ -100,13 +102,15 @@ pub struct Plan {
 
 impl Plan {
     /// Draws a plan.
-    pub fn draw(rng: &mut Rng, backend: Backend) -> Self {
+    pub fn draw(world: &mut World, backend: Backend) -> Self {
+        let has_tenants = world.seed >= tenants::FIRST_SEED;
+        let rng = &mut world.rng;
         let is_embedded = backend == Backend::Embedded;
         // Chance of their own, so that runs without queues are what they would be if there were none at all.
         let mut of_queues = Rng::new(rng.clone().bits());
         let focus = Focus::draw(rng);
         let is_narrow = focus.is_some_and(Focus::is_narrow);
-        let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
+        let has_backlog = rng.percent(BACKLOG_PERCENT * if has_tenants { 3 } else { 1 }) && focus.is_none();
         let mut broker = draw_broker(rng, has_backlog || focus.is_some());
         declare(rng, &mut broker, focus);
         broker.braking = Braking::draw(rng, focus, has_backlog);
@@ -152,7 +156,7 @@ impl Plan {
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names, scope))];
         draw_producers(rng, scope, backend, &mut clients);
-        if splits_by_defaults(&broker) && !has_backlog {
+        if (splits_by_defaults(&broker) || has_tenants) && !has_backlog {
             clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 150)));
         }
         if let Backend::Upstream(layout) = backend {
@@ -234,6 +238,9 @@ impl Plan {
         plan.draw_barriers(rng);
         plan.draw_accepted(rng);
         plan.draw_long_batches(rng);
+        if has_tenants {
+            plan.draw_tenants(rng);
+        }
         plan
     }
 }
@@ -346,6 +353,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         operator_ms_max: None,
         braking: Braking::Never,
         deferring: None,
+        tenancy: None,
         intrusion: None,
         focus: None,
         fault: None,

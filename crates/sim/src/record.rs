@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use anabranch_core::ids::TopicId;
 use anabranch_wire::batch::{BatchBuilder, BatchHeader, Compression, DecompressLimits, records};
+use anabranch_wire::slot::{Slot, SlotRule};
 use bytes::Bytes;
 
 use crate::entity::Envelope;
@@ -29,6 +30,12 @@ const CHECKSUM: std::ops::Range<usize> = 17..21;
 
 /// In a run with a hot key, the numbers of records have this bit.
 pub(crate) const HOT_IDS: RecordId = 1 << 28;
+
+/// In a run with loud keys, the numbers of records have this bit.
+pub(crate) const LOUD_IDS: RecordId = 1 << 26;
+
+/// Such a run has waves of so many records. In three waves of four, one key has nine records of ten.
+const WAVE_RECORDS: u64 = 400;
 
 /// How many keys there are.
 const KEYS: u64 = 80;
@@ -111,8 +118,10 @@ fn with_codec(batch: &[u8], codec: Compression) -> Bytes {
 
 /// The key of a record, if it has one. A hot key is on half of those that have one.
 pub fn key(id: RecordId) -> Option<&'static [u8]> {
-    static ALL: LazyLock<Vec<String>> =
-        LazyLock::new(|| (0..KEYS).map(|number| format!("key-{number}")).collect());
+    let wave = id / WAVE_RECORDS;
+    if id & LOUD_IDS != 0 && !wave.is_multiple_of(4) && Rng::new(id.rotate_left(17)).percent(90) {
+        return Some(key_of_number(wave / 4 % 2));
+    }
     let has_key = match has_barriers(id) {
         true => Rng::new(!id).below(KEYLESS_EVERY) != 0,
         false => !id.is_multiple_of(3),
@@ -123,7 +132,28 @@ pub fn key(id: RecordId) -> Option<&'static [u8]> {
     } else {
         key_number(Rng::new(id).bits())
     };
-    has_key.then(|| ALL[number as usize].as_bytes())
+    has_key.then(|| key_of_number(number))
+}
+
+/// Returns one of the keys. Those with the lowest numbers have the most records.
+pub(crate) fn key_of_number(number: u64) -> &'static [u8] {
+    static ALL: LazyLock<Vec<String>> =
+        LazyLock::new(|| (0..KEYS).map(|number| format!("key-{number}")).collect());
+    ALL[number as usize].as_bytes()
+}
+
+/// Returns the value that orders a record in its run: its entity, or else its key.
+pub(crate) fn ordering_key(id: RecordId) -> Option<&'static [u8]> {
+    if id > ENTITY_IDS { entity(id) } else { key(id) }
+}
+
+/// Returns the slot of such a value, in a run whose records are numbered from `base`.
+pub(crate) fn slot_of_ordering_key(base: RecordId, value: &[u8]) -> Slot {
+    if base >= ENTITY_IDS {
+        crate::entity::slot(Some(value))
+    } else {
+        SlotRule::CURRENT.slot(Some(value), 0, 0)
+    }
 }
 
 /// Returns the entity of a record in a run with an ordering key. One record in 13 has none, unless the run has barriers.

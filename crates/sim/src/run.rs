@@ -8,6 +8,7 @@
 
 mod ctx;
 mod drain;
+mod tenants;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,6 +20,7 @@ use anabranch_core::node::Node;
 pub use ctx::Ctx;
 
 use crate::broker::brakes::Braking;
+use crate::broker::tenants::Tenancy;
 use crate::broker::{Broker, Cluster, Mutant, node_options};
 use crate::calm::{NEVER_MIXING_MS, Patience};
 use crate::client::Client;
@@ -28,6 +30,7 @@ use crate::oracle::deferrals::ENDS;
 use crate::oracle::enabling::Enabling;
 use crate::oracle::exemptions::{Exemption, Exemptions};
 use crate::oracle::queues::SETTLED;
+use crate::oracle::tenants::Phase;
 use crate::oracle::{Oracles, Violation, delivery};
 use crate::plan::{Backend, Group, Layout, Plan, splits_by_defaults};
 use crate::sights::{Sight, Sights};
@@ -98,6 +101,8 @@ pub struct Run {
     chaos_ms: u64,
     never_mixes: bool,
     has_default_thresholds: bool,
+    tenancy: Option<Tenancy>,
+    fault: Option<Fault>,
 }
 
 impl Run {
@@ -137,7 +142,7 @@ impl Run {
         arrange: impl FnOnce(&mut crate::broker::Settings),
     ) -> Self {
         let mut world = World::new(seed, keep);
-        let mut plan = Plan::draw(&mut world.rng, backend);
+        let mut plan = Plan::draw(&mut world, backend);
         arrange(&mut plan.broker);
         let options = node_options(&plan.broker, world.now());
         let node = Node::new(options).expect("the configuration of the simulation is valid");
@@ -150,7 +155,8 @@ impl Run {
         oracle.enabling = Enabling {
             is_absent: !plan.broker.is_declared(),
             enables_movers: !plan.broker.is_elastic(),
-            has_brakes: plan.broker.braking != Braking::Never,
+            has_brakes: plan.broker.braking != Braking::Never
+                || plan.broker.tenancy.is_some_and(|it| it.has_brakes),
         };
         let one_slice = ("elastic.slices.max", "1".to_owned());
         oracle.deferrals.allows_one_slice_by_default = plan.broker.elastic.contains(&one_slice);
@@ -164,6 +170,9 @@ impl Run {
         if plan.broker.deferring.is_some_and(|operator| operator.has_hot_key) {
             oracle.ledger.base |= crate::record::HOT_IDS;
         }
+        if plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_loud_keys) {
+            oracle.ledger.base |= crate::record::LOUD_IDS;
+        }
         if keep == Keep::Whole {
             oracle.story.keep();
         }
@@ -174,6 +183,8 @@ impl Run {
             sights: Sights::default(),
             never_mixes: plan.broker.never_mixes(),
             has_default_thresholds: splits_by_defaults(&plan.broker),
+            tenancy: plan.broker.tenancy,
+            fault: plan.broker.fault,
             broker: Broker::new(world.rng.bits(), plan.broker),
             clients: plan.clients,
             groups: plan.groups,
@@ -242,6 +253,10 @@ impl Run {
 
     /// Handles events until all is done or something is wrong.
     fn play(&mut self) {
+        if self.tenancy.is_some_and(|tenancy| tenancy.has_twins) {
+            self.oracle
+                .judge(crate::twins::check_same_without_loud_key(self.seed, self.fault));
+        }
         self.begin();
         while self.step() {}
     }
@@ -372,6 +387,12 @@ impl Run {
                     faults.heal(ctx, broker);
                     clients.iter_mut().for_each(|client| client.settle(ctx));
                 });
+                self.oracle.tenants.restart();
+                self.oracle.tenants.phase = if self.tenancy.is_some_and(|it| it.holds_suspensions) {
+                    Phase::Holding
+                } else {
+                    Phase::Lifting
+                };
                 self.stage = Stage::Calm(self.patience(now_ms));
                 self.world.after_ms(1_000, Event::Fault);
             }
@@ -384,20 +405,12 @@ impl Run {
                 if !has_healed {
                     patience = self.patience(now_ms);
                     self.oracle.idle.restart();
+                    self.oracle.tenants.restart();
                 }
-                for group in self
-                    .groups
-                    .iter()
-                    .filter(|group| group.backlog_until_ms.is_some())
-                {
-                    if let Some(cluster) = &self.broker.cluster
-                        && cluster.awaits_member(&self.oracle, &group.name, now_ms)
-                    {
-                        self.oracle.exemptions.note(Exemption::IdleInFirstSession);
-                        self.oracle.idle.restart();
-                    }
-                    self.oracle
-                        .look_for_idle_members(&group.name, &group.topics, now_ms);
+                self.watch_backlogs(now_ms);
+                if self.oracle.tenants.phase == Phase::Holding {
+                    self.stage = Stage::Calm(self.await_other_tenants(patience, now_ms));
+                    return self.world.after_ms(500, Event::Fault);
                 }
                 match self.check_drained() {
                     // The groups have drained in time, but a lapse of the moving group may yet kill a node.

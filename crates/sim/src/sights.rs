@@ -248,9 +248,24 @@ sights! {
     Misdirected: "a client asked a node that no longer had its topic or group",
     DirectoryWriteVoid: "a write of the directory came after another of its version",
     DirectoryTrimmed: "the directory's partition was trimmed",
+    // From here on only with tenants.
+    KeyStopped: "the suspension of a key took effect",
+    PartitionStopped: "the suspension of a topic or partition took effect",
+    KeyLimited: "an operator limited a key",
+    PartitionLimited: "an operator limited a topic or partition",
+    KeyFailed: "a member retried a record of a failing key",
+    PartitionWithheld: "a whole partition waited for a suspended key",
+    LoudKeyFound: "a group without brakes had a layout for keys",
+    LoudKeyApart: "a member read the backlog of a loud key, and no other slots",
+    OthersFlowed: "all other records were processed beside a suspended key",
 }
 
 impl Sight {
+    /// Returns whether enough runs with tenants must meet it.
+    pub fn is_of_tenants(self) -> bool {
+        self >= Self::KeyStopped
+    }
+
     /// Returns whether enough runs on a back end must meet it.
     pub fn is_required(self, backend: Backend) -> bool {
         let is_of_both = matches!(
@@ -281,7 +296,7 @@ impl Sight {
                 Backend::Upstream(Layout::Fixed) => {
                     (Self::NodeFrozen..Self::SpreadWhileSplit).contains(&self)
                 }
-                Backend::Upstream(Layout::Spread) => self >= Self::NodeFrozen,
+                Backend::Upstream(Layout::Spread) => (Self::NodeFrozen..Self::KeyStopped).contains(&self),
             }
     }
 }
@@ -332,7 +347,7 @@ mod tests {
         assert!(
             Sight::ALL
                 .iter()
-                .all(|sight| embedded.contains(sight) || upstream.contains(sight))
+                .all(|sight| embedded.contains(sight) || upstream.contains(sight) || sight.is_of_tenants())
         );
         assert!(embedded.contains(&Sight::ClientDied) && !embedded.contains(&Sight::NodeFrozen));
         sights.note(Sight::DiskFull);

@@ -64,11 +64,15 @@ pub enum Chore {
     Brake,
     /// An operator's `group defer`.
     Defer,
+    /// An operator's brakes on keys and partitions.
+    Tenants,
 }
 
 /// The shared part of a run.
 #[derive(Debug)]
 pub struct World {
+    /// The seed.
+    pub seed: u64,
     /// Chance.
     pub rng: Rng,
     /// Microseconds since the start.
@@ -107,6 +111,7 @@ impl World {
     /// A world at its start.
     pub fn new(seed: u64, keep: Keep) -> Self {
         Self {
+            seed,
             rng: Rng::new(seed),
             now_us: 0,
             wall_skew_ms: 0,

@@ -7,6 +7,7 @@ use anabranch_wire::slot::Slot;
 use super::Coordinator;
 use crate::config::Values;
 use crate::config::group::RELEASED;
+use crate::cursor::Fault;
 use crate::elastic::enabled::{SplitModes, is_enabled, lasting_exclusion, topics_read};
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::withheld::{self, Withheld};
@@ -60,6 +61,9 @@ impl Coordinator {
     /// Returns the ids of the members that have yet to revoke a part.
     pub fn members_with_part<'a>(&'a self, topics: &dyn Topics, group: &'a str, part: &Part) -> Vec<&'a str> {
         let view = self.model().view(group);
+        if self.elastic().ownership.planted().is(Fault::StoppedBeforeRevoked) {
+            return Vec::new();
+        }
         let members = view.members().filter(|state| {
             let mut owned = state.current.partitions().into_iter();
             owned.any(|tp| has_part(view, topics, tp, &state.member.member_id, part))

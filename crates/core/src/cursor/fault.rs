@@ -191,5 +191,17 @@ faults! {
         KeeperNotAwaited,
         /// After a cancel, a member keeps the slot of its last record without the other slots of those keys.
         LastSlotLeavesKey,
+        /// A suspended key or partition counts as stopped before its members have revoked it.
+        StoppedBeforeRevoked,
+        /// A grant has the slot of a suspended key.
+        HeldSlotGranted,
+        /// While a key is suspended, a partition without a commit is split at the end of its log.
+        SuspendedRecordPassed,
+        /// The layout for keys gives loud slots to the keepers.
+        LoudSlotsMixed,
+        /// The layout for keys never ends.
+        KeyLayoutStays,
+        /// With `elastic.keepers`, the layout for keys stands in for the planner although no key is loud.
+        KeepersWithoutLoudKey,
     }
 }

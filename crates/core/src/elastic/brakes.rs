@@ -11,7 +11,7 @@ use super::ownership::{start_at, start_if_empty};
 use super::starts::{StartLookups, record};
 use super::steering::ReadPosition;
 use super::withheld::{self, Withheld};
-use crate::cursor::SliceOffset;
+use crate::cursor::{Fault, SliceOffset};
 use crate::group::assign::Topic;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
@@ -103,6 +103,10 @@ impl Elastic {
         let view = group.view();
         if group.topics().has_unknown_bounds(tp.0, tp.1) {
             return false;
+        }
+        if self.ownership.planted().is(Fault::SuspendedRecordPassed) {
+            start_at(group, tp, group.topics().log_end(tp.0, tp.1));
+            return true;
         }
         let log_start = group.topics().log_start(tp.0, tp.1);
         let for_latest = view

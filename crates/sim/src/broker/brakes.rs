@@ -49,7 +49,7 @@ impl Braking {
 
     /// Returns whether the run of a seed has brakes.
     pub fn is_in(seed: u64, backend: Backend) -> bool {
-        Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend)
+        Plan::draw(&mut World::new(seed, Keep::Nothing), backend)
             .broker
             .braking
             != Self::Never

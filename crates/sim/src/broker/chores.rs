@@ -57,6 +57,10 @@ impl Process {
                 Some(operator) => self.defer(ctx, life, operator),
                 None => return false,
             },
+            Chore::Tenants => match settings.tenancy {
+                Some(tenancy) => self.serve_tenants(ctx, life, tenancy),
+                None => return false,
+            },
             Chore::Operate => match settings.operator_ms_max {
                 Some(pause_ms_max) => self.operate(ctx, life, pause_ms_max),
                 None => return false,

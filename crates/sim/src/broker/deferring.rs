@@ -30,7 +30,7 @@ pub struct Deferring {
 impl Deferring {
     /// Returns whether the run of a seed has this operator.
     pub fn is_in(seed: u64, backend: Backend) -> bool {
-        let plan = Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
+        let plan = Plan::draw(&mut World::new(seed, Keep::Nothing), backend);
         plan.broker.deferring.is_some()
     }
 

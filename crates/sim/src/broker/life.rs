@@ -97,6 +97,7 @@ impl Process {
             focus: settings.focus,
             fault: settings.fault,
             notices: Vec::new(),
+            stop_responses: Vec::new(),
             effects: VecDeque::new(),
             commit_scheduled: false,
             armed: None,
@@ -224,6 +225,9 @@ impl Broker {
         self.settings.braking.schedule(ctx, self.life);
         if let Some(operator) = self.settings.deferring {
             operator.schedule(ctx, self.life);
+        }
+        if let Some(tenancy) = self.settings.tenancy {
+            tenancy.schedule(ctx, self.life);
         }
         process.resume(ctx);
         if self.settings.compacts {

@@ -28,6 +28,7 @@ mod queueing;
 mod rounds;
 mod shown;
 mod stepped;
+pub mod tenants;
 mod transacting;
 mod upstream;
 
@@ -92,6 +93,8 @@ pub struct Settings {
     pub braking: brakes::Braking,
     /// An operator who defers backlogs.
     pub deferring: Option<deferring::Deferring>,
+    /// Tenants, and an operator who brakes them.
+    pub tenancy: Option<tenants::Tenancy>,
     /// Whether ACLs are on, and a principal without rights on groups repeats the requests of others.
     pub intrusion: Option<Intrusion>,
     /// What the run is arranged for.
@@ -164,6 +167,7 @@ struct Process {
     fault: Option<Fault>,
     /// What the coordinator has told the operator, with the entry by which it is so; nobody has looked at it.
     notices: Vec<Notice>,
+    stop_responses: Vec<tenants::StopResponse>,
     /// What the store is to be told.
     effects: VecDeque<LogEffect>,
     told: Arc<Mutex<Told>>,
@@ -338,6 +342,9 @@ impl Process {
         // What fetches hand out may be noted in the journal.
         self.tell_news(ctx);
         self.update_group_time(ctx);
+        if settings.tenancy.is_some() {
+            self.await_stops(ctx);
+        }
         self.think_later(ctx, life);
         if !settings.queues.is_empty() {
             self.count_later(ctx, life);

@@ -66,8 +66,16 @@ impl Process {
     }
 
     pub(super) fn after_round(&self, ctx: &mut Ctx<'_>, before: BeforeRound) {
+        let (braked, targets): (Targets, Targets) = before
+            .targets
+            .into_iter()
+            .partition(|(key, _)| ctx.oracle.tenants.has_ever_braked(&key.0));
         ctx.oracle
-            .judge(ctx.oracle.enabling.check_targets(self.node(), &before.targets));
+            .judge(ctx.oracle.enabling.check_targets(self.node(), &targets));
+        // A round completes the assignment that follows from the suspension of a partition, or from its end.
+        if !braked.is_empty() && ctx.oracle.enabling.check_targets(self.node(), &braked).is_err() {
+            ctx.oracle.exemptions.note(Exemption::MoveForBrake);
+        }
         ctx.oracle
             .judge(enabling::check_no_split(self.node(), &before.disabled_sharers));
         let marked = self.marked_groups();
@@ -83,6 +91,8 @@ impl Process {
                 ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
             } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
+            } else if !self.node().groups().brakes(&key.0).parts.is_empty() {
+                ctx.oracle.exemptions.note(Exemption::PauseUnderBrake);
             } else {
                 let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
                 let detail = format!("{key:?} is revoked from {member}: {news:?}");

@@ -18,7 +18,7 @@ use crate::net::{CallId, Line};
 use crate::run::Ctx;
 use crate::world::Event;
 
-/// What makes a deferral hard for the broker.
+/// What makes a deferral, or a layout for keys, hard for the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hardship {
     /// Each record is a call of so many microseconds, during which the member looks as if it had paused.
@@ -27,6 +27,19 @@ pub enum Hardship {
     Outages,
     /// The member commits only in its first topic.
     Uncommitted,
+    /// The member retries each record of a key for as long as that fails, and sends heartbeats meanwhile.
+    FailingKey(FailingKey),
+}
+
+/// A key whose downstream is broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FailingKey {
+    /// The value of the ordering key.
+    pub key: &'static [u8],
+    /// When that begins, in milliseconds since the start of the run.
+    pub from_ms: u64,
+    /// When it ends, unless the faults heal before.
+    pub until_ms: u64,
 }
 
 /// What all clients can do.

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use anabranch_core::elastic::{How, Move};
+use anabranch_core::group::Part;
 use anabranch_core::meta::Topic;
 use anabranch_core::node::Node;
 
@@ -47,9 +48,21 @@ impl Joins {
             let is_read = |name: &&str| state.member.topics.iter().any(|topic| topic == name);
             JOINED.iter().all(is_read)
         });
+        let brakes = node.groups().brakes(JOINING_GROUP).parts;
+        // No member reads a partition that the operator has suspended.
+        let is_suspended = |topic: &Topic, partition: i32| {
+            let parts = [
+                Part::Topic(topic.name.clone()),
+                Part::Partition(topic.name.clone(), partition),
+            ];
+            parts
+                .iter()
+                .any(|part| brakes.get(part).is_some_and(|brake| brake.is_suspended))
+        };
         let lacks_commit = |topic: &Topic, partition: i32| {
             let log = topic.log(partition).and_then(|id| node.log(id));
             log.is_some_and(|log| log.decided_start() < log.last_stable_offset())
+                && !is_suspended(topic, partition)
                 && node
                     .groups()
                     .committed(JOINING_GROUP, (topic.id, partition))

@@ -147,6 +147,7 @@ impl Oracles {
             self.judge(verdict.map_err(|violation| violation.about(&key)));
         }
         if counts {
+            self.judge(self.check_not_stopped(&key, worker.member, at));
             self.delivery.processed(&key, at, at + 1);
             self.replays.delivered(&key, at);
             self.idle.worked(worker.member);

@@ -31,6 +31,7 @@ use super::starts::Starts;
 use super::steering::Steering;
 use super::story::{self, Story};
 use super::strangers::Strangers;
+use super::tenants::Tenants;
 use super::truth::{Records, Truth};
 use super::{Oracles, Verdict, Violation, slots};
 use crate::message::Tp;
@@ -54,6 +55,7 @@ pub struct Watch<'a> {
     pub strangers: &'a Strangers,
     pub enabling: &'a Enabling,
     pub ledger: &'a Ledger,
+    pub tenants: &'a Tenants,
     pub queues: &'a mut Queues,
     pub story: &'a mut Story,
     pub batches: &'a Batches,
@@ -106,6 +108,7 @@ impl Oracles {
             strangers: &self.strangers,
             enabling: &self.enabling,
             ledger: &self.ledger,
+            tenants: &self.tenants,
             batches: &self.batches,
             step: self.step,
         };
@@ -114,6 +117,7 @@ impl Oracles {
             false => self.replay.committed(upto, &mut watch),
         };
         self.judge(verdict);
+        self.judge(self.check_not_passed());
     }
 }
 
@@ -154,6 +158,12 @@ impl Watch<'_> {
                     && self.commits.set_by_broker(&key, offset, self.step)
                 {
                     self.exemptions.note(Exemption::OffsetAtLogStart);
+                } else if before.is_none()
+                    && self.tenants.has_ever_braked(group)
+                    && self.delivery.gap(&key, start(key.1), offset).is_none()
+                    && self.commits.set_by_broker(&key, offset, self.step)
+                {
+                    self.exemptions.note(Exemption::OffsetAtFirstPosition);
                 }
             } else if !self.commits.rewinds.take_reset(&key, offset) {
                 if !self.commits.rewinds.take(&key, Scope::Unsplit, Some(offset)) {

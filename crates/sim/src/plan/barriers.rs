@@ -19,7 +19,7 @@ const SALT: u64 = 0x6261_7272;
 
 /// Returns whether the run of a seed has barriers.
 pub fn has_barriers(seed: u64, backend: Backend) -> bool {
-    Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend).has_barriers
+    Plan::draw(&mut World::new(seed, Keep::Nothing), backend).has_barriers
 }
 
 impl Plan {

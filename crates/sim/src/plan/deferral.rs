@@ -30,6 +30,11 @@ impl Plan {
         let has_hot_key = of_hardships.percent(HOT_KEY_PERCENT);
         self.broker.deferring = Some(Deferring { seed, has_hot_key });
         self.chaos_ms += LONGER_MS;
+        self.burden_members(&mut rng, &mut of_hardships);
+    }
+
+    /// Makes the members slow in most runs, and gives them each hardship in some.
+    pub(super) fn burden_members(&mut self, rng: &mut Rng, of_hardships: &mut Rng) {
         if rng.percent(70) {
             for client in &mut self.clients {
                 client.slow_down(rng.between(20_000, 120_000));

@@ -5,9 +5,35 @@ use anabranch_core::node::Node;
 
 use super::Run;
 use crate::oracle::commits::Key;
+use crate::oracle::exemptions::Exemption;
 use crate::oracle::{Verdict, Violation, delivery, enabling, queues};
 
 impl Run {
+    /// Checks who works on the backlogs that outlast the faults.
+    pub(super) fn watch_backlogs(&mut self, now_ms: u64) {
+        for group in self
+            .groups
+            .iter()
+            .filter(|group| group.backlog_until_ms.is_some())
+        {
+            if let Some(cluster) = &self.broker.cluster
+                && cluster.awaits_member(&self.oracle, &group.name, now_ms)
+            {
+                self.oracle.exemptions.note(Exemption::IdleInFirstSession);
+                self.oracle.idle.restart();
+                self.oracle.tenants.restart();
+            }
+            if self.tenancy.is_some() {
+                // The operator has asked for keepers, which wait beside a loud key.
+                self.oracle
+                    .judge(self.oracle.tenants.check_apart(&group.name, now_ms));
+            } else {
+                self.oracle
+                    .look_for_idle_members(&group.name, &group.topics, now_ms);
+            }
+        }
+    }
+
     /// Why the queues of a topic are not yet as they are to stay.
     fn unsettled_queues(&self, node: &Node) -> Option<Violation> {
         let bounds = self.broker.queue_bounds()?;
@@ -53,6 +79,7 @@ impl Run {
                     .with_node(&self.oracle, |node| self.unsettled_queues(node));
                 unsettled.flatten().map_or(Ok(()), Err)?;
                 self.oracle.check_boundaries_gone()?;
+                self.oracle.tenants.check_ended()?;
                 let node = self.oracle.replay.node();
                 match self.broker.cluster {
                     Some(_) => self.oracle.commits.retention.check_mirrored(node),
@@ -118,7 +145,7 @@ impl Run {
     }
 
     /// The logs that groups with members read and that have records, and for which group.
-    fn read_logs<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (Key, &'a Log)> {
+    pub(super) fn read_logs<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (Key, &'a Log)> {
         self.groups.iter().flat_map(move |group| {
             let logs = node.logs().filter(|log| {
                 let topic = node.topic_by_id(log.topic());

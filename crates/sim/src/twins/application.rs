@@ -197,6 +197,8 @@ pub(super) struct Incident {
 pub(super) struct Application {
     /// Draws the records, and the moments at which members start.
     pub(super) seed: u64,
+    /// A rule that its broker breaks on purpose.
+    pub(super) fault: Option<anabranch_core::cursor::Fault>,
     /// `None` for the broker's default.
     pub(super) merge_delay_s: Option<f64>,
     /// Further settings of the elastic twin's group, or of both brokers.

@@ -159,6 +159,10 @@ impl Broker {
             trace: None,
             last_traced_refusal: None,
         };
+        #[cfg(feature = "planted-faults")]
+        if let Some(fault) = overrides.fault {
+            broker.engine.plant(fault);
+        }
         let outcome = broker.engine.resume_slices(now);
         broker.pass_on(outcome);
         let settings = Vec::from_iter(overrides.group.into_iter().map(|(key, value)| (key, Some(value))));

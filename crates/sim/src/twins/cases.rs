@@ -40,6 +40,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
     });
     Application {
         seed,
+        fault: None,
         merge_delay_s: None,
         settings: Vec::new(),
         retention: None,

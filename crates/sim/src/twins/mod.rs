@@ -24,6 +24,7 @@ mod outage;
 mod run;
 mod settings;
 mod summary;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -48,6 +49,7 @@ use run::Twin;
 use settings::Overrides;
 pub use settings::Setting;
 use summary::Summary;
+pub(crate) use tenants::check_same_without_loud_key;
 use topics::TopicLayout;
 
 /// Which applications to run, and how.

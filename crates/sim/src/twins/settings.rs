@@ -74,11 +74,15 @@ impl Application {
 pub(super) struct Overrides {
     pub(super) broker: Values,
     pub(super) group: Values,
+    pub(super) fault: Option<anabranch_core::cursor::Fault>,
 }
 
 impl Overrides {
     pub(super) fn of(application: &Application, twin: Twin) -> Self {
-        let mut overrides = Self::default();
+        let mut overrides = Self {
+            fault: application.fault,
+            ..Self::default()
+        };
         let group = &mut overrides.group;
         if twin == Twin::Off {
             group.insert("elastic.mode".into(), "off".into());

@@ -24,7 +24,7 @@ use super::deferral::{Goal, KeySides, WINDOW_MS};
 use super::ownership::Ownership;
 use super::slot_schemes::slot_scheme;
 use super::{Mode, Snapshot};
-use crate::cursor::Pieces;
+use crate::cursor::{Fault, Pieces};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
@@ -202,6 +202,10 @@ impl KeyLayouts {
             }
         }
         let is_behind = state.partitions.values().any(|own| !own.sides.behind.is_empty());
+        let planted = sources.ownership.planted();
+        let is_behind = is_behind
+            || (planted.is(Fault::KeyLayoutStays) && state.is_active)
+            || planted.is(Fault::KeepersWithoutLoudKey);
         // Only the planner ends splits, and places queues.
         state.is_active =
             group.brakes().suspends_keys() || (is_behind && !has_to_end && group.never_split().is_none());
@@ -252,6 +256,9 @@ impl KeyLayouts {
             let first = own.first_pieces(sources, *tp);
             let lag = sources.lag(*tp, &first);
             total += lag;
+            if sources.ownership.planted().is(Fault::LoudSlotsMixed) {
+                return (*tp, KeySides::default());
+            }
             let sides = KeySides {
                 later: own.sides.later.difference(&own.sides.held),
                 is_first_behind: lag >= MIN_LAG_DEFAULT && first.lowest() < Some(own.old_below(sources, *tp)),

@@ -134,7 +134,7 @@ impl Ownership {
 
     /// Returns what is injected. It is empty in the shipped broker.
     #[inline]
-    pub(super) fn planted(&self) -> Planted {
+    pub(crate) fn planted(&self) -> Planted {
         self.planted
     }
 

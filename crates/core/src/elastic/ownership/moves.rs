@@ -350,7 +350,10 @@ impl Ownership {
         epoch: i32,
         slots: &SlotSet,
     ) -> Option<Refusal> {
-        let slots = slots.difference(&group.view().suspended_slots(tp));
+        let mut slots = slots.clone();
+        if !self.is_planted(Fault::HeldSlotGranted) {
+            slots.remove_all(&group.view().suspended_slots(tp));
+        }
         let slots = &self.in_key_order(group.view(), tp, member_id, slots);
         let floor = self
             .splits

@@ -30,10 +30,11 @@ impl Deployment {
     /// Creates a deployment whose nodes have not started.
     pub(crate) fn new(seed: u64, layout: Layout, arrange: impl FnOnce(&mut Upstream)) -> Result<Self> {
         let mut world = World::new(seed, Keep::Nothing);
-        let mut settings = Plan::draw(&mut world.rng, Backend::Upstream(layout)).broker;
+        let mut settings = Plan::draw(&mut world, Backend::Upstream(layout)).broker;
         (settings.operator_ms_max, settings.intrusion) = (None, None);
         settings.braking = crate::broker::brakes::Braking::Never;
         settings.deferring = None;
+        settings.tenancy = None;
         if let Some(upstream) = &mut settings.upstream {
             upstream.visitors = 0..0;
             arrange(upstream);

@@ -410,6 +410,9 @@ impl Cluster {
         if let Some(operator) = self.settings.deferring {
             operator.schedule(ctx, self.lives);
         }
+        if let Some(tenancy) = self.settings.tenancy {
+            tenancy.schedule(ctx, self.lives);
+        }
         if let Some(ms) = self.settings.operator_ms_max {
             ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));
         }

@@ -140,6 +140,7 @@ impl Client for Member {
             }
             Hardship::Outages => habits.whims.push(super::Whim::Outage),
             Hardship::Uncommitted => habits.application = super::Application::DefersCommits,
+            Hardship::FailingKey(failing) => habits.failing_key = Some(failing),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::library::{Ahead, Library, STRANGE, Stands};
 use super::{Application, ResetPolicy, Style};
+use crate::client::FailingKey;
 use crate::net::Introduction;
 use crate::rng::Rng;
 
@@ -54,6 +55,8 @@ pub struct Habits {
     pub whim_percent: u64,
     /// Records that take it longer than its poll interval.
     pub slow: Option<SlowRecords>,
+    /// A key whose records it retries for a while.
+    pub failing_key: Option<FailingKey>,
     /// Its rebalance timeout, in milliseconds.
     pub rebalance_ms: i32,
 }
@@ -188,6 +191,7 @@ impl Habits {
             whim_ms: WHIM_MS,
             whim_percent: WHIM_PERCENT,
             slow: None,
+            failing_key: None,
             rebalance_ms: super::REBALANCE_MS,
         };
         if rng.percent(LINGER_PERCENT) {

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use anabranch_core::cursor::SliceOffset;
 
 use super::{Ahead, Member, OVERRUN, Part, Phase, TAKE, Then, WORK, Work};
+use crate::client::FailingKey;
 use crate::message::Tp;
+use crate::oracle::log_offset;
 use crate::oracle::work::Worker;
+use crate::record;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -16,6 +19,9 @@ const PAST_MAX: usize = 64;
 /// How long a record takes at most once faults have healed, microseconds: what was left is to be done in bounded time, by a
 /// single member if need be, and how long programs take is no matter of the broker's.
 const CALM_WORK_US_MAX: u64 = 5_000;
+
+/// The pause before a record of a failing key is tried again, in milliseconds.
+const RETRY_MS: u64 = 300;
 
 impl Member {
     pub(super) fn worker(&self) -> Worker<'_> {
@@ -191,7 +197,26 @@ impl Member {
         self.revoke_after_batch(ctx);
     }
 
+    /// Returns whether the record in hand is of a key that fails now.
+    fn has_failed(&self, ctx: &Ctx<'_>) -> bool {
+        let fails = |failing: &FailingKey| {
+            self.in_hand
+                && !self.settled
+                && (failing.from_ms..failing.until_ms).contains(&ctx.world.elapsed_ms())
+        };
+        let Some((failing, work)) = self.habits.failing_key.filter(fails).zip(self.work.front()) else {
+            return false;
+        };
+        let records = ctx.oracle.replay.truth().of(work.tp);
+        let found = records.and_then(|records| records.at(log_offset(work.offset)));
+        found.is_some_and(|(id, _)| record::ordering_key(id) == Some(failing.key))
+    }
+
     pub(super) fn worked(&mut self, ctx: &mut Ctx<'_>) {
+        if self.has_failed(ctx) {
+            ctx.saw(Sight::KeyFailed);
+            return self.seat.wake_in(ctx, RETRY_MS, WORK);
+        }
         self.working = false;
         if self.in_hand {
             self.done(ctx);

@@ -364,6 +364,7 @@ impl Draw {
         self.may_stand = self.rng.percent(50);
         Application {
             seed,
+            fault: None,
             merge_delay_s,
             settings: Vec::new(),
             retention: None,

@@ -1,0 +1,234 @@
+//! Brakes on keys and partitions hold, and hold nothing else up. Keepers are apart from loud keys, and the layout ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anabranch_core::group::{Part, PartBrake};
+
+use super::commits::Key;
+use super::{Oracles, Verdict, Violation, watch};
+use crate::record;
+
+/// The sentence about deliveries.
+pub const STOPPED: &str =
+    "once `suspend` has returned, no member gets a record of that key or partition until `continue`";
+/// The sentence about commits.
+pub const NOT_PASSED: &str = "no committed offset passes a suspended record";
+/// The sentence about the command.
+pub const STOPS: &str = "once faults have healed, `suspend` returns";
+/// The sentence about the other tenants.
+pub const OTHERS_FLOW: &str = "once faults have healed, all records that are not suspended are processed";
+/// The sentence about keepers.
+pub const APART: &str =
+    "once the moves have had their time, a member that reads a loud slot's backlog has no other slots";
+/// The sentence about the end.
+pub const LAYOUT_ENDS: &str = "once faults have healed and brakes are lifted, the layout for keys ends";
+/// The sentence about twins.
+pub const SAME_WITHOUT_LOUD_KEY: &str =
+    "without a loud key, `elastic.keepers` changes nothing that members see";
+
+/// How long a member may have both kinds of slots, in milliseconds: the session of a dead owner, a commit and two
+/// revocations fit into it.
+const MIXING_MS_MAX: u64 = 25_000;
+
+/// What the operator is about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// Sets and removes brakes.
+    #[default]
+    Changing,
+    /// Removes the limits, and keeps the suspensions.
+    Holding,
+    /// Removes all brakes.
+    Lifting,
+}
+
+/// What the operator has last seen of a group.
+#[derive(Debug, Default)]
+pub struct Status {
+    /// Its brakes.
+    pub parts: BTreeMap<Part, PartBrake>,
+    /// Whether the layout for keys stands in for the planner, or a partition is withheld.
+    pub has_layout: bool,
+    /// The members that have a loud slot with a backlog, and quiet slots too.
+    pub mixing: BTreeSet<String>,
+}
+
+/// What the operator has asked for, and was told.
+#[derive(Debug, Default)]
+pub struct Tenants {
+    /// What the operator is about.
+    pub phase: Phase,
+    /// How often the operator has continued a part.
+    pub continuations: u64,
+    /// The parts for which `suspend` has returned, by group.
+    stopped: BTreeMap<String, BTreeSet<Part>>,
+    /// The groups that have ever had a brake on a part.
+    braked: BTreeSet<String>,
+    statuses: BTreeMap<String, Status>,
+    /// Since when each group has had a member with both kinds of slots, in milliseconds since the start of the run.
+    mixing_since_ms: BTreeMap<String, u64>,
+}
+
+impl Tenants {
+    /// Notes that `suspend` has returned.
+    pub fn stopped(&mut self, group: &str, part: Part) {
+        self.stopped.entry(group.to_owned()).or_default().insert(part);
+    }
+
+    /// Returns whether `suspend` has returned for a part, and the operator has not continued it since.
+    pub fn has_stopped(&self, group: &str, part: &Part) -> bool {
+        self.stopped.get(group).is_some_and(|parts| parts.contains(part))
+    }
+
+    /// Notes a command that sets the brake of a part. It need not become durable.
+    pub fn commanded(&mut self, group: &str, part: &Part, brake: PartBrake) {
+        self.braked.insert(group.to_owned());
+        if brake.is_suspended {
+            return;
+        }
+        self.continuations += 1;
+        if let Some(parts) = self.stopped.get_mut(group) {
+            parts.remove(part);
+        }
+    }
+
+    /// Returns whether the operator has ever braked a part of a group.
+    pub fn has_ever_braked(&self, group: &str) -> bool {
+        self.braked.contains(group)
+    }
+
+    /// Notes what the operator sees of a group, `now_ms` after the start of the run.
+    pub fn shown(&mut self, group: &str, status: Status, now_ms: u64) {
+        if status.mixing.is_empty() {
+            self.mixing_since_ms.remove(group);
+        } else {
+            self.mixing_since_ms.entry(group.to_owned()).or_insert(now_ms);
+        }
+        self.statuses.insert(group.to_owned(), status);
+    }
+
+    /// Begins to count the time of the moves again.
+    pub fn restart(&mut self) {
+        self.mixing_since_ms.clear();
+    }
+
+    /// Checks that no member of a group has had both kinds of slots for long.
+    ///
+    /// # Errors
+    /// One has.
+    pub fn check_apart(&self, group: &str, now_ms: u64) -> Verdict {
+        match self.mixing_since_ms.get(group) {
+            Some(since_ms) if now_ms - since_ms > MIXING_MS_MAX => {
+                let members = &self.statuses[group].mixing;
+                let detail = format!("group {group} has mixed since {since_ms} ms, now in {members:?}");
+                Err(Violation::new(APART, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that no group has a brake or a layout for keys.
+    ///
+    /// # Errors
+    /// One has. That is a violation only once the run has waited long enough.
+    pub fn check_ended(&self) -> Verdict {
+        let mut statuses = self.statuses.iter();
+        match statuses.find(|(_, status)| status.has_layout || !status.parts.is_empty()) {
+            Some((group, status)) => Err(Violation::new(LAYOUT_ENDS, format!("group {group}: {status:?}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that `suspend` has returned for all suspended parts.
+    ///
+    /// # Errors
+    /// It has not. That is a violation only once the run has waited long enough.
+    pub fn check_stopped(&self) -> Verdict {
+        for (group, status) in &self.statuses {
+            if let Some(part) = status.parts.keys().find(|part| !self.has_stopped(group, part)) {
+                return Err(Violation::new(STOPS, format!("group {group}: {part:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether `suspend` has returned for a key of a group.
+    pub fn has_stopped_key(&self, group: &str) -> bool {
+        let mut parts = self.stopped.get(group).into_iter().flatten();
+        parts.any(|part| matches!(part, Part::Key(_)))
+    }
+}
+
+impl Oracles {
+    /// Returns the stopped part that a record is of, if there is one.
+    fn stopped_part(&self, (group, tp): &Key, offset: i64) -> Option<&Part> {
+        let parts = self.tenants.stopped.get(group)?;
+        let topic = &self.replay.node().topic_by_id(tp.0)?.name;
+        let (id, _) = self.replay.truth().of(*tp)?.at(offset)?;
+        parts.iter().find(|part| match part {
+            Part::Key(key) => record::ordering_key(id) == Some(key.as_slice()),
+            Part::Topic(name) => name == topic,
+            Part::Partition(name, partition) => name == topic && *partition == tp.1,
+        })
+    }
+
+    /// Checks the record at a log offset, which a member begins.
+    pub(super) fn check_not_stopped(&self, key: &Key, member: &str, offset: i64) -> Verdict {
+        match self.stopped_part(key, offset) {
+            Some(part) => {
+                let detail = format!("{key:?}: {member} begins the record at {offset}, of {part:?}");
+                Err(Violation::new(STOPPED, detail).about(key))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the durable offsets of the groups with a stopped part. A record that a member has sought past counts as
+    /// processed.
+    pub(super) fn check_not_passed(&self) -> Verdict {
+        let node = self.replay.node();
+        let groups = node.groups().groups().iter();
+        let has_stopped = |id: &str| self.tenants.stopped.get(id).is_some_and(|all| !all.is_empty());
+        for (id, group) in groups.filter(|(id, _)| has_stopped(id)) {
+            for (tp, cursor) in &group.cursors {
+                let key = (id.clone(), *tp);
+                let committed = cursor.outside_view(None).offset;
+                let mut next = watch::start_of(node, &self.log_start, *tp);
+                while let Some(offset) = self.delivery.gap(&key, next, committed) {
+                    if let Some(part) = self.stopped_part(&key, offset) {
+                        let detail = format!("{key:?} is at {committed}, after {offset} of {part:?}");
+                        return Err(Violation::new(NOT_PASSED, detail).about(&key));
+                    }
+                    next = offset + 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets of the unprocessed records from `start` to `end` that no suspension holds up.
+    /// A suspended key holds up its slot, and all records from a barrier on.
+    pub fn unsuspended(&self, key: &Key, start: i64, end: i64) -> Vec<i64> {
+        let Some(records) = self.replay.truth().of(key.1) else {
+            return Vec::new();
+        };
+        let parts = self.tenants.stopped.get(&key.0).into_iter().flatten();
+        let keys = parts.filter_map(|part| match part {
+            Part::Key(key) => Some(record::slot_of_ordering_key(self.ledger.base, key)),
+            Part::Topic(_) | Part::Partition(..) => None,
+        });
+        let held = BTreeSet::from_iter(keys);
+        let barrier = records
+            .barriers()
+            .range(start..)
+            .next()
+            .filter(|_| !held.is_empty());
+        let end = barrier.map_or(end, |(offset, _)| end.min(*offset));
+        let waiting = records.range(start, end).filter(|(offset, slot)| {
+            !self.delivery.has(key, *offset)
+                && !held.contains(slot)
+                && self.stopped_part(key, *offset).is_none()
+        });
+        waiting.map(|(offset, _)| offset).collect()
+    }
+}
