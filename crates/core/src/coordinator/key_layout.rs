@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::Authority;
-use crate::elastic::key_layout::{KeyLayout, KeyLayouts, KeySources};
+use crate::elastic::key_layout::{KeyLayout, KeyLayouts, KeySources, sole_holders_of_freed_slots};
 use crate::group::history::{Event, EventKind};
 use crate::group::hooks::Rebalance;
 use crate::group::step::Step;
@@ -79,6 +79,9 @@ impl Coordinator {
         if is_active != was_active {
             self.switch_key_layout(step, group, is_active);
         }
+        if (is_active || was_active) && self.return_freed_slots(step, group, snapshot) {
+            return true;
+        }
         if !is_active {
             return was_active;
         }
@@ -136,6 +139,19 @@ impl Coordinator {
         };
         passed.is_wanted = true;
         true
+    }
+
+    /// Gives the slots of continued keys to members that the layout leaves out. Returns whether one has to revoke for that.
+    fn return_freed_slots(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) -> bool {
+        let holders = sole_holders_of_freed_slots(snapshot);
+        let has_any = !holders.is_empty();
+        for holder in holders {
+            self.change(step, group, |elastic, group| {
+                let holder = elastic.control.exempt_for_deferral(group.id, snapshot, holder);
+                elastic.ownership.assign_again(group, &holder)
+            });
+        }
+        has_any
     }
 
     fn switch_key_layout(&mut self, step: &mut Step<'_>, group: &str, is_active: bool) {

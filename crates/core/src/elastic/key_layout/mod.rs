@@ -21,9 +21,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::deferral::report::MIN_LAG_DEFAULT;
 use super::deferral::{Goal, KeySides, WINDOW_MS};
+use super::gate::Reassignment;
 use super::ownership::Ownership;
 use super::slot_schemes::slot_scheme;
-use super::{Mode, Snapshot};
+use super::{Mode, Reading, Snapshot};
 use crate::cursor::{Fault, Pieces};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
@@ -91,6 +92,31 @@ struct PartitionKeys {
     sides: KeySides,
     /// Whether its slots may go to different members.
     may_split: bool,
+}
+
+/// Returns the sole holders that have to revoke to get the slot of a continued key.
+///
+/// Members that may not share a partition, such as kafkajs consumers of one process, may each hold one alone beside a
+/// suspended key. Neither the layout nor the planner grants them a slot, but their next assignment has all free ones.
+pub(crate) fn sole_holders_of_freed_slots(snapshot: &Snapshot) -> Vec<Reassignment> {
+    let mut holders = Vec::new();
+    for (id, topic) in &snapshot.topics {
+        if snapshot.members.values().any(|member| member.may_share(*id)) {
+            continue;
+        }
+        for (number, partition) in topic.partitions.iter().filter(|(_, it)| !it.awaits_yield) {
+            if let Reading::Divided(split) = &partition.reading
+                && split.shares.len() == 1
+                && split.loose.iter().any(|loose| loose.set_aside.is_none())
+            {
+                holders.extend(split.shares.keys().map(|member_id| Reassignment {
+                    tp: (*id, *number),
+                    member_id: member_id.clone(),
+                }));
+            }
+        }
+    }
+    holders
 }
 
 impl KeySources<'_> {

@@ -63,7 +63,8 @@ impl Ownership {
             let is_staying = view
                 .sharers(tp)
                 .is_none_or(|sharers| sharers.get(&member_id) == Some(&Sharing::Holds));
-            if !is_staying || self.is_withheld(group.id, tp) {
+            // The next assignment takes a deleted topic away.
+            if !is_staying || self.is_withheld(group.id, tp) || group.topics().by_id(tp.0).is_none() {
                 continue;
             }
             let own = match view.held_chain(tp, &member_id) {
