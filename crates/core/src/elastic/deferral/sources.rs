@@ -359,7 +359,10 @@ impl<'a> Sources<'a> {
                 group.sharers(tp).is_none() && view.is_some_and(|view| !view.awaits_yield);
             let has_ids = view.is_some_and(|view| view.ids_left as usize >= self.snapshot.members.len() + 2);
             let is_limited = view.is_some_and(|view| view.excluded.is_some());
-            if !has_ids || is_limited || !siblings.iter().all(|tp| self.has_position(*tp)) {
+            // A split needs a committed offset, which only an empty sibling gets with the move.
+            let positions = self.ownership.positions(group);
+            let has_commit = siblings.iter().any(|tp| positions.committed(*tp).is_some());
+            if !has_ids || is_limited || !has_commit || !siblings.iter().all(|tp| self.has_position(*tp)) {
                 partition.width = 1;
             }
         }
