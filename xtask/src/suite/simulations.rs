@@ -41,6 +41,7 @@ pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--twins", "--advise", "--seeds", "40"])?;
     simulate(&["--seeds", depth.pick("2000", "10000")])?;
     simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
+    simulate(&["--tenants", "--seeds", depth.pick("100", "1000")])?;
     for seed in ONCE_FAILED {
         simulate(&["--first", seed, "--seeds", "1"])?;
     }
@@ -59,6 +60,7 @@ pub(super) fn upstream(depth: Depth) -> Result<()> {
     ])?;
     let seeds = depth.pick("60", "2000");
     simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
+    simulate(&["--tenants", "--upstream", "--seeds", depth.pick("40", "500")])?;
     simulate(&["--share", "--upstream", "--seeds", seeds])?;
     simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
     for seed in ONCE_FAILED_UPSTREAM {
