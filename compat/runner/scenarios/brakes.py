@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 from ..context import Context
-from ..workers import BATCH, FENCED_SECONDS, SOON_SECONDS, Workers
+from ..workers import BATCH, FENCED_SECONDS, SOON_SECONDS, Workers, now_us
 from . import console
 from .elastic import NEEDS, RECORDS, _family, elastic
 from .registry import check, scenario
@@ -12,6 +12,7 @@ from .registry import check, scenario
 NO_BRAKES = "a real Kafka can neither suspend a group nor limit its records"
 REWOUND_TO = 50
 RATE = 200
+KEY = "k3"
 
 
 def _unsplit(context: Context, records: int, **options: Any) -> Workers:
@@ -61,6 +62,36 @@ def suspend_split(context: Context, **options: Any) -> None:
     crew.gather("first", "second")
     crew.until_shared("second")
     _suspend_and_rewind(context, crew)
+
+
+@elastic("suspend-key", short=("",))
+def suspend_key(context: Context, **options: Any) -> None:
+    """One key is suspended: all others go on, the committed offset waits, and the key continues in order."""
+    crew = Workers(context, **options)
+    crew.write(RECORDS)
+    crew.gather("first", "second")
+    console.run(context, "group", "suspend", crew.group, "--key", KEY)
+    stopped_us = now_us()
+    end = len(crew.written)
+    crew.write(1_000)
+    crew.hurry()
+    own = {place for place, (key, _) in crew.written.items() if key == KEY}
+    others = set(crew.written) - own
+    crew.until(FENCED_SECONDS, "all other keys are worked on", lambda: others <= crew.done())
+    # A library without a revocation callback finishes the batch that it has in work.
+    has_callback = context.client.can("revoke_callback")
+    late = [
+        one
+        for one in crew.judge().deliveries
+        if one.place in own and (one.offset >= end or (has_callback and one.begun > stopped_us))
+    ]
+    check(not late, lambda: f"{len(late)} records of a suspended key were worked on, first {late[0]}")
+    _, waiting = min(own - crew.done())
+    committed = crew.shown()["partitions"][0]["committed"]
+    check(committed <= waiting, f"{committed} is committed, and the record at {waiting} is suspended")
+    console.run(context, "group", "continue", crew.group, "--key", KEY)
+    crew.drain()
+    crew.check()
 
 
 def _declare_suspend(variant: str) -> None:
