@@ -24,10 +24,11 @@ from .worklog import Judge
 
 MODE, ORDER, STANDING = "elastic.mode", "elastic.order", "elastic.split.standing"
 SUSPENDED, RATE, SLICES_MAX = "elastic.suspended", "elastic.rate.records.per.second", "elastic.slices.max"
-RELEASED = "elastic.released"
+RELEASED, KEEPERS = "elastic.released", "elastic.keepers"
+BRAKED_KEYS, BRAKED_TOPICS = "elastic.brakes.keys", "elastic.brakes.topics"
 # What a command meets, and the commands.
 STATES = ("working", "paused", "suspended", "deferring")
-COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume", "skip", "defer")
+COMMANDS = ("off", "release", "fewer", "rate", "reset", "resume", "skip", "defer", "key", "topic")
 MEMBERS = 2
 # Whatever a command has stored holds within this time, also if a member crashes and a server restarts.
 HOLD_SECONDS = 90
@@ -39,6 +40,7 @@ DEFER = ("defer", "--keepers", "1", "--min-lag", str(DEFERRED_LAG), "--format", 
 TROUBLED_CLIENT = "librdkafka"
 # The stream has its keys in turn, so among this many records each key comes again.
 KEYS = 64
+BRAKED_KEY = "k3"
 # By these words a command that fails says that its settings are stored, or that it cannot know.
 IN_FORCE = "stays in force"
 UNKNOWN = ("may have taken effect", "may still take effect")
@@ -111,7 +113,7 @@ class Operator:
         self._crew.context.log(f"--- {command} while {state}")
         defers = state == "deferring" or (state == "suspended" and self._chance.random() < 0.2)
         # A group that is not split is Kafka's at a node, which is another way to be suspended.
-        if defers or command in ("off", "release", "fewer", "defer") or self._chance.random() < 0.3:
+        if defers or command in ("off", "release", "fewer", "defer", "key") or self._chance.random() < 0.3:
             self._split()
         if self._chance.random() < 0.4:
             self._crash(self._chance.choice(sorted(self._crew.members)))
@@ -263,7 +265,11 @@ class Operator:
     def _split(self) -> None:
         most = str(MEMBERS)
         sets = {MODE: "slices", ORDER: "key", STANDING: "true", SLICES_MAX: most, RELEASED: None}
-        self._insist("enable", "--standing", "--slices-max", most, sets=sets)
+        flags = ["--standing", "--slices-max", most]
+        if self._chance.random() < 0.5:
+            flags += ["--keepers", "1"]
+            sets[KEEPERS] = "1"
+        self._insist("enable", *flags, sets=sets)
 
         def is_split() -> bool:
             if self._holders() < MEMBERS:
@@ -364,6 +370,42 @@ class Operator:
             f"{done} new records in {seconds:.1f} s under a limit of {LIMIT}",
         )
         self._insist("limit", "--records-per-second", "none", sets={RATE: None})
+
+    def _key(self) -> None:
+        # The broker shows that the setting is there, and hides its value.
+        self._brake_part(("--key", BRAKED_KEY), BRAKED_KEYS, lambda _: "")
+
+    def _topic(self) -> None:
+        name = self._chance.choice([self._crew.topic, f"{self._crew.topic}:0"])
+        self._brake_part(("--topic", name), BRAKED_TOPICS, lambda brake: f"{name}={brake}")
+
+    def _brake_part(self, part: tuple[str, str], setting: str, value: Callable[[str], str]) -> None:
+        """Suspends and continues a key, topic or partition, and then limits it for a moment."""
+        suspended = {setting: value("suspended")}
+        if RATE in self._settings:
+            # That is rejected unless the deferral has ended meanwhile.
+            self._run("suspend", *part, "--wait", "5s", sets=suspended)
+            self._insist("continue", *part, sets={setting: None})
+            return
+        self._insist("suspend", *part, "--wait", f"{HOLD_SECONDS}s", sets=suspended)
+        self._check_part_stopped(BRAKED_KEY if setting == BRAKED_KEYS else None)
+        self._insist("continue", *part, sets={setting: None})
+        self._insist("limit", *part, "--records-per-second", str(LIMIT), sets={setting: value(str(LIMIT))})
+        time.sleep(self._chance.uniform(0, 2))
+        self._insist("limit", *part, "--records-per-second", "none", sets={setting: None})
+
+    def _check_part_stopped(self, key: str | None) -> None:
+        """Checks that no member works on a key while the others go on, or without a key that none works."""
+        since_us = now_us()
+        later = len(self._crew.written) + KEYS
+        if key and not self._stopped_us:
+            self._until("other keys go on", lambda: max(self._crew.done())[1] >= later)
+        else:
+            time.sleep(2)
+        self._crew.read()
+        begun = [one for log in self._crew.logs for one in log.deliveries if one.begun > since_us]
+        late = [one for one in begun if key in (None, self._crew.written[one.place][0])]
+        check(not late, lambda: f"{len(late)} suspended records were worked on, first {late[0]}")
 
     def _resume(self) -> None:
         result = self._insist("resume")
