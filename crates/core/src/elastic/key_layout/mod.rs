@@ -25,9 +25,10 @@ use super::gate::Reassignment;
 use super::ownership::Ownership;
 use super::slot_schemes::slot_scheme;
 use super::{Mode, Reading, Snapshot};
-use crate::cursor::{Fault, Pieces};
+use crate::cursor::{ChainState, Fault, Pieces};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
+use crate::ids::Offset;
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 use crate::slots::SlotSet;
 use log_ends::LogEnds;
@@ -134,6 +135,22 @@ impl KeySources<'_> {
         resume.raised(self.topics.log_start(tp.0, tp.1))
     }
 
+    /// Returns the slots that have more than one record left below an offset. A member that commits the offset of its
+    /// last record always has one.
+    fn slots_behind(self, tp: TopicPartition, below: Offset) -> SlotSet {
+        let resume = self.resume(tp);
+        let lagging = resume.iter().filter(|(from, _)| from + 1 < below);
+        let mut slots = lagging.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
+        if let Some((split, live)) = self.ownership.split(self.group, tp) {
+            for (name, chain) in split.chains().filter(|(_, it)| it.state() == ChainState::Held) {
+                if split.searched_to(live, name) >= Some(below) && split.outstanding(live, name) == 1 {
+                    slots.remove_all(&chain.slots());
+                }
+            }
+        }
+        slots
+    }
+
     /// Returns how long a record may wait before its slot counts as behind, in milliseconds.
     fn wait_ms(self, tp: TopicPartition) -> u64 {
         let wait_ms = self.topics.quiet_wait_ms(self.group.id, tp.0);
@@ -158,10 +175,7 @@ impl PartitionKeys {
         let sides = &mut self.sides;
         if !sides.behind.is_empty() {
             let recent = self.ends.at(sources.now_ms.saturating_sub(wait_ms / 2));
-            let resume = sources.resume(tp);
-            let lagging = resume.iter().filter(|(from, _)| *from < recent);
-            let lagging = lagging.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
-            sides.behind = sides.behind.intersection(&lagging);
+            sides.behind = sides.behind.intersection(&sources.slots_behind(tp, recent));
         }
         sides.held = sources.slots_of(tp, brakes.suspended_parts());
         self.add(&sources.slots_of(tp, brakes.parts.keys()));
