@@ -365,6 +365,12 @@ impl<'a> Sources<'a> {
             if !has_ids || is_limited || !has_commit || !siblings.iter().all(|tp| self.has_position(*tp)) {
                 partition.width = 1;
             }
+        } else if siblings.iter().any(|tp| !group.is_split(*tp)) {
+            // A move that an unsplit sibling cannot follow gives all back to one member, which would never get to work.
+            let may_follow = |tp: &TopicPartition| {
+                self.has_position(*tp) && partition.holders.keys().all(|id| stays(group, *tp, id))
+            };
+            partition.is_movable &= !partition.holders.is_empty() && siblings.iter().all(may_follow);
         }
         if partition.width > 1 {
             // Each side needs a member, however many partitions there are.
