@@ -402,8 +402,67 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: short, topic: t}
             exp_annotations:
-              summary: "New records of t wait for 2m 0s, although group short defers its backlog"
+              summary: "New records of t wait for 2m 0s, although group short has keepers for them"
               description: "`anabranch group explain short` says whether it needs more keepers, or one of them is stalled."
+              runbook_url: docs/operate/alerts.md
+
+  - name: what an operator has suspended is no lag, but what waits beside it is
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="draining",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="draining",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_unprocessed_records{job="anabranch",instance="a:9099",consumergroup="draining",topic="t"}'
+        values: "9000-100x30"
+      - series: 'anabranch_group_suspended_records{job="anabranch",instance="a:9099",consumergroup="draining",topic="t"}'
+        values: "0+700x30"
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="growing",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="growing",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_unprocessed_records{job="anabranch",instance="a:9099",consumergroup="growing",topic="t"}'
+        values: "9000+100x30"
+      - series: 'anabranch_group_suspended_records{job="anabranch",instance="a:9099",consumergroup="growing",topic="t"}'
+        values: "0+700x30"
+      - series: 'anabranch_group_lag_seconds{job="anabranch",instance="a:9099",consumergroup="stopped",topic="t"}'
+        values: "900x30"
+      - series: 'anabranch_group_lag_records{job="anabranch",instance="a:9099",consumergroup="stopped",topic="t"}'
+        values: "9000+800x30"
+      - series: 'anabranch_group_hottest_slot_share{job="anabranch",instance="a:9099",consumergroup="stopped",topic="t"}'
+        values: "0.9x30"
+      - series: 'anabranch_group_idle_members{job="anabranch",instance="a:9099",consumergroup="stopped"}'
+        values: "4x30"
+      - series: 'anabranch_group_withheld_partitions{job="anabranch",instance="a:9099",consumergroup="stopped",topic="t"}'
+        values: "1x30"
+      - series: 'anabranch_group_suspended{job="anabranch",instance="a:9099",consumergroup="stopped"}'
+        values: "1x30"
+      - series: 'anabranch_group_withheld_partitions{job="anabranch",instance="a:9099",consumergroup="whole",topic="t"}'
+        values: "2x30"
+      - series: 'anabranch_group_withheld_partitions{job="anabranch",instance="a:9099",consumergroup="brief",topic="t"}'
+        values: "_x23 1 stale"
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: AnabranchGroupFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: growing, topic: t}
+            exp_annotations:
+              summary: "Group growing is 15m 0s behind in t, and falls further behind"
+              description: "anabranch_group_desired_members says how many members would catch up within a minute."
+              runbook_url: docs/operate/alerts.md
+      - eval_time: 25m
+        alertname: AnabranchMembersIdle
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: AnabranchHotKey
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: AnabranchPartitionWaitsForKey
+        exp_alerts:
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: whole, topic: t}
+            exp_annotations:
+              summary: "Group whole reads nothing of 2 partitions of t, because one key is suspended"
+              description: "They cannot be split, so all their keys wait. `anabranch group explain whole` has the cause and the remedy."
               runbook_url: docs/operate/alerts.md
 
   - name: a disk that fills up, and one that is just small

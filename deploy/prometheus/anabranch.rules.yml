@@ -150,8 +150,9 @@ groups:
           runbook_url: docs/operate/alerts.md
 
       # The lag of a group that defers includes the new records that are done, so there its two lags decide.
+      # So it is beside a suspended key or partition, which the age and the unprocessed records leave out.
       - alert: AnabranchGroupFallsBehind
-        expr: anabranch_group_lag_seconds > 600 and deriv(anabranch_group_lag_records[15m]) > 0 unless (deriv(anabranch_group_deferred_records[15m]) + deriv(anabranch_group_new_records[15m]) <= 0 and anabranch_group_deferred_records)
+        expr: anabranch_group_lag_seconds > 600 and deriv(anabranch_group_lag_records[15m]) > 0 unless (deriv(anabranch_group_deferred_records[15m]) + deriv(anabranch_group_new_records[15m]) <= 0 and anabranch_group_deferred_records) unless (deriv(anabranch_group_unprocessed_records[15m]) <= 0 and anabranch_group_suspended_records) unless on (job, instance, consumergroup) anabranch_group_suspended
         for: 15m
         labels:
           severity: warning
@@ -160,15 +161,25 @@ groups:
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
           runbook_url: docs/operate/alerts.md
 
-      # After a cancel the group has no keepers, and its new records are meant to wait.
+      # The new records are those of a deferral, or those of the quiet keys. After a cancel the group has no keepers, and its new records are meant to wait.
       - alert: AnabranchNewRecordsWait
         expr: anabranch_group_new_lag_seconds > 60 and on (job, instance, consumergroup) anabranch_group_deferral_keepers > 0 and on (job, instance, consumergroup) anabranch_group_members > 0 unless on (job, instance, consumergroup) anabranch_group_suspended
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "New records of {{ $labels.topic }} wait for {{ $value | humanizeDuration }}, although group {{ $labels.consumergroup }} defers its backlog"
+          summary: "New records of {{ $labels.topic }} wait for {{ $value | humanizeDuration }}, although group {{ $labels.consumergroup }} has keepers for them"
           description: "`anabranch group explain {{ $labels.consumergroup }}` says whether it needs more keepers, or one of them is stalled."
+          runbook_url: docs/operate/alerts.md
+
+      - alert: AnabranchPartitionWaitsForKey
+        expr: anabranch_group_withheld_partitions > 0 unless on (job, instance, consumergroup) anabranch_group_suspended
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} reads nothing of {{ $value }} partitions of {{ $labels.topic }}, because one key is suspended"
+          description: "They cannot be split, so all their keys wait. `anabranch group explain {{ $labels.consumergroup }}` has the cause and the remedy."
           runbook_url: docs/operate/alerts.md
 
       # last_over_time carries the alert through a restart of the broker.
@@ -185,7 +196,7 @@ groups:
           runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchMembersIdle
-        expr: anabranch_group_idle_members > 0 and on (job, instance, consumergroup) max by (job, instance, consumergroup) (anabranch_group_lag_seconds) > 300
+        expr: anabranch_group_idle_members > 0 and on (job, instance, consumergroup) max by (job, instance, consumergroup) (anabranch_group_lag_seconds) > 300 unless on (job, instance, consumergroup) anabranch_group_suspended
         for: 10m
         labels:
           severity: warning
@@ -195,7 +206,7 @@ groups:
           runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchHotKey
-        expr: anabranch_group_hottest_slot_share > 0.5 and on (job, instance, consumergroup, topic) anabranch_group_lag_seconds > 300
+        expr: anabranch_group_hottest_slot_share > 0.5 and on (job, instance, consumergroup, topic) anabranch_group_lag_seconds > 300 unless on (job, instance, consumergroup) anabranch_group_suspended
         for: 15m
         labels:
           severity: warning

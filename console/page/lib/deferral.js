@@ -29,10 +29,11 @@ export function hasKeepers(deferral) {
 }
 
 /**
- * Returns the ids of a group's keepers, of either kind.
- * @param {{ deferral?: Deferral, keepers?: { members: string[] } } | null} health
+ * Returns the ids of a group's keepers, of any kind.
+ * @param {{ deferral?: Deferral, apart?: { keepers: string[] }, keepers?: { members: string[] } } | null} health
  */
 export function keeperIds(health) {
+  if (health?.apart?.keepers.length) return health.apart.keepers;
   if (!health?.deferral) return health?.keepers?.members ?? [];
   return health.deferral.members.filter(({ role }) => role === "keeper").map(({ member }) => member);
 }

@@ -4,7 +4,7 @@ import { cli } from "./cli.js";
 
 /**
  * @typedef {{ topic: string, order_by: string, accept: string[], sentences: string[] }} Tenant
- * @typedef {{ unread: number, enabled?: boolean, deferral?: object }} Backlog The part of a group's health that decides.
+ * @typedef {{ unread: number, enabled?: boolean, deferral?: object, apart?: object }} Backlog The part of a group's health that decides.
  */
 
 /** The broker names no tenant in a shorter backlog. */
@@ -15,10 +15,11 @@ const INTERVAL_MS = 60_000;
 
 /**
  * Returns whether a group may have such a tenant. A share group has no `enabled`, and another ordering key would cancel a deferral.
+ * What is set apart has its own sentences.
  * @param {Backlog} health
  * @returns {boolean}
  */
-export const mayHaveTenant = (health) => health.unread >= UNREAD_MIN && health.enabled != null && !health.deferral;
+export const mayHaveTenant = (health) => health.unread >= UNREAD_MIN && health.enabled != null && !health.deferral && !health.apart;
 
 /**
  * @param {number | null} askedMs When the page asked last; null if it has not.

@@ -1,6 +1,7 @@
 // One group: the picture of who reads what, and why.
 
 import { cli } from "../lib/cli.js";
+import { APART_TILES, apartTiles } from "../lib/apart.js";
 import { hasKeepers, keeperIds, lagTiles } from "../lib/deferral.js";
 import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
@@ -35,6 +36,8 @@ const LAG_AND_UNREAD =
 const LAG_WHILE_DEFERRING =
   "Lag counts from the oldest record of the backlog, so it includes new records that are done. It falls all at once when the deferral ends.";
 
+const LAG_WHILE_APART = "Lag counts from the oldest record of a key that is set apart, so it includes records of quiet keys that are done.";
+
 const IN_KAFKA = "The group has no members here, so these are its offsets in Kafka. “anabranch group reset” changes them.";
 
 export function groupView(app, name) {
@@ -46,8 +49,8 @@ export function groupView(app, name) {
   const [banner, lag, shared] = [healthBanner(name), lagPanel(), shareGroupPanels(name)];
   const braked = brakesPanel(name);
   let health = null;
-  const sums = tiles(["Lag", "Unread", "New records", "Backlog", "Drain", "Out", "Members", "Partitions", "In transit"]);
-  sums.hide(["New records", "Backlog"]);
+  const sums = tiles(["Lag", "Unread", "New records", "Backlog", ...APART_TILES, "Drain", "Out", "Members", "Partitions", "In transit"]);
+  sums.hide(["New records", "Backlog", ...APART_TILES]);
   const explanation = h("p", { class: "explanation", hidden: true }, LAG_AND_UNREAD);
   const summary = h("div", { class: "panel summary" }, sums.element, explanation);
   const picture = panel("Who reads what", { command: () => cli.group(name), tall: true });
@@ -84,9 +87,12 @@ export function groupView(app, name) {
     columns.hidden = summary.hidden = lag.element.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
-    put(explanation, health?.deferral ? LAG_WHILE_DEFERRING : LAG_AND_UNREAD);
+    put(explanation, health?.deferral ? LAG_WHILE_DEFERRING : health?.apart?.keepers.length ? LAG_WHILE_APART : LAG_AND_UNREAD);
     sums.hide(["New records", "Backlog"], !health?.deferral);
     if (health?.deferral) for (const tile of lagTiles(health.deferral)) sums.set(...tile);
+    const apart = apartTiles(health?.apart);
+    for (const name of APART_TILES) sums.hide([name], !apart.some(([shown]) => shown === name));
+    for (const tile of apart) sums.set(...tile);
     buttons.element.hidden = isNobody();
     if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
     buttons.showCustody(health?.custody);

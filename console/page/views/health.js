@@ -12,12 +12,13 @@ import { loadRecord } from "./record.js";
 import { tenantNote } from "./tenant.js";
 
 /**
+ * @import { Apart } from "../lib/apart.js"
  * @import { Deferral } from "../lib/deferral.js"
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral }} Health
+ * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -27,7 +28,8 @@ const TONES = { stalled: "bad", "caught-up": "good", backlog: "", "no-offsets": 
 const VALID_MS = 15_000;
 
 /** @param {Health} health */
-function toneOf({ condition, action, stalls, deferral }) {
+function toneOf({ condition, action, stalls, deferral, apart }) {
+  if (condition === "set-apart") return action || apart?.warnings.length ? "warn" : "";
   if (condition === "deferring") return deferral?.advice ? "warn" : "";
   if (condition === "no-offsets" && stalls.length > 0) return "warn";
   return TONES[condition] ?? (action ? "warn" : "");
@@ -69,10 +71,10 @@ export function healthBanner(group) {
       const unusual = health.held_back?.filter((held) => !held.routine) ?? [];
       put(heldBack, unusual.map((held) => held.text).join(" "));
       heldBack.hidden = unusual.length === 0;
-      put(keepers, health.deferral?.roles ?? health.keepers?.text ?? "");
+      put(keepers, [health.deferral?.roles ?? health.keepers?.text ?? [], health.apart?.details ?? []].flat().join(" "));
       keepers.hidden = keepers.textContent === "";
-      putWithCode(advice, health.deferral?.advice ?? "");
-      advice.hidden = !health.deferral?.advice;
+      putWithCode(advice, [health.deferral?.advice ?? [], health.apart?.warnings ?? []].flat().join(" "));
+      advice.hidden = advice.textContent === "";
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart]), health.hot_keys.map(recordLink)]);
       if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));

@@ -19,7 +19,7 @@ const WORDS = [
   ["Unread", "Records that no member has processed yet. In a split partition this is less than the lag."],
   ["Bars", "Unread records in a band of slots, in the colour of their owner, on a square-root scale. The line below shows the owner of empty bands too."],
   ["Stripes", "Slots in transit: their former owner must first commit the records that it was sent."],
-  ["Keeper", "A member that reads only partitions without a backlog, or the new records of a deferral, so that those do not wait behind one. It may look idle."],
+  ["Keeper", "A member that reads only partitions without a backlog, quiet keys, or the new records of a deferral, so that those do not wait behind one. It may look idle."],
   ["History", "Who owned which slots. The time before this page was opened is derived from the decisions."],
   ["Circles", "Decisions: blue splits, green merges, violet assigns whole partitions, red was undone. Small empty circles are refusals."],
 ];

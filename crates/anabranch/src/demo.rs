@@ -1,5 +1,5 @@
 //! `anabranch demo`: a backlog in one partition, members that come and go, and a check of every record. Queue mode, share
-//! groups and deferrals have their own, in `queues`, `share` and `defer`.
+//! groups, deferrals and loud tenants have their own, in `queues`, `share`, `defer` and `tenants`.
 //!
 //! ```text
 //! place (own broker or a running one) <- backlog <- workload (keys drawn, or lines of a file)
@@ -15,6 +15,7 @@
 mod backlog;
 mod broker_view;
 mod defer;
+mod incident;
 mod input;
 mod journal;
 mod member;
@@ -25,6 +26,7 @@ mod queues;
 mod report;
 mod screen;
 mod share;
+mod tenants;
 mod timeline;
 mod view;
 mod work;
@@ -56,6 +58,7 @@ Examples:
   anabranch demo --mode queues                         queues that follow their consumers
   anabranch demo --mode share                          a share group that retries in key order
   anabranch demo --mode defer                          new records overtake a backlog
+  anabranch demo --mode tenants                        quiet tenants pass another's import
   anabranch demo --client own                          the same with another client
   anabranch demo --members 8 --zipf 1.0 --keys 10000   an uneven backlog
   anabranch demo --input access.log --key-column 1 --delimiter ' '
@@ -93,12 +96,14 @@ enum Mode {
     Share,
     /// One member reads new records, while the others read a backlog.
     Defer,
+    /// Keepers stay with the quiet tenants, while one member reads another's import.
+    Tenants,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// What is shown: slices, a backlog that is split; queues, whose number follows the members; share, a share group in key order; or defer, new records first.
+    /// What is shown: slices, a backlog that is split; queues, whose number follows the members; share, a share group in key order; defer, new records first; or tenants, an import beside quiet tenants.
     #[arg(
         long,
         value_name = "MODE",
@@ -248,6 +253,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     args.check_client()?;
     if args.mode == Mode::Defer {
         return defer::run(args, format);
+    }
+    if args.mode == Mode::Tenants {
+        return tenants::run(args, format);
     }
     if args.mode == Mode::Queues {
         if !args.upstream.is_empty() {

@@ -7,7 +7,9 @@ use rdkafka::ClientConfig;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::client::{Admin, AdminApi, Alteration, ApiError, ConfigChange, Connection, NewTopic, ValueEdit};
+use crate::client::{
+    Admin, AdminApi, Alteration, ApiError, ConfigChange, ConfigOwner, Connection, NewTopic, ValueEdit,
+};
 use crate::failure::{Failure, Outcome};
 use crate::output;
 use crate::running::Running;
@@ -82,6 +84,18 @@ impl Place {
         };
         place.create_topic(made)?;
         Ok(place)
+    }
+
+    /// Changes settings of the group. `None` deletes one, which would otherwise outlast the group.
+    pub(crate) fn configure_group(&self, settings: &[(&str, Option<&str>)]) -> Outcome {
+        let changes = Vec::from_iter(settings.iter().map(|(name, value)| ConfigChange {
+            name: (*name).to_owned(),
+            value: value.map(str::to_owned),
+        }));
+        let changed = self
+            .admin()?
+            .alter_configs_of(ConfigOwner::Group(&self.group), &changes)?;
+        changed.map_err(|error| error.failure(&format!("change the settings of group \"{}\"", self.group)))
     }
 
     /// Creates the topic; without its settings where the broker does not know what they are.

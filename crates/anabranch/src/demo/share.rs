@@ -17,7 +17,6 @@ use super::oracle::{self, Delivery, Verdict};
 use super::place::{Made, Place};
 use super::workload::Workload;
 use super::{Args, backlog};
-use crate::client::{ConfigChange, ConfigOwner};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, grouped};
 
@@ -85,7 +84,7 @@ pub(super) fn run(args: &Args, format: Format) -> Outcome {
         },
     )?;
     let played = play(args, &place, &workload, format, &interrupted);
-    let unset = unset_settings(&place);
+    let unset = place.configure_group(&SETTINGS.map(|(name, _)| (name, None)));
     let closed = place.close().and(unset);
     let report = played?;
     match format {
@@ -94,18 +93,6 @@ pub(super) fn run(args: &Args, format: Format) -> Outcome {
     }
     closed?;
     super::judge(&report.verdict, report.interrupted)
-}
-
-/// Deletes the group's settings, which would outlast the group.
-fn unset_settings(place: &Place) -> Outcome {
-    let changes = SETTINGS.map(|(name, _)| ConfigChange {
-        name: name.to_owned(),
-        value: None,
-    });
-    let unset = place
-        .admin()?
-        .alter_configs_of(ConfigOwner::Group(&place.group), &changes)?;
-    unset.map_err(|error| error.failure(&format!("delete the settings of group \"{}\"", place.group)))
 }
 
 fn play(

@@ -39,6 +39,14 @@ impl Workload {
         builder.finish(Vec::new())
     }
 
+    /// Returns these drawn records after so many of one further key.
+    pub(crate) fn after(&self, key: &str, records: u32) -> Workload {
+        let mut builder = Builder::default();
+        (0..records).for_each(|_| builder.add(key.as_bytes()));
+        (0..self.len()).for_each(|record| builder.add(self.key(record)));
+        builder.finish(Vec::new())
+    }
+
     /// Returns the workload of these keys and values.
     pub(crate) fn of_records(records: Vec<(Vec<u8>, Vec<u8>)>) -> Workload {
         let mut builder = Builder::default();

@@ -348,6 +348,13 @@ fn describe(sample: &Sample<'_>, group: &Group, health: Option<&Health>, url: &A
         (_, true) if deferral.is_some() => {
             lines.push("The planner makes no splits until the deferral has ended.".to_owned());
         }
+        (_, true)
+            if health
+                .and_then(|health| health.apart.as_ref())
+                .is_some_and(|apart| !apart.keepers.is_empty()) =>
+        {
+            lines.push("The planner makes no splits while keys are set apart.".to_owned());
+        }
         (_, true) if group.members.is_empty() => lines.push(format!("{verdict}: the group has no members.")),
         (_, true) => lines.push("Its partitions may be split.".to_owned()),
         (Some(reason), false) if status::repeats_mark(group, reason) => {}

@@ -59,6 +59,9 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     );
     lines.extend(health.action.clone());
     lines.extend(health.deferral.iter().flat_map(deferral_lines));
+    if let Some(apart) = &health.apart {
+        lines.extend(apart.warnings.iter().chain(&apart.details).cloned());
+    }
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
     for stall in health
         .stalls

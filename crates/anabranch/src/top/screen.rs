@@ -5,7 +5,7 @@
 //! needs, within its share of the height; what no other part needs goes to members and groups. What does not fit is counted in
 //! the headings.
 
-use anabranch_server::admin::model::{Decision, Deferral, Form, Group, Member, Share, Verdict};
+use anabranch_server::admin::model::{Decision, Form, Group, Health, Member, Share, Verdict};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
@@ -209,8 +209,13 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
                 .map(|line| Line::styled(cut(line, width), style)),
         );
         let advice = health.deferral.iter().flat_map(|deferral| &deferral.advice);
-        let advice = advice.flat_map(|advice| wrap(advice, width));
+        let warnings = health.apart.iter().flat_map(|apart| &apart.warnings);
+        let advice = advice.chain(warnings).flat_map(|advice| wrap(advice, width));
         lines.extend(advice.map(|line| Line::styled(cut(&line, width), bold)));
+        if let Some(apart) = &health.apart {
+            let details = wrap(&apart.details.join(" "), width);
+            lines.extend(details.iter().map(|line| Line::raw(cut(line, width))));
+        }
     }
     lines
 }
@@ -226,11 +231,7 @@ fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Lin
         lines.extend(bands(group, room.bands, width));
         let notes = notes(picture, group).take(room.notes);
         lines.extend(notes.map(|note| Line::raw(cut(&note, width))));
-        let deferral = picture
-            .health
-            .as_ref()
-            .and_then(|health| health.deferral.as_ref());
-        lines.extend(members(group, deferral, room.members, width));
+        lines.extend(members(group, picture.health.as_ref(), room.members, width));
     } else if let Some(group) = &picture.shown {
         let line = picture.groups.iter().find(|line| line.group == *group);
         let why = match line.map(|line| line.members) {
@@ -391,7 +392,7 @@ fn notes<'a>(picture: &'a Picture, group: &'a Group) -> impl Iterator<Item = Str
     queued.chain(moving)
 }
 
-fn members(group: &Group, deferral: Option<&Deferral>, room: usize, width: usize) -> Vec<Line<'static>> {
+fn members(group: &Group, health: Option<&Health>, room: usize, width: usize) -> Vec<Line<'static>> {
     let columns = format!(
         "  {:<20} {:<8} {:>5} {:>6} {:>10} {:>7} {:>7}",
         titled("MEMBER", group.members.len().saturating_sub(room)),
@@ -405,7 +406,7 @@ fn members(group: &Group, deferral: Option<&Deferral>, room: usize, width: usize
     let columns = format!("{columns} {:>5}", "WORK");
     let mut lines = vec![heading(&columns, width)];
     for (at, member) in group.members.iter().enumerate().take(room) {
-        let is_keeper = deferral.is_some_and(|deferral| deferral.role_of(&member.member) == Some("keeper"));
+        let is_keeper = health.is_some_and(|health| health.is_keeper(&member.member));
         lines.push(member_line(group, at, member, is_keeper, width));
     }
     lines

@@ -293,3 +293,28 @@ fn new_records_overtake_a_deferred_backlog_and_the_deferral_ends() {
     let alone = demo(&["--mode", "defer", "--members", "1"]);
     assert!(alone.expect(2).err.contains("--members 2 or more"));
 }
+
+/// The import lasts longer with the cost of a record, which gives the broker more time to find it.
+#[test]
+fn quiet_tenants_pass_an_import_whose_tenant_is_set_apart_until_it_is_done() {
+    let mut reports = lengthening(Duration::from_millis(6)).map(|cost| {
+        let flags = format!(
+            "--mode tenants --members 2 --records 2000 --keys 50 --cost-us {} --format json",
+            cost.as_micros()
+        );
+        let report = demo(&Vec::from_iter(flags.split(' '))).expect(0).json();
+        let verdict = &report["verdict"];
+        assert_eq!(report["ended"], true);
+        assert_eq!(
+            number(&verdict["delivered"]),
+            2_000 + number(&report["new_records"])
+        );
+        for fault in ["lost", "duplicated", "keys_out_of_order", "keys_overlapping"] {
+            assert_eq!(verdict[fault], 0, "{report}");
+        }
+        report
+    });
+    assert!(reports.any(|report| report["was_loud"] == true && number(&report["ahead_of_backlog"]) > 0));
+    let alone = demo(&["--mode", "tenants", "--members", "1"]);
+    assert!(alone.expect(2).err.contains("--members 2 or more"));
+}

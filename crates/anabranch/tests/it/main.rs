@@ -35,6 +35,8 @@ mod enabling;
 #[cfg(test)]
 mod groups;
 #[cfg(test)]
+mod incident;
+#[cfg(test)]
 mod kafka_configuration;
 #[cfg(test)]
 mod lost_records;
@@ -58,6 +60,8 @@ mod secured_client;
 mod security;
 #[cfg(test)]
 mod serve;
+#[cfg(test)]
+mod set_apart;
 #[cfg(test)]
 mod settings;
 #[cfg(test)]

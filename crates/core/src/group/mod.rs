@@ -110,8 +110,8 @@ pub mod elastic {
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;
     pub use crate::elastic::key_layout::{KeyLayout, KeySlots};
-    pub use crate::elastic::ownership::LagCount;
     pub use crate::elastic::ownership::SliceIdShortage;
+    pub use crate::elastic::ownership::{KeyLags, LagCount, SlotLag};
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;
     pub use crate::elastic::withheld::Withheld;

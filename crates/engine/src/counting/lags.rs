@@ -1,16 +1,15 @@
-//! Counts the uncommitted records of split partitions, for the lags of a deferral.
+//! Counts the uncommitted records of split partitions, for the two lags of a deferral or of keys that are set apart.
 
 use anabranch_core::group::Topics;
 use anabranch_core::group::elastic::LagCount;
 use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLY_STEP_BYTES};
 use anabranch_core::log::AbortedRanges;
-use anabranch_core::slots::SlotSet;
 
 use super::{Counting, counted_scheme};
 use crate::Engine;
 use crate::journal::Appender;
-use crate::slices::{self, CommittedOnly, ScanCache, Source, SourceError};
+use crate::slices::{self, CommittedOnly, ScanCache, SlotCounts, Source, SourceError};
 
 /// A [`LagCount`] with the log that it is in.
 #[derive(Debug)]
@@ -31,20 +30,19 @@ impl Counting {
         source: &dyn Source,
         scans: &ScanCache,
         task: &LagTask,
-    ) -> Result<u64, SourceError> {
+    ) -> Result<SlotCounts, SourceError> {
         let source = CommittedOnly(source, &task.aborted);
         let scheme = counted_scheme(task.count.sieve.scheme());
         let sieve = task.count.sieve.clone().with_scheme(scheme.clone());
         // A short range gets no tally, which would push out one of the planner's.
         let bytes = source.bytes_between(task.log, sieve.start(), sieve.to());
-        let counts = if bytes <= SURVEY_BYTES_MAX as u64 / 2 {
-            slices::survey(&source, scans, task.log, &sieve, 0, task.end, SURVEY_BYTES_MAX)?
+        if bytes <= SURVEY_BYTES_MAX as u64 / 2 {
+            slices::survey(&source, scans, task.log, &sieve, 0, task.end, SURVEY_BYTES_MAX)
         } else {
             let tally = self.tally((task.log, scheme), task.count.lowest);
             scans.note(tally.catch_up(&source, task.end, TALLY_STEP_BYTES)?);
-            tally.remaining(&source, scans, &sieve, task.end, SURVEY_BYTES_MAX)?
-        };
-        Ok(counts.sum(&SlotSet::all()))
+            tally.remaining(&source, scans, &sieve, task.end, SURVEY_BYTES_MAX)
+        }
     }
 }
 
@@ -66,7 +64,8 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Notes the result of [`Counting::count_lag`].
-    pub fn note_lag(&mut self, now: Now, group: &str, task: LagTask, records: u64) {
-        self.node.groups_mut().0.note_lag(now, group, task.count, records);
+    pub fn note_lag(&mut self, now: Now, group: &str, task: LagTask, counts: &SlotCounts) {
+        let groups = self.node.groups_mut().0;
+        groups.note_lag(now, group, task.count, &|slots| counts.sum(slots));
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
+mod apart;
 mod brakes;
 mod broker;
 mod custody;
@@ -30,6 +31,7 @@ pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard
 pub use brakes::{
     BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, NewLimit, PartName, PlannerSwitch, WaitingPartition,
 };
+pub use apart::{Apart, KeyApart};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use deferral::{DeferRequest, Deferral, DeferralMember, DeferralPartition};

@@ -1,5 +1,8 @@
 //! A record that no member can process: the group goes on without it.
 
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{NotSkipped, Topics};
 use anabranch_core::ids::TopicId;
@@ -12,10 +15,13 @@ use axum::{Extension, Json};
 
 use super::durably::{durable, not_held};
 use super::identity::Identity;
+use super::messages::read_off_worker;
 use super::model::Skip;
 use super::monitor::FOLLOW_SKIP_MS;
+use super::records::LogReader;
 use super::routes::{Live, Rejection, key_of, refused};
 use crate::broker::Broker;
+use crate::broker::apart::suspended_slots;
 
 pub(super) async fn skip(
     Live(broker): Live,
@@ -38,6 +44,14 @@ pub(super) async fn skip(
     let inherited = held.as_ref().and_then(|held| held.committed.clone());
     let end = broker.with(|core| core.node().partitions().high_watermark(key.0, key.1));
     order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
+    if is_suspended(&broker, &group, &order, key).await? {
+        let text = format!(
+            "the record at offset {} of {}-{} is suspended with its key or partition, so no member is failing at it. Run \
+             `anabranch group continue` for that part, and skip the record only if a member then fails",
+            order.offset, order.topic, order.partition
+        );
+        return Err(refused(StatusCode::CONFLICT, "suspended", &text).into());
+    }
     if let Some(member) = hung_holder(&broker, &group, key, order.offset) {
         let text = format!(
             "member {member:?} has not polled since an earlier record was skipped, and may still be working on that one; \
@@ -52,6 +66,35 @@ pub(super) async fn skip(
     durable(&broker, after).await?;
     drop(held);
     Ok(Json(order))
+}
+
+/// Returns whether a record belongs to a suspended part of a group.
+async fn is_suspended(
+    broker: &Arc<Broker>,
+    group: &str,
+    order: &Skip,
+    key: (TopicId, i32),
+) -> Result<bool, Rejection> {
+    let slots = broker.with(|core| suspended_slots(core.node(), group, &order.topic, key));
+    if slots.is_empty() || slots.is_all() {
+        return Ok(slots.is_all());
+    }
+    let offset = order.offset;
+    let reader = broker.with(|core| LogReader::of(core.node(), key));
+    let Some(reader) = reader.filter(|reader| (reader.start..reader.end).contains(&offset)) else {
+        return Ok(false);
+    };
+    let scheme = broker.with(|core| {
+        core.node()
+            .groups()
+            .slot_scheme(&core.node().partitions(), group, key)
+    });
+    let first = read_off_worker(Arc::clone(broker), move |broker| {
+        reader.visit(broker, offset, 1, |first| {
+            ControlFlow::Break(first.offset == offset && slots.contains(first.slot(&scheme)))
+        })
+    });
+    Ok(first.await?.break_value() == Some(true))
 }
 
 /// Returns a member that has a record and has not followed an earlier skip; `None` also if this record is skipped already.

@@ -1,4 +1,4 @@
-//! Brings the lags of a deferral up to date before they are shown. Nothing is read for a group that has not moved.
+//! Brings the two lags of a deferral, or of keys that are set apart, up to date before they are shown. Nothing is read for a group that has not moved.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -33,8 +33,19 @@ pub(crate) async fn refresh(broker: &Arc<Broker>, groups: Vec<String>, wait: Dur
     let _ = tokio::time::timeout(wait, counting).await;
 }
 
-/// Does [`refresh`] for all groups that defer.
+/// Does [`refresh`] for all groups with two lags.
 pub(crate) async fn refresh_all(broker: &Arc<Broker>) {
+    let groups = broker.with(|core| {
+        let groups = core.node().groups();
+        let mut all = groups.groups_with_boundaries();
+        all.extend(groups.groups_with_keys_apart(&core.node().partitions()));
+        Vec::from_iter(all.into_iter().map(str::to_owned))
+    });
+    refresh(broker, groups, STATUS_WAIT).await;
+}
+
+/// Does [`refresh`] for all groups that defer.
+pub(crate) async fn refresh_deferrals(broker: &Arc<Broker>) {
     let groups = broker.with(|core| {
         let groups = core.node().groups().groups_with_boundaries();
         Vec::from_iter(groups.into_iter().map(str::to_owned))
@@ -52,7 +63,7 @@ fn count(broker: &Broker, group: &str, deadline: Instant) {
         match counted {
             Ok(counted) => {
                 let (mut core, now) = broker.lock_for_groups();
-                core.engine.note_lag(now, group, task, counted);
+                core.engine.note_lag(now, group, task, &counted);
             }
             Err(error) => tracing::debug!(group, %error, "the lag of a split partition cannot be counted"),
         }

@@ -1,5 +1,6 @@
 //! The broker: what all handlers share. It knows its back end only as a [`Backend`].
 
+pub(crate) mod apart;
 pub(crate) mod backend;
 pub(crate) mod background;
 pub(crate) mod bottleneck;

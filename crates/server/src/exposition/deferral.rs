@@ -1,6 +1,7 @@
 //! Groups that defer. Their committed offsets follow the backlog, so the new records get series of their own.
 //!
-//! The new records of all such groups form a second scrape, whose trends give their age and their stalls.
+//! The new records of all such groups form a second scrape, whose trends give their age and their stalls. The quiet keys
+//! of a group that sets keys apart count as new records, and its loud and limited ones as the backlog.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ use super::trend::Outlook;
 use crate::broker::progress::Progress;
 
 rows! {
-    DEFERRED: Gauge "anabranch_group_deferred_records" ["consumergroup", "topic"] "The backlog that a group has deferred: its uncommitted records before the boundaries; absent unless it defers";
-    NEW: Gauge "anabranch_group_new_records" ["consumergroup", "topic"] "The other uncommitted records of a group that defers, which are for its keepers; else absent";
-    NEW_SECONDS: Gauge "anabranch_group_new_lag_seconds" ["consumergroup", "topic"] "As `anabranch_group_lag_seconds`, for the new records of a group that defers; else absent";
-    KEEPERS: Gauge "anabranch_group_deferral_keepers" ["consumergroup"] "The keepers that `group defer` has asked for; 0 after a cancel; absent unless the group defers";
+    DEFERRED: Gauge "anabranch_group_deferred_records" ["consumergroup", "topic"] "The backlog that a group has deferred: its uncommitted records before the boundaries, or those of its loud and limited keys; absent unless it defers or sets keys apart";
+    NEW: Gauge "anabranch_group_new_records" ["consumergroup", "topic"] "The uncommitted records of such a group that are for its keepers: the new ones, or those of its quiet keys";
+    NEW_SECONDS: Gauge "anabranch_group_new_lag_seconds" ["consumergroup", "topic"] "As `anabranch_group_lag_seconds`, for `anabranch_group_new_records`";
+    KEEPERS: Gauge "anabranch_group_deferral_keepers" ["consumergroup"] "The keepers that `group defer` has asked for, or those of the quiet keys; 0 after a cancel; absent unless the group defers or sets keys apart";
     NEEDS_KEEPERS: Gauge "anabranch_group_needs_keepers" ["consumergroup"] "1 while the lag of a group's new records grows, so that `group defer` needs more `--keepers`; else 0, and absent unless the group defers";
 }
 
@@ -60,10 +61,10 @@ pub(super) fn lags(
     })
 }
 
-/// Returns the groups that defer, as if they had only their new records.
+/// Returns the groups that defer or set keys apart, as if they had only their new records.
 pub(super) fn new_records(scrape: &Scrape) -> Scrape {
     let new_side = |place: &Place| {
-        let lags = place.deferred?;
+        let lags = place.two_lags()?;
         Some(Place {
             topic: place.topic.clone(),
             committed: lags.new_from,
@@ -73,17 +74,18 @@ pub(super) fn new_records(scrape: &Scrape) -> Scrape {
             slot_lags: Vec::new(),
             stalled: None,
             deferred: None,
+            apart: None,
             ..*place
         })
     };
-    let groups = scrape.groups.iter().filter(|group| group.deferral.is_some());
+    let groups = scrape.groups.iter().filter(|group| group.has_two_lags());
     let groups = groups.map(|group| Group {
         id: group.id.clone(),
         members: group.members,
         brakes: group.brakes.clone(),
         empty_since_ms: group.empty_since_ms,
         places: Vec::from_iter(group.places.iter().filter_map(new_side).map(|mut place| {
-            place.awaits_turn |= !group.has_keepers();
+            place.awaits_turn |= group.deferral.is_some() && !group.has_keepers();
             place
         })),
         ..Group::default()
@@ -94,7 +96,21 @@ pub(super) fn new_records(scrape: &Scrape) -> Scrape {
     }
 }
 
+impl Place {
+    fn two_lags(&self) -> Option<Lags> {
+        self.deferred.or(self.apart.map(|lag| Lags {
+            backlog: lag.slowed(),
+            new_records: lag.quiet,
+            new_from: lag.quiet_from,
+        }))
+    }
+}
+
 impl Group {
+    fn has_two_lags(&self) -> bool {
+        self.deferral.is_some() || self.sets_keys_apart()
+    }
+
     /// Returns whether it defers, with members that read only new records. Otherwise those wait their turn in the log.
     fn has_keepers(&self) -> bool {
         self.members > 1 && self.keepers > 0
@@ -147,6 +163,10 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
         let groups = scrape.groups.iter();
         groups.filter_map(|group| Some((vec![group.id.clone()], group.deferral.as_deref()?)))
     };
+    let keepers = scrape.groups.iter().filter_map(|group| {
+        let asked = group.deferral.as_ref().map(|deferral| deferral.keepers.into());
+        Some((vec![group.id.clone()], level(asked.or(group.apart.keepers)?)))
+    });
     let ages = outlook.new_lag_s.iter().take(METRIC_SERIES_MAX);
     vec![
         sums(&DEFERRED, scrape, |lags| lags.backlog),
@@ -154,18 +174,18 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
         NEW_SECONDS.with(
             ages.map(|((group, topic), age_s)| (vec![group.clone(), topic.clone()], Value::Real(*age_s))),
         ),
-        KEEPERS.with(deferrals().map(|(labels, deferral)| (labels, level(deferral.keepers.into())))),
+        KEEPERS.with(keepers),
         NEEDS_KEEPERS
             .with(deferrals().map(|(labels, deferral)| (labels, level(deferral.needs_keepers.into())))),
     ]
 }
 
-/// Sums a lag over the partitions of each topic of each group that defers.
+/// Sums a lag over the partitions of each topic of each group that has two.
 fn sums(row: &'static Row, scrape: &Scrape, lag: fn(Lags) -> u64) -> Family {
     let mut sums = BTreeMap::<[&str; 2], u64>::new();
-    for group in scrape.groups.iter().filter(|group| group.deferral.is_some()) {
+    for group in scrape.groups.iter().filter(|group| group.has_two_lags()) {
         for place in &group.places {
-            if let Some(lags) = place.deferred {
+            if let Some(lags) = place.two_lags() {
                 let sum = sums.entry([&group.id, &place.topic]).or_default();
                 *sum = sum.saturating_add(lag(lags));
             }

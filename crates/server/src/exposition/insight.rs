@@ -16,9 +16,9 @@ use anabranch_core::limits::METRIC_SERIES_MAX;
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_wire::slot::{SLOTS, Slot};
 
-use super::deferral;
 use super::scrape::{Place, Scrape};
 use super::trend::{Outlook, Trends, Wanted};
+use super::{apart, deferral};
 use crate::broker::Broker;
 use crate::broker::unread::{self, OldestUnread};
 use crate::support::shutdown::Phase;
@@ -41,6 +41,8 @@ pub(crate) struct Insight {
     trends: Mutex<Trends>,
     /// Those of the new records of groups that defer.
     new_trends: Mutex<Trends>,
+    /// Those of the partitions with suspended records.
+    suspended_trends: Mutex<Trends>,
     is_looking: AtomicBool,
     /// Whether the last scrape has left every group out.
     excludes_all: AtomicBool,
@@ -80,14 +82,23 @@ impl Insight {
         let mut wanted_new = std::mem::take(&mut of_new.wanted);
         wanted_new.truncate(READS_MAX);
         outlook.add_new_records(of_new);
+        let mut of_suspended =
+            lock(&self.suspended_trends).look(now, &apart::suspended_records(scrape), timestamp);
+        let mut wanted_suspended = std::mem::take(&mut of_suspended.wanted);
+        wanted_suspended.truncate(READS_MAX);
+        outlook.add_suspended(of_suspended);
         let divided = divided(scrape);
         self.counted().retain(|group, _| divided.contains(group));
-        let has_work = !wanted.is_empty() || !wanted_new.is_empty() || !divided.is_empty();
+        let has_work = [&wanted, &wanted_new, &wanted_suspended]
+            .iter()
+            .any(|wanted| !wanted.is_empty())
+            || !divided.is_empty();
         if has_work && !self.is_looking.swap(true, Ordering::AcqRel) {
             let broker = Arc::clone(broker);
             tokio::task::spawn_blocking(move || {
                 let done = Done(&self.is_looking);
                 look_up(&self.new_trends, &broker, &wanted_new);
+                look_up(&self.suspended_trends, &broker, &wanted_suspended);
                 look_up(&self.trends, &broker, &wanted);
                 divided.iter().for_each(|group| count(&self, &broker, group));
                 drop(done);

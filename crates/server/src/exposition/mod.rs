@@ -19,10 +19,12 @@
 //!
 //! [`metrics_page`] is the reference in `docs/reference/metrics.md`, from the same rows ([`Row`]).
 
+mod apart;
 mod clients;
 mod compaction;
 mod dead_letters;
 mod deferral;
+mod demand;
 mod elastic;
 mod groups;
 mod insight;
@@ -73,7 +75,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 20] = [
+const ROWS: [&[Row]; 21] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -83,6 +85,7 @@ const ROWS: [&[Row]; 20] = [
     topics::ROWS,
     groups::ROWS,
     deferral::ROWS,
+    apart::ROWS,
     own_names::ROWS,
     limits::ROWS,
     elastic::ROWS,
@@ -186,6 +189,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(deferral::families(scrape, outlook));
+    families.extend(apart::families(scrape));
     families.extend(elastic::families(scrape));
     families.extend(limits::families(scrape));
     families.extend(ordering::families(broker));

@@ -12,14 +12,14 @@ use crate::broker::progress::Basis;
 use crate::broker::retention::{RetentionLimits, Uncommitted};
 
 rows! {
-    USED: Gauge "anabranch_group_retention_used_ratio" ["consumergroup", "topic"] "Age of the oldest record that is not committed over the topic's `retention.ms`, or the estimated size of a partition's lag over `retention.bytes` if that is more; from 1 on records can be deleted unread; 0 in a topic that the group no longer reads; absent without lag, without such a limit, and until it is known";
+    USED: Gauge "anabranch_group_retention_used_ratio" ["consumergroup", "topic"] "Age of the oldest record that is not committed, even a suspended one, over the topic's `retention.ms`, or the estimated size of a partition's lag over `retention.bytes` if that is more; from 1 on records can be deleted unread; 0 in a topic that the group no longer reads; absent without lag, without such a limit, and until it is known";
 }
 
 fn uncommitted(place: &Place) -> Option<Uncommitted> {
     Some(Uncommitted {
         log: place.log.filter(|_| place.lag > 0)?,
         start: place.start,
-        from: place.from(),
+        from: place.uncommitted_from(),
         end: place.end,
     })
 }
@@ -41,6 +41,8 @@ pub(super) fn families(broker: &Broker, scrape: &Scrape, outlook: &Outlook) -> V
         let limits = *limits.entry(topic).or_insert_with(look_up);
         let key = (group.clone(), topic.clone());
         let age_s = outlook.topics.get(&key).and_then(OfTopic::lag_s);
+        let suspended_s = outlook.suspended_lag_s.get(&key).copied();
+        let age_s = age_s.into_iter().chain(suspended_s).reduce(f64::max);
         if partitions.iter().all(|place| place.basis == Basis::FormerCommit) {
             return (limits != RetentionLimits::default()).then(|| (vec![key.0, key.1], Value::Real(0.0)));
         }

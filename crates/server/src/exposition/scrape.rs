@@ -16,8 +16,10 @@ use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::slots::SlotSet;
 
+use super::apart::Apart;
 use super::deferral::{self, Lags};
 use super::unprocessed::{SlotLag, slot_lags};
+use crate::broker::apart::DividedLag;
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
 use crate::broker::progress::{Basis, GroupProgress, Progress};
@@ -83,6 +85,7 @@ pub(super) struct Group {
     pub(super) keepers: u64,
     /// Its deferral, once the boundaries are stored.
     pub(super) deferral: Option<Box<DeferralReport>>,
+    pub(super) apart: Apart,
     /// The partitions in which it has a committed offset, or records that wait for the first one.
     pub(super) places: Vec<Place>,
 }
@@ -114,6 +117,10 @@ pub(super) struct Place {
     pub(super) awaits_turn: bool,
     /// Its two lags, if the group defers.
     pub(super) deferred: Option<Lags>,
+    /// Its lags, if it has a brake or the group sets keys apart.
+    pub(super) apart: Option<DividedLag>,
+    /// Whether a reader of its limited records only waits for their limit.
+    pub(super) limited_awaits_turn: bool,
 }
 
 /// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
@@ -155,10 +162,11 @@ impl Scrape {
             ControlFlow::Continue(())
         });
         // After the cursors: the back end copies an offset before the engine drops it.
-        for (id, offsets) in broker.backend.offsets_of_empty_groups() {
+        let in_kafka = BTreeMap::from_iter(broker.backend.offsets_of_empty_groups());
+        for (id, offsets) in &in_kafka {
             broker.with(|core| {
                 let now = core.group_clock.now(broker.clock.now());
-                scrape.add_offsets_in_kafka(core.node(), now, &id, &offsets);
+                scrape.add_offsets_in_kafka(core.node(), now, id, offsets);
             });
         }
         scrape.excluded = broker.with(|core| core.node().excluded_groups());
@@ -166,6 +174,13 @@ impl Scrape {
         if broker.backend.has_other_coordinators() {
             scrape.groups.retain(|group| {
                 group.members > 0 || !broker.with(|core| core.node().is_group_released(&group.id))
+            });
+        }
+        let none = KafkaOffsets::new();
+        for group in scrape.groups.iter_mut().filter(|group| group.may_set_apart()) {
+            let offsets = in_kafka.get(&group.id).map_or(&none, |offsets| &**offsets);
+            broker.with(|core| {
+                group.divide_lags(core.node(), core.group_clock.now(broker.clock.now()), offsets)
             });
         }
         scrape
@@ -408,12 +423,43 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         stalled: None,
         awaits_turn: false,
         deferred: None,
+        apart: None,
+        limited_awaits_turn: false,
     }
 }
 
 impl Place {
-    /// The oldest offset that is unread.
+    /// Returns the oldest offset that is unread, and not suspended.
     pub(super) fn from(&self) -> i64 {
+        let readable_from = self.apart.and_then(|lag| {
+            let quiet_from = (lag.quiet > 0).then_some(lag.quiet_from);
+            quiet_from.into_iter().chain(lag.slowed_from).min()
+        });
+        self.uncommitted_from().max(readable_from.unwrap_or(0))
+    }
+
+    /// Returns the offset that moves while its members work. Quiet keys have one of their own, as new records have.
+    pub(super) fn position(&self) -> i64 {
+        self.apart
+            .and_then(|lag| lag.slowed_from)
+            .unwrap_or(self.committed)
+    }
+
+    /// Returns whether [`Self::position`] may stand still without a stall.
+    pub(super) fn may_stand(&self) -> bool {
+        let is_excused = |lag: DividedLag| lag.slowed_from.is_none() || self.limited_awaits_turn;
+        self.awaits_turn || self.after_backlog().is_some() || self.apart.is_some_and(is_excused)
+    }
+
+    /// Returns whether it has uncommitted records that members may get.
+    pub(super) fn has_unread(&self) -> bool {
+        self.lag > 0
+            && self.after_backlog().is_none_or(|lags| lags.new_records > 0)
+            && self.apart.is_none_or(|lag| lag.readable() > 0)
+    }
+
+    /// Returns the oldest offset that is unread.
+    pub(super) fn uncommitted_from(&self) -> i64 {
         let lowest = self.committed.max(self.start).max(self.first_unread);
         self.after_backlog()
             .map_or(lowest, |lags| lowest.max(lags.new_from))

@@ -52,6 +52,7 @@ static FILES: &[File] = files! {
     "/console/parts.css" STYLE "parts.css";
     "/console/picture.css" STYLE "picture.css";
     "/console/lib/api.js" SCRIPT "lib/api.js";
+    "/console/lib/apart.js" SCRIPT "lib/apart.js";
     "/console/lib/cli.js" SCRIPT "lib/cli.js";
     "/console/lib/decisions.js" SCRIPT "lib/decisions.js";
     "/console/lib/deferral.js" SCRIPT "lib/deferral.js";

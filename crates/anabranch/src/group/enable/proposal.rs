@@ -45,7 +45,8 @@ impl<'a> Sample<'a> {
 
     /// Returns the tenant with most of a consumer group's backlog. A deferral would not survive its command.
     pub(in crate::group) fn tenant(&self, health: &Health) -> Option<&LoudTenant> {
-        if health.unread < TENANT_BACKLOG_MIN || health.enabled.is_none() || health.deferral.is_some() {
+        let has_two_lags = health.deferral.is_some() || health.apart.is_some();
+        if health.unread < TENANT_BACKLOG_MIN || health.enabled.is_none() || has_two_lags {
             return None;
         }
         self.examined()?.tenant.as_ref()

@@ -57,7 +57,8 @@ mod unsplit;
 use std::collections::BTreeMap;
 
 pub use id_shortage::SliceIdShortage;
-pub use lags::LagCount;
+pub(crate) use lags::SlotsApart;
+pub use lags::{KeyLags, LagCount, SlotLag};
 pub(super) use pending_grants::PendingGrants;
 pub(super) use placements::{places_by_load, whole_owner};
 

@@ -6,7 +6,7 @@ use crate::admin::model::{Deferral, Health};
 const CONDITION: &str = "deferring";
 
 /// The conditions that go by the sum of the lags.
-const BY_LAG: [&str; 5] = [
+pub(super) const BY_LAG: [&str; 5] = [
     "caught-up",
     "open-transaction",
     "hot-key",

@@ -1,4 +1,4 @@
-//! Finds the key behind a hot slot. Counts know only slots, so the backlog is sampled for the slot's keys.
+//! Finds the keys behind a slot that is hot or set apart. Counts know only slots, so the backlog is sampled for the slot's keys.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,23 +27,37 @@ const RECORDS_MIN: u64 = 100;
 const READS: i64 = 12;
 const READ_BYTES: usize = 64 << 10;
 
-/// For how long a sample is used.
+/// For how long a sample is used; and one of so few offsets that it is cheap, and soon outdated.
 const VALID_FOR: Duration = Duration::from_secs(30);
+const SHORT_VALID_FOR: Duration = Duration::from_secs(2);
+const SHORT_OFFSETS: Offset = 1_000;
 
-/// The most frequent key of a slot.
+/// The most keys that are kept of one sample.
+const KEYS_MAX: usize = 8;
+
+/// A slot of a partition, from an offset on.
+#[derive(Clone, Copy)]
+pub(super) struct SampledSlot {
+    pub(super) partition: (TopicId, i32),
+    pub(super) slot: Slot,
+    pub(super) from: Offset,
+}
+
+/// A frequent key of a slot.
 #[derive(Clone)]
-struct Sample {
-    key: Text,
+pub(super) struct Sample {
+    pub(super) value: Vec<u8>,
+    pub(super) key: Text,
     offset: Offset,
     /// Its part of the slot's records.
-    fraction: f64,
+    pub(super) fraction: f64,
 }
 
 type SampleKey = (String, LogId, SlotScheme, Slot);
 
-/// Recent samples, by group.
+/// Recent samples by group, each with the moment at which it expires.
 #[derive(Default)]
-pub(in crate::admin) struct KeySamples(Mutex<BTreeMap<SampleKey, (Instant, Option<Sample>)>>);
+pub(in crate::admin) struct KeySamples(Mutex<BTreeMap<SampleKey, (Instant, Vec<Sample>)>>);
 
 impl KeySamples {
     /// Returns the hot key of a partition that `snapshot` has counts of, without its `text`. May block.
@@ -59,9 +73,6 @@ impl KeySamples {
         let view = topic.partitions.get(&key.1)?;
         let is_hot = |records: u64| records >= RECORDS_MIN.max(view.remaining() / 10);
         let (slot, records) = bands::fullest_slot(&view.reading).filter(|(_, records)| is_hot(*records))?;
-        let (reader, committed) = broker
-            .with(|core| LogReader::of(core.node(), key).zip(core.node().groups().committed(group, key)))?;
-        let samples = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let scheme = broker.with(|core| {
             core.node()
                 .groups()
@@ -74,23 +85,12 @@ impl KeySamples {
             // Beside a boundary the records without the ordering key share their slot with others.
             return None;
         }
-        let id = (group.to_owned(), reader.log, scheme.clone(), slot);
-        samples().retain(|_, (at, _)| at.elapsed() < VALID_FOR);
-        let kept = samples().get(&id).map(|(_, sample)| sample.clone());
-        let sample = kept.unwrap_or_else(|| {
-            let sample = sample(
-                broker,
-                decoder,
-                &reader,
-                committed.max(reader.start),
-                &scheme,
-                slot,
-            );
-            if samples().len() < ADMIN_VIEWS_MAX {
-                samples().insert(id, (Instant::now(), sample.clone()));
-            }
-            sample
-        })?;
+        let sampled = SampledSlot {
+            partition: key,
+            slot,
+            from: broker.with(|core| core.node().groups().committed(group, key))?,
+        };
+        let sample = self.of_slot(broker, decoder, group, sampled).into_iter().next()?;
         let unread = ((records as f64 * sample.fraction) as u64).min(view.remaining());
         is_hot(unread).then(|| HotKey {
             topic: topic.name.clone(),
@@ -105,6 +105,44 @@ impl KeySamples {
             text: String::new(),
         })
     }
+
+    /// Returns the most frequent keys of a slot, in that order; none if the log cannot be read. May block.
+    pub(super) fn of_slot(
+        &self,
+        broker: &Broker,
+        decoder: &Decoder,
+        group: &str,
+        sampled: SampledSlot,
+    ) -> Vec<Sample> {
+        let key = sampled.partition;
+        let Some((reader, scheme)) = broker.with(|core| {
+            let node = core.node();
+            Some((
+                LogReader::of(node, key)?,
+                node.groups().slot_scheme(&node.partitions(), group, key),
+            ))
+        }) else {
+            return Vec::new();
+        };
+        let samples = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = (group.to_owned(), reader.log, scheme.clone(), sampled.slot);
+        let now = Instant::now();
+        samples().retain(|_, (expiry, _)| now < *expiry);
+        if let Some((_, kept)) = samples().get(&id) {
+            return kept.clone();
+        }
+        let from = sampled.from.max(reader.start);
+        let found = sample(broker, decoder, &reader, from, &scheme, sampled.slot).unwrap_or_default();
+        let valid_for = if reader.last_stable - from < SHORT_OFFSETS {
+            SHORT_VALID_FOR
+        } else {
+            VALID_FOR
+        };
+        if samples().len() < ADMIN_VIEWS_MAX {
+            samples().insert(id, (Instant::now() + valid_for, found.clone()));
+        }
+        found
+    }
 }
 
 fn sample(
@@ -114,7 +152,7 @@ fn sample(
     from: Offset,
     scheme: &SlotScheme,
     slot: Slot,
-) -> Option<Sample> {
+) -> Option<Vec<Sample>> {
     let order_by = scheme.ordering_key();
     // By key: its records, and the offset of the last.
     let mut keys = BTreeMap::<Vec<u8>, (u64, Offset)>::new();
@@ -150,19 +188,27 @@ fn sample(
         });
         next = read.ok()?.continue_value()?;
     }
-    let (value, (records, offset)) = keys.into_iter().max_by_key(|(_, seen)| *seen)?;
-    let key = if order_by.is_some() {
-        text(&value, BYTES)
-    } else {
-        let decoded = reader.visit(broker, offset, 1, |one| {
-            let key = decoder.text(&one.record, Part::Key, BYTES);
-            ControlFlow::Break(key.filter(|_| one.offset == offset))
+    let mut keys = Vec::from_iter(keys);
+    keys.sort_by_key(|(_, seen)| std::cmp::Reverse(*seen));
+    let described = keys
+        .into_iter()
+        .take(KEYS_MAX)
+        .map_while(|(value, (records, offset))| {
+            let key = if order_by.is_some() {
+                text(&value, BYTES)
+            } else {
+                let decoded = reader.visit(broker, offset, 1, |one| {
+                    let key = decoder.text(&one.record, Part::Key, BYTES);
+                    ControlFlow::Break(key.filter(|_| one.offset == offset))
+                });
+                decoded.ok()?.break_value()??
+            };
+            Some(Sample {
+                value,
+                key,
+                offset,
+                fraction: records as f64 / total as f64,
+            })
         });
-        decoded.ok()?.break_value()??
-    };
-    Some(Sample {
-        key,
-        offset,
-        fraction: records as f64 / total as f64,
-    })
+    Some(described.collect())
 }

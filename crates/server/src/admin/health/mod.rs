@@ -3,6 +3,8 @@
 //! Hidden topics are left out before anything is summed or worded.
 
 mod advice;
+mod apart;
+mod backlog;
 mod bottleneck;
 mod brakes;
 mod checked_items;
@@ -21,13 +23,10 @@ mod share_groups;
 mod slice_ids;
 mod timeouts;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anabranch_core::elastic::{MemberState, Mode, PartitionView, Reading, Snapshot};
-use anabranch_core::group::Topics;
+use anabranch_core::elastic::PartitionView;
 use anabranch_core::group::history::EventKind;
-use anabranch_core::ids::{Now, TopicId};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -35,17 +34,18 @@ use axum::{Extension, Json};
 use super::deferral::report;
 use super::durably::unavailable;
 use super::messages::read_off_worker;
-use super::model::{Deferral, Health, LagHistory, Stall};
-use super::monitor::{STALL_MS_MIN, drain};
+use super::model::{Deferral, Health, LagHistory};
+use super::monitor::drain;
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
 use super::visibility::Visibility;
-use super::{custody, groups, view};
-use crate::broker::backend::KafkaOffsets;
-use crate::broker::progress::{Basis, GroupProgress};
-use crate::broker::{Broker, Core, unread};
-use diagnosis::{Facts, Pace, Splitting};
+use super::{custody, groups};
+use crate::broker::apart::GroupApart;
+use crate::broker::{Broker, Core, lags, unread};
+use apart::Report;
+use backlog::add_backlog;
+use diagnosis::Facts;
 pub(super) use diagnosis::{key_words, plural};
 use fetch_limits::TopicLimit;
 pub(super) use hot_keys::KeySamples;
@@ -53,12 +53,6 @@ pub(super) use keepers::member_names;
 
 /// Partitions that are searched for a hot key.
 const HOT_PARTITIONS_MAX: usize = 3;
-
-/// A partition with less than the longest backlog, divided by this, has no work for further members.
-const MINOR_BACKLOG_DIVISOR: u64 = 10;
-
-/// A member that polls often revokes within so many milliseconds, which is one heartbeat of KIP-848.
-const REVOCATION_MS_USUAL: u64 = 5_000;
 
 fn no_group(group: &str) -> Rejection {
     refused(
@@ -123,17 +117,35 @@ pub(super) async fn take(
     let mut unsplit = 0..HOT_PARTITIONS_MAX;
     fullest.retain(|one| one.count.is_none() || unsplit.next().is_some());
     let counted = groups::count_with(&broker, &group, &fullest).await;
+    if broker.with(|core| GroupApart::of(core.node(), &group).is_some()) {
+        lags::refresh(&broker, vec![group.clone()], lags::STATUS_WAIT).await;
+    }
+    let may_read = |topic: &str| sees_records && visible.records(topic);
+    let mut set_apart = None;
     let snapshot = broker.look_at(&group, &counted).map(|(snapshot, _)| snapshot);
     let facts = broker.with(|core| {
         let mut facts = members(&broker, core, &group)?;
+        let apart = GroupApart::of(core.node(), &group);
         add_backlog(
             &mut facts,
             core,
             &visible,
             snapshot.as_ref(),
+            apart.as_ref(),
             &in_kafka,
             broker.clock.now(),
         );
+        if let Some(apart) = &apart {
+            // Those keys and partitions have sentences of their own.
+            fullest
+                .retain(|one| !apart.keys.contains_key(&one.key) && !apart.withheld.contains_key(&one.key));
+            let viewer = apart::Viewer {
+                visible: &visible,
+                may_read: &may_read,
+            };
+            let now = core.group_clock.now(broker.clock.now());
+            set_apart = Some(Report::new(core.node(), now, &facts, apart, &in_kafka, &viewer));
+        }
         facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
         Some(facts)
     });
@@ -147,6 +159,10 @@ pub(super) async fn take(
     if let Some(at_ms) = passed.and_then(|_| released_at(&broker, &group)) {
         facts.ignore_release(at_ms);
     }
+    let set_apart = match set_apart {
+        Some(report) => Some(report.name_keys(&admin, &broker).await?),
+        None => None,
+    };
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
         fullest.sort_by_cached_key(|one| {
             let view = snapshot
@@ -167,7 +183,6 @@ pub(super) async fn take(
         });
         facts.hot_keys = found.await?;
     }
-    let may_read = |topic: &str| sees_records && visible.records(topic);
     facts.stalls.retain(|stall| visible.topic(&stall.topic));
     for stall in facts.stalls.iter_mut().chain(&mut facts.uncommitted_starts) {
         stall.may_read = may_read(&stall.topic);
@@ -186,6 +201,9 @@ pub(super) async fn take(
     let mut health = facts.into_health();
     if let Some(deferring) = &deferring {
         deferral::diagnose(&mut health, deferring, speed_up);
+    }
+    if let Some(report) = set_apart {
+        report.describe(&mut health);
     }
     health.keepers = keepers;
     health.custody_text = custody.as_ref().map(custody::sentence);
@@ -286,153 +304,4 @@ fn members(broker: &Broker, core: &Core, group: &str) -> Option<Facts> {
             .ends_with("Rebalance"),
         ..Facts::default()
     })
-}
-
-fn add_backlog(
-    facts: &mut Facts,
-    core: &Core,
-    visible: &Visibility,
-    snapshot: Option<&Snapshot>,
-    in_kafka: &KafkaOffsets,
-    now: Now,
-) {
-    let now = core.group_clock.now(now);
-    let now_ms = now.mono_ms;
-    let (node, group) = (core.node(), facts.group.clone());
-    let logs = node.partitions();
-    let reading = GroupProgress::new(node, &group, now);
-    for one in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
-        facts.has_offsets |= one.basis.is_committed();
-        match one.basis {
-            Basis::Commit => {}
-            Basis::Start => {
-                facts.unread += one.lag();
-                facts.before_first_commit += one.lag();
-                continue;
-            }
-            Basis::FormerCommit | Basis::Assignment => continue,
-        }
-        let (topic, partition) = (one.topic.id, one.partition);
-        if node.groups().cursor_of(&group, one.key()).is_none() {
-            // The planner does not know Kafka's offset.
-            facts.unread += one.lag();
-            continue;
-        }
-        let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
-        let unstable = logs
-            .records_between(
-                topic,
-                partition,
-                logs.log_end(topic, partition).max(one.committed),
-                one.end,
-            )
-            .min(one.lag());
-        facts.unread += view.map_or(one.lag().saturating_sub(unstable), |view| {
-            view.remaining().min(one.lag())
-        });
-        facts.unstable += unstable;
-        facts.is_split |= one.split.is_some();
-    }
-    let Some(snapshot) = snapshot else { return };
-    // The unread records of each owner, and the topic with the most.
-    let (mut loads, mut fullest) = (BTreeMap::<&str, u64>::new(), None::<(u64, TopicId)>);
-    for (id, topic) in snapshot
-        .topics
-        .iter()
-        .filter(|(_, topic)| visible.topic(&topic.name) && reading.reads(&topic.name))
-    {
-        for (partition, view) in &topic.partitions {
-            fullest = fullest.max(Some((view.remaining(), *id)));
-            match &view.reading {
-                Reading::Plain(unsplit) => {
-                    let Some(holder) = &unsplit.holder else { continue };
-                    *loads.entry(holder).or_default() += unsplit.remaining;
-                    if unsplit.without_position && !in_kafka.contains_key(&(*id, *partition)) {
-                        facts
-                            .without_offset
-                            .get_or_insert_with(|| format!("{}-{partition}", topic.name));
-                        let log = logs.log_start(*id, *partition)..logs.log_end(*id, *partition);
-                        let first = node.groups().first_fetch(&group, holder, (*id, *partition));
-                        let first = first.filter(|first| {
-                            log.contains(&first.offset) && first.arrived_ms + STALL_MS_MIN <= now_ms
-                        });
-                        facts.uncommitted_starts.extend(first.map(|first| Stall {
-                            topic: topic.name.clone(),
-                            partition: *partition,
-                            offset: first.offset,
-                            waited_ms: now_ms - first.arrived_ms,
-                            member: Some(holder.clone()),
-                            ..Stall::default()
-                        }));
-                    }
-                }
-                Reading::Divided(split) => {
-                    for (holder, slice) in &split.shares {
-                        *loads.entry(holder).or_default() += slice.remaining;
-                    }
-                }
-            }
-        }
-    }
-    loads.retain(|_, unread| *unread > 0);
-    let is_all_owned = loads.values().sum::<u64>() >= facts.unread - facts.before_first_commit;
-    facts.keeps_up = is_all_owned
-        && loads.iter().all(|(member, unread)| {
-            let progress = snapshot.members.get(*member).map(|one| &one.progress);
-            progress.is_some_and(|one| {
-                !one.is_behind && !one.has_unmeasured_lag && *unread <= one.usual_uncommitted
-            })
-        });
-    let paces: Option<Vec<_>> = loads
-        .iter()
-        .map(|(member, unread)| {
-            let per_second =
-                view::records_per_second(snapshot.members.get(*member)?).filter(|rate| *rate > 0.0)?;
-            Some(Pace {
-                unread: *unread,
-                per_second,
-            })
-        })
-        .collect();
-    let separation = node.groups().separation(&group);
-    facts.idle = snapshot
-        .members
-        .iter()
-        .filter(|(id, _)| separation.is_none_or(|separation| !separation.keepers.contains(id)))
-        .filter(|(_, member)| matches!(member.state, MemberState::Idle | MemberState::Drained))
-        .count();
-    facts.revoking = snapshot
-        .members
-        .iter()
-        .filter_map(|(id, member)| Some((member.progress.revoking_since_ms?, id)))
-        .filter(|(since_ms, _)| now_ms.saturating_sub(*since_ms) >= REVOCATION_MS_USUAL)
-        .min()
-        .map(|(_, id)| id.clone());
-    facts.downstream_limit = node.groups().downstream_limit(&group);
-    facts.is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
-    facts.is_capped = fullest
-        .and_then(|(most, id)| Some((most, snapshot.topics.get(&id)?)))
-        .is_some_and(|(most, topic)| {
-            let behind = topic
-                .partitions
-                .values()
-                .filter(|view| view.remaining() >= most / MINOR_BACKLOG_DIVISOR);
-            snapshot.members.len() >= behind.count() * topic.settings.slices_max as usize
-        });
-    facts.splitting = match fullest {
-        _ if snapshot.paused => Splitting::Paused,
-        Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,
-        Some((_, topic))
-            if snapshot
-                .topics
-                .get(&topic)
-                .is_some_and(|view| view.settings.mode == Mode::Off) =>
-        {
-            Splitting::Off
-        }
-        _ => Splitting::Prevented,
-    };
-    facts.work_ms = paces
-        .filter(|_| is_all_owned)
-        .map(|paces| facts.splitting.work_ms(&paces));
 }

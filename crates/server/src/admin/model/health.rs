@@ -14,7 +14,7 @@ pub struct Health {
     /// Id of the group.
     pub group: String,
     /// `suspending`, `suspended`, `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `deferring`,
-    /// `open-transaction`, `caught-up`, `hot-key`, `falling-behind` or `backlog`.
+    /// `set-apart`, `open-transaction`, `caught-up`, `hot-key`, `falling-behind` or `backlog`.
     pub condition: String,
     /// The condition as one sentence.
     pub summary: String,
@@ -82,6 +82,21 @@ pub struct Health {
     /// The two lags and the keepers of a group that defers its backlog; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferral: Option<super::Deferral>,
+    /// The lags and the keepers of a group with loud keys, or with brakes on keys or partitions; else absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apart: Option<super::Apart>,
+}
+
+impl Health {
+    /// Returns whether a member reads the new records of a deferral, or the quiet keys.
+    pub fn is_keeper(&self, member: &str) -> bool {
+        let role = self
+            .deferral
+            .as_ref()
+            .and_then(|deferral| deferral.role_of(member));
+        let mut of_keys = self.apart.iter().flat_map(|apart| &apart.keepers);
+        role == Some("keeper") || of_keys.any(|keeper| keeper == member)
+    }
 }
 
 /// Something that was observed, and refuses `group enable` until the operator accepts its kind.

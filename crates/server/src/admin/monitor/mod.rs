@@ -51,7 +51,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 /// Takes samples for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     loop {
-        lags::refresh_all(&broker).await;
+        lags::refresh_deferrals(&broker).await;
         let admin = admin.clone();
         let sampled = Arc::clone(&broker);
         on_thread(move || admin.monitor().sample(&sampled)).await;
@@ -104,6 +104,8 @@ struct Observed {
     backlogs: Vec<Backlog>,
     split_lag: u64,
     is_suspended: bool,
+    /// The partitions that no member may get.
+    withheld: BTreeSet<(TopicId, i32)>,
 }
 
 /// The uncommitted records of a partition.
@@ -243,7 +245,12 @@ impl Monitor {
                             .map(|one| self.member_hasher.hash_one(&one.member_id)),
                     );
                     group.is_suspended = node.groups().brakes(id).is_suspended;
-                    done += 4 + members.len();
+                    group.withheld = node
+                        .groups()
+                        .withheld(&node.partitions(), id)
+                        .into_keys()
+                        .collect();
+                    done += 4 + members.len() + group.withheld.len();
                     groups.push((id.clone(), group));
                 }
                 let Some((id, group)) = groups.last_mut() else {
@@ -302,7 +309,13 @@ impl Observed {
         let topic = self.sample.topics.entry(progress.topic.name.clone()).or_default();
         topic.records = topic.records.saturating_add(lag);
         topic.further_holders += holders.saturating_sub(1) as u32;
-        slices::add_lead(topic, node, group, progress);
+        let is_withheld = self.withheld.contains(&progress.key());
+        if is_withheld {
+            // No member works on these records, so they are no part of the drain time.
+            topic.committed_ahead = topic.committed_ahead.saturating_add(lag);
+        } else {
+            slices::add_lead(topic, node, group, progress);
+        }
         let most = if self.sample.members.is_empty() {
             IDLE_POSITIONS_MAX
         } else {
@@ -313,7 +326,8 @@ impl Observed {
             .and_then(|log| node.log(log))
             .filter(|_| lag > 0 && *followed < most)
         {
-            let positions = stalls::positions(node, group, progress);
+            let mut positions = stalls::positions(node, group, progress);
+            positions.retain(|_| !is_withheld);
             *followed += positions.len();
             let key = (progress.topic.id, progress.partition);
             let state = node.groups().groups().get(group);

@@ -16,6 +16,7 @@ use anabranch_core::slots::SlotSet;
 use crate::admin::model::Stall;
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
+use crate::broker::apart::suspended_slots;
 use crate::broker::progress::{GroupProgress, Progress};
 
 /// The shortest stall that is reported: three of Kafka's default commit intervals.
@@ -96,16 +97,21 @@ pub(super) struct Position {
     slice: Option<(Option<String>, Pieces)>,
 }
 
-/// Returns the positions of a group in a partition.
+/// Returns the positions of a group in a partition. Suspended records have none, nor has a member that has yet to revoke
+/// them: it may be failing at one.
 pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Vec<Position> {
     let lowest = progress.committed.max(progress.start);
+    let suspended = suspended_slots(node, group, &progress.topic.name, progress.key());
     let Some(split) = progress.split else {
+        if !suspended.is_empty() {
+            return Vec::new();
+        }
         return vec![Position {
             offset: lowest,
             slice: None,
         }];
     };
-    let (mut positions, mut unowned) = (Vec::new(), SlotSet::all());
+    let (mut positions, mut unowned) = (Vec::new(), SlotSet::all().difference(&suspended));
     for view in node
         .groups()
         .chains(group, (progress.topic.id, progress.partition))
@@ -120,12 +126,26 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
                 .rev()
                 .for_each(|slice| pieces.merge(&slice.pieces));
             unowned.remove_all(&view.movable.slots());
+            if !chain.slots().is_disjoint(&suspended) {
+                unowned.remove_all(&chain.slots());
+                continue;
+            }
             positions.push(Position {
                 offset: offset.max(progress.start),
                 slice: Some((Some(view.member), pieces)),
             });
         }
     }
+    // The committed offset stays at a suspended slot.
+    let lowest = if suspended.is_empty() {
+        lowest
+    } else {
+        let resume = node.groups().resume_points(group, progress.key());
+        resume
+            .restricted(&unowned)
+            .lowest()
+            .map_or(lowest, |from| from.max(lowest))
+    };
     if !unowned.is_empty() && positions.iter().all(|held| held.offset > lowest) {
         positions.push(Position {
             offset: lowest,

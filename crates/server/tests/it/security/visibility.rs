@@ -188,3 +188,18 @@ async fn a_tenant_is_named_only_to_a_reader_of_its_topic() {
         assert_eq!(signs.contains("acme"), is_named, "{signs}");
     }
 }
+
+#[tokio::test]
+async fn a_suspended_key_is_named_only_to_a_reader_of_its_topic() {
+    let server = start(http_too).await;
+    let mut admin = server.client().await;
+    let _member = crate::http_health::behind_a_hot_key(&server).await;
+    let suspension = request::set_config(32, "g", "elastic.brakes.keys", "tenant-big=suspended");
+    assert_eq!(admin.call(1, &suspension).await.responses[0].error_code, 0);
+    for (operation, has_key) in [(Read, true), (Describe, false), (DescribeConfigs, false)] {
+        grant(&mut admin, &[(Group, Describe), (Topic, operation)]).await;
+        let health = document(&server, "groups/g/health").await;
+        assert_eq!(health["apart"]["keys"][0]["state"], "suspended", "{health}");
+        assert_eq!(health.to_string().contains("tenant-big"), has_key, "{health}");
+    }
+}

@@ -28,7 +28,7 @@ impl Incident {
             let records = kept.count() as u64;
             self.bench
                 .coordinator
-                .note_lag(self.bench.now, "g", count, records);
+                .note_lag(self.bench.now, "g", count, &|_| records);
         }
         number
     }

@@ -1,0 +1,186 @@
+//! Adds a group's unread records to its facts, and how its members cope with them.
+//!
+//! What the group has set apart is left out: it says nothing about whether the members keep up.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::elastic::{MemberState, Mode, Reading, Snapshot};
+use anabranch_core::group::Topics;
+use anabranch_core::ids::{Now, TopicId};
+
+use super::diagnosis::{Facts, Pace, Splitting};
+use crate::admin::model::Stall;
+use crate::admin::monitor::STALL_MS_MIN;
+use crate::admin::view;
+use crate::admin::visibility::Visibility;
+use crate::broker::Core;
+use crate::broker::apart::GroupApart;
+use crate::broker::backend::KafkaOffsets;
+use crate::broker::progress::{Basis, GroupProgress};
+
+/// A partition with less than the longest backlog, divided by this, has no work for further members.
+const MINOR_BACKLOG_DIVISOR: u64 = 10;
+
+/// A member that polls often revokes within so many milliseconds, which is one heartbeat of KIP-848.
+const REVOCATION_MS_USUAL: u64 = 5_000;
+
+pub(super) fn add_backlog(
+    facts: &mut Facts,
+    core: &Core,
+    visible: &Visibility,
+    snapshot: Option<&Snapshot>,
+    apart: Option<&GroupApart>,
+    in_kafka: &KafkaOffsets,
+    now: Now,
+) {
+    let now = core.group_clock.now(now);
+    let now_ms = now.mono_ms;
+    let (node, group) = (core.node(), facts.group.clone());
+    let logs = node.partitions();
+    let reading = GroupProgress::new(node, &group, now);
+    for one in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
+        facts.has_offsets |= one.basis.is_committed();
+        if apart.is_some_and(|apart| apart.has_whole(&one.topic.name, one.key())) {
+            continue;
+        }
+        match one.basis {
+            Basis::Commit => {}
+            Basis::Start => {
+                facts.unread += one.lag();
+                facts.before_first_commit += one.lag();
+                continue;
+            }
+            Basis::FormerCommit | Basis::Assignment => continue,
+        }
+        let (topic, partition) = (one.topic.id, one.partition);
+        if node.groups().cursor_of(&group, one.key()).is_none() {
+            // The planner does not know Kafka's offset.
+            facts.unread += one.lag();
+            continue;
+        }
+        let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
+        let unstable = logs
+            .records_between(
+                topic,
+                partition,
+                logs.log_end(topic, partition).max(one.committed),
+                one.end,
+            )
+            .min(one.lag());
+        let unread = view.map_or(one.lag().saturating_sub(unstable), |view| {
+            view.remaining().min(one.lag())
+        });
+        let by_keys = apart.and_then(|apart| apart.keys.get(&one.key()));
+        facts.unread += by_keys.map_or(unread, |lags| lags.quiet.min(unread));
+        facts.unstable += unstable;
+        facts.is_split |= one.split.is_some();
+    }
+    let Some(snapshot) = snapshot else { return };
+    // The unread records of each owner, and the topic with the most.
+    let (mut loads, mut fullest) = (BTreeMap::<&str, u64>::new(), None::<(u64, TopicId)>);
+    for (id, topic) in snapshot
+        .topics
+        .iter()
+        .filter(|(_, topic)| visible.topic(&topic.name) && reading.reads(&topic.name))
+    {
+        for (partition, view) in &topic.partitions {
+            if apart.is_some_and(|apart| apart.has_whole(&topic.name, (*id, *partition))) {
+                continue;
+            }
+            fullest = fullest.max(Some((view.remaining(), *id)));
+            match &view.reading {
+                Reading::Plain(unsplit) => {
+                    let Some(holder) = &unsplit.holder else { continue };
+                    *loads.entry(holder).or_default() += unsplit.remaining;
+                    if unsplit.without_position && !in_kafka.contains_key(&(*id, *partition)) {
+                        facts
+                            .without_offset
+                            .get_or_insert_with(|| format!("{}-{partition}", topic.name));
+                        let log = logs.log_start(*id, *partition)..logs.log_end(*id, *partition);
+                        let first = node.groups().first_fetch(&group, holder, (*id, *partition));
+                        let first = first.filter(|first| {
+                            log.contains(&first.offset) && first.arrived_ms + STALL_MS_MIN <= now_ms
+                        });
+                        facts.uncommitted_starts.extend(first.map(|first| Stall {
+                            topic: topic.name.clone(),
+                            partition: *partition,
+                            offset: first.offset,
+                            waited_ms: now_ms - first.arrived_ms,
+                            member: Some(holder.clone()),
+                            ..Stall::default()
+                        }));
+                    }
+                }
+                Reading::Divided(split) => {
+                    for (holder, slice) in &split.shares {
+                        *loads.entry(holder).or_default() += slice.remaining;
+                    }
+                }
+            }
+        }
+    }
+    let keepers = apart.and_then(|apart| apart.keepers.as_ref());
+    let reads_quiet_keys = |member: &str| keepers.is_none_or(|keepers| keepers.contains(member));
+    loads.retain(|member, unread| *unread > 0 && reads_quiet_keys(member));
+    let is_all_owned = loads.values().sum::<u64>() >= facts.unread - facts.before_first_commit;
+    facts.keeps_up = is_all_owned
+        && loads.iter().all(|(member, unread)| {
+            let progress = snapshot.members.get(*member).map(|one| &one.progress);
+            progress.is_some_and(|one| {
+                !one.is_behind && !one.has_unmeasured_lag && *unread <= one.usual_uncommitted
+            })
+        });
+    let paces: Option<Vec<_>> = loads
+        .iter()
+        .map(|(member, unread)| {
+            let per_second =
+                view::records_per_second(snapshot.members.get(*member)?).filter(|rate| *rate > 0.0)?;
+            Some(Pace {
+                unread: *unread,
+                per_second,
+            })
+        })
+        .collect();
+    let separation = node.groups().separation(&group);
+    facts.idle = snapshot
+        .members
+        .iter()
+        .filter(|(id, _)| separation.is_none_or(|separation| !separation.keepers.contains(id)))
+        .filter(|(_, member)| matches!(member.state, MemberState::Idle | MemberState::Drained))
+        .count();
+    facts.revoking = snapshot
+        .members
+        .iter()
+        .filter_map(|(id, member)| Some((member.progress.revoking_since_ms?, id)))
+        .filter(|(since_ms, _)| now_ms.saturating_sub(*since_ms) >= REVOCATION_MS_USUAL)
+        .min()
+        .map(|(_, id)| id.clone());
+    facts.downstream_limit = node.groups().downstream_limit(&group);
+    let mut members = snapshot.members.iter();
+    facts.is_behind = members.any(|(id, member)| member.progress.is_behind && reads_quiet_keys(id));
+    facts.is_capped = fullest
+        .and_then(|(most, id)| Some((most, snapshot.topics.get(&id)?)))
+        .is_some_and(|(most, topic)| {
+            let behind = topic
+                .partitions
+                .values()
+                .filter(|view| view.remaining() >= most / MINOR_BACKLOG_DIVISOR);
+            snapshot.members.len() >= behind.count() * topic.settings.slices_max as usize
+        });
+    facts.splitting = match fullest {
+        _ if snapshot.paused => Splitting::Paused,
+        Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,
+        Some((_, topic))
+            if snapshot
+                .topics
+                .get(&topic)
+                .is_some_and(|view| view.settings.mode == Mode::Off) =>
+        {
+            Splitting::Off
+        }
+        _ => Splitting::Prevented,
+    };
+    facts.work_ms = paces
+        .filter(|_| is_all_owned)
+        .map(|paces| facts.splitting.work_ms(&paces));
+}

@@ -1,0 +1,153 @@
+//! Groups with loud keys, or with brakes on keys or partitions.
+//!
+//! Their quiet keys have the series of a deferral's new records. What is suspended is left out of their age, their stalls
+//! and their demand for members. It forms a further scrape, whose trends give its age for the retention's ratio.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::group::{Part, Withheld};
+use anabranch_core::ids::Now;
+use anabranch_core::node::Node;
+
+use super::row::{Family, Value, level, rows};
+use super::scrape::{Group, Place, Scrape};
+use crate::broker::apart::GroupApart;
+use crate::broker::backend::KafkaOffsets;
+use crate::broker::progress::GroupProgress;
+
+rows! {
+    BRAKED: Gauge "anabranch_group_braked_parts" ["consumergroup", "part", "brake"] "How many parts of the kind `key`, `topic` or `partition` are `suspended` or `limited`; absent without any";
+    SUSPENDED: Gauge "anabranch_group_suspended_records" ["consumergroup", "topic"] "The uncommitted records of suspended keys and partitions, and of those that wait with them; absent without any such part";
+    WITHHELD: Gauge "anabranch_group_withheld_partitions" ["consumergroup", "topic"] "Partitions in which all keys wait for a suspended one, because they cannot be split; absent without any";
+}
+
+/// What a group has set apart, beside the lags in its places.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Apart {
+    /// The members that read the quiet keys; `None` unless keys are set apart.
+    pub(super) keepers: Option<usize>,
+    /// By topic: the partitions that wait whole for a suspended key.
+    pub(super) withheld: BTreeMap<String, usize>,
+}
+
+impl Group {
+    /// Returns whether [`Self::divide_lags`] may find anything.
+    pub(super) fn may_set_apart(&self) -> bool {
+        !self.brakes.parts.is_empty() || self.places.iter().any(|place| place.division.is_some())
+    }
+
+    pub(super) fn sets_keys_apart(&self) -> bool {
+        self.apart.keepers.is_some()
+    }
+
+    /// Divides the lag of all places if the group sets keys apart, and otherwise of those with a brake.
+    pub(super) fn divide_lags(&mut self, node: &Node, now: Now, in_kafka: &KafkaOffsets) {
+        let Some(apart) = GroupApart::of(node, &self.id) else {
+            return;
+        };
+        self.apart.keepers = apart.keepers.as_ref().map(|keepers| keepers.len());
+        for ((topic, _), why) in &apart.withheld {
+            if let Some(topic) = node.topic_by_id(*topic).filter(|_| *why != Withheld::Suspended) {
+                *self.apart.withheld.entry(topic.name.clone()).or_default() += 1;
+            }
+        }
+        let reading = GroupProgress::new(node, &self.id, now);
+        let by_log = BTreeMap::from_iter(
+            reading
+                .all(in_kafka)
+                .filter_map(|progress| Some((progress.log?, progress))),
+        );
+        for place in self.places.iter_mut().filter(|place| place.basis.is_read()) {
+            let Some(progress) = place.log.and_then(|log| by_log.get(&log)) else {
+                continue;
+            };
+            if apart.keepers.is_some() || apart.has_whole(&place.topic, progress.key()) {
+                let lag = apart.lag(node, &self.id, progress);
+                let waiting = node.groups().awaiting_turn(now, &self.id, progress.key());
+                place.limited_awaits_turn = lag.limited > 0 && !waiting.is_empty();
+                place.apart = Some(lag);
+            }
+        }
+    }
+
+    /// Returns the members that read the keys which are set apart, beside those for its other records. More members
+    /// cannot share a loud slot, and make no limited key faster.
+    pub(super) fn members_apart(&self, needed: impl Fn(u64) -> u64) -> u64 {
+        let lags = || self.read_places().filter_map(|place| place.apart);
+        let for_loud = needed(lags().map(|lag| lag.loud).sum()).min(lags().map(|lag| lag.loud_slots).sum());
+        let mut parts = self.brakes.parts.iter();
+        let limits_a_key =
+            parts.any(|(part, brake)| part.key().is_some() && brake.records_per_second.is_some());
+        for_loud.max(limits_a_key.into())
+    }
+}
+
+/// Returns the groups with suspended parts, as if they had only the partitions whose committed offsets stay at those.
+pub(super) fn suspended_records(scrape: &Scrape) -> Scrape {
+    let groups = scrape.groups.iter().filter_map(|group| {
+        let held = group
+            .places
+            .iter()
+            .filter(|place| place.apart.is_some_and(|lag| lag.is_held));
+        let places = Vec::from_iter(held.map(|place| Place {
+            topic: place.topic.clone(),
+            slot_lags: Vec::new(),
+            stalled: None,
+            apart: None,
+            ..*place
+        }));
+        (!places.is_empty()).then(|| Group {
+            id: group.id.clone(),
+            places,
+            ..Group::default()
+        })
+    });
+    Scrape {
+        groups: groups.collect(),
+        ..Scrape::default()
+    }
+}
+
+pub(super) fn families(scrape: &Scrape) -> Vec<Family> {
+    let mut braked = BTreeMap::<[&str; 3], usize>::new();
+    let mut suspended = BTreeMap::<[&str; 2], u64>::new();
+    for group in &scrape.groups {
+        for (part, brake) in &group.brakes.parts {
+            let kind = match part {
+                Part::Key(_) => "key",
+                Part::Topic(_) => "topic",
+                Part::Partition(..) => "partition",
+            };
+            let brakes = [
+                ("suspended", brake.is_suspended),
+                ("limited", brake.records_per_second.is_some()),
+            ];
+            for (name, _) in brakes.into_iter().filter(|(_, is_set)| *is_set) {
+                *braked.entry([&group.id, kind, name]).or_default() += 1;
+            }
+        }
+        for place in &group.places {
+            if let Some(lag) = place.apart.filter(|lag| lag.is_held) {
+                *suspended.entry([&group.id, &place.topic]).or_default() += lag.suspended;
+            }
+        }
+    }
+    let owned = |labels: &[&str]| Vec::from_iter(labels.iter().map(|label| (*label).to_owned()));
+    let withheld = scrape.groups.iter().flat_map(|group| {
+        let topics = group.apart.withheld.iter();
+        topics.map(|(topic, count)| (vec![group.id.clone(), topic.clone()], level(*count)))
+    });
+    vec![
+        BRAKED.with(
+            braked
+                .iter()
+                .map(|(labels, count)| (owned(labels), level(*count))),
+        ),
+        SUSPENDED.with(
+            suspended
+                .iter()
+                .map(|(labels, records)| (owned(labels), Value::Count(*records))),
+        ),
+        WITHHELD.with(withheld),
+    ]
+}
