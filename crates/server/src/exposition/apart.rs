@@ -151,3 +151,141 @@ pub(super) fn families(scrape: &Scrape) -> Vec<Family> {
         WITHHELD.with(withheld),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use anabranch_core::group::PartBrake;
+
+    use super::super::deferral::new_records;
+    use super::super::trend::{Outlook, Trends};
+    use super::*;
+    use crate::broker::apart::DividedLag;
+
+    /// Four members, each good for 10 records a second, with partitions whose committed offsets stay at 100.
+    fn scrape(end: i64, lags: &[DividedLag]) -> Scrape {
+        let place = |(partition, lag): (i32, &DividedLag)| Place {
+            topic: "t".to_owned(),
+            partition,
+            committed: 100,
+            lag: end - 100,
+            end,
+            apart: Some(*lag),
+            ..Place::default()
+        };
+        let group = Group {
+            id: "g".to_owned(),
+            members: 4,
+            room: 64,
+            member_per_s: Some(10.0),
+            confirmed_backlog: Some(u64::MAX),
+            apart: Apart {
+                keepers: Some(1),
+                ..Apart::default()
+            },
+            places: (0..).zip(lags).map(place).collect(),
+            ..Group::default()
+        };
+        Scrape {
+            groups: vec![group],
+            ..Scrape::default()
+        }
+    }
+
+    /// Returns the outlook after scrapes that are 400 s apart. A record's timestamp is its offset, in seconds.
+    fn outlook(scrapes: &[Scrape]) -> Outlook {
+        let mut trends = [(); 3].map(|()| Trends::default());
+        let timestamp = |place: &Place| Some(place.from() * 1_000);
+        let outlooks = (1..).zip(scrapes).map(|(number, scrape)| {
+            let now = Now {
+                mono_ms: number * 400_000,
+                wall_ms: 100_000_000,
+            };
+            let mut outlook = trends[0].look(now, scrape, timestamp);
+            outlook.add_new_records(trends[1].look(now, &new_records(scrape), timestamp));
+            outlook.add_suspended(trends[2].look(now, &suspended_records(scrape), timestamp));
+            outlook
+        });
+        outlooks.reduce(|_, last| last).unwrap()
+    }
+
+    fn labels() -> (String, String) {
+        ("g".to_owned(), "t".to_owned())
+    }
+
+    fn held(suspended: u64, quiet_from: i64) -> DividedLag {
+        DividedLag {
+            quiet: 5,
+            quiet_from,
+            suspended,
+            is_held: true,
+            ..DividedLag::default()
+        }
+    }
+
+    #[test]
+    fn a_suspended_key_with_a_flood_has_an_age_only_for_the_retention() {
+        let found = outlook(&[
+            scrape(20_000, &[held(19_000, 19_995)]),
+            scrape(100_000, &[held(98_600, 99_995)]),
+        ]);
+        let topic = found.topics[&labels()];
+        assert_eq!(
+            (topic.stuck_s, topic.lag_s(), topic.unprocessed),
+            (0.0, Some(5.0), 5)
+        );
+        assert_eq!(found.new_lag_s[&labels()], 5.0);
+        assert_eq!(found.suspended_lag_s[&labels()], 99_900.0);
+        assert_eq!(
+            found.desired["g"], 1,
+            "one record a second arrives for the quiet keys"
+        );
+    }
+
+    #[test]
+    fn a_stall_of_the_quiet_keys_shows_beside_a_suspended_key() {
+        let found = outlook(&[
+            scrape(20_000, &[held(19_000, 19_995)]),
+            scrape(20_000, &[held(19_000, 19_995)]),
+        ]);
+        assert_eq!(found.topics[&labels()].stuck_s, 400.0);
+    }
+
+    #[test]
+    fn a_loud_slot_asks_for_one_member_and_a_limited_key_for_one_in_all_partitions() {
+        let loud = |records| DividedLag {
+            loud: records,
+            loud_slots: 1,
+            slowed_from: Some(100),
+            ..DividedLag::default()
+        };
+        assert_eq!(outlook(&[scrape(90_000, &[loud(80_000); 6])]).desired["g"], 1 + 6);
+        assert_eq!(outlook(&[scrape(90_000, &[loud(200); 6])]).desired["g"], 1 + 2);
+        let limited = DividedLag {
+            limited: 80_000,
+            slowed_from: Some(100),
+            ..DividedLag::default()
+        };
+        let paced = |awaits_turn| {
+            let mut scrape = scrape(90_000, &[limited; 6]);
+            let brake = PartBrake {
+                is_suspended: false,
+                records_per_second: Some(1),
+            };
+            scrape.groups[0]
+                .brakes
+                .parts
+                .insert(Part::Key(b"acme".to_vec()), brake);
+            for place in &mut scrape.groups[0].places {
+                place.limited_awaits_turn = awaits_turn;
+            }
+            scrape
+        };
+        let found = outlook(&[paced(true), paced(true)]);
+        assert_eq!(
+            (found.desired["g"], found.topics[&labels()].stuck_s),
+            (1 + 1, 0.0)
+        );
+        let hung = outlook(&[paced(false), paced(false)]);
+        assert_eq!(hung.topics[&labels()].stuck_s, 400.0);
+    }
+}

@@ -165,3 +165,52 @@ impl Report {
         health.apart = Some(self.document);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn described(condition: &str, has_keys: bool) -> Health {
+        let report = Report {
+            document: Apart {
+                quiet_records: 1,
+                slowed_records: 4_800,
+                suspended_records: 300,
+                ..Apart::default()
+            },
+            has_keys,
+            has_slowed: has_keys,
+            has_suspended: true,
+            ..Report::default()
+        };
+        let mut health = Health {
+            group: "g".to_owned(),
+            condition: condition.to_owned(),
+            summary: "Its own sentence.".to_owned(),
+            ..Health::default()
+        };
+        report.describe(&mut health);
+        health
+    }
+
+    #[test]
+    fn a_group_whose_quiet_keys_are_done_is_not_called_caught_up() {
+        let health = described("caught-up", true);
+        assert_eq!(health.condition, "set-apart");
+        assert_eq!(
+            health.summary,
+            "Group g has set keys apart: its lag is 1 record of quiet keys, 4,800 of loud or limited keys, and 300 suspended."
+        );
+        assert_eq!(health.unread, 5_101);
+    }
+
+    #[test]
+    fn a_stall_outranks_the_brakes() {
+        let health = described("stalled", false);
+        assert_eq!(health.condition, "stalled");
+        assert_eq!(
+            health.summary,
+            "Its own sentence. It has brakes on partitions: its lag is 1 record without a brake, and 300 suspended."
+        );
+    }
+}
