@@ -112,6 +112,8 @@ struct Split {
     recovered: Vec<SliceId>,
     /// Whether the broker has revoked the partition for a move since its last reader left.
     was_revoked: bool,
+    /// Whether one member is to have all slots until it shows whether it reads its slice or the log.
+    awaits_reader: bool,
     /// The slots of slow records that no decision has given to a member yet.
     set_aside: SlotSet,
     /// The holders with a pending grant that showed no sign of consuming in the latest planning round.

@@ -109,6 +109,16 @@ impl Ownership {
         rebalance
     }
 
+    /// Keeps a partition that is assigned to one member with that member, until records of a slice are delivered.
+    pub(in crate::elastic) fn await_reader(&mut self, group: &str, tp: TopicPartition) {
+        self.split_mut(group, tp).awaits_reader = true;
+    }
+
+    /// Returns whether a layout must leave a partition with one member, which may read the log instead of its slice.
+    pub(in crate::elastic) fn awaits_reader(&self, group: &str, tp: TopicPartition) -> bool {
+        self.splits.get(group, tp).is_some_and(|split| split.awaits_reader)
+    }
+
     /// Makes a member revoke a partition and get its slots again. No slot's position changes.
     pub(crate) fn assign_again(
         &mut self,

@@ -90,7 +90,10 @@ impl Reassignment {
                 };
                 ownership.assign_again(group, &Permitted::for_stuck_member(slice))
             }
-            None => ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None),
+            None => {
+                ownership.await_reader(group.id, self.tp);
+                ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None)
+            }
         }
     }
 }

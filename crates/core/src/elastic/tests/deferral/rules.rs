@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use super::super::planning::slot_of;
 use super::fixture::{FIRST, Incident};
+use crate::elastic::gate::Permitted;
 use crate::elastic::{Entry, Mode};
 use crate::group::Topics;
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
+use crate::group::step::Step;
 
 impl Incident {
     /// Checks that the records from this number on were processed in the order of their keys.
@@ -361,4 +363,32 @@ fn commits_that_stand_at_the_last_record_for_a_minute_cancel() {
     assert_eq!(incident.phase(), Some(DeferralPhase::Running));
     incident.wait(15);
     assert_eq!(incident.phase(), Some(DeferralPhase::Cancelled));
+}
+
+#[test]
+fn the_layout_leaves_a_partition_with_one_member_until_that_has_read_its_slice() {
+    let owners_after_merge = |incident: &mut Incident, awaits_reader: bool| {
+        let tp = incident.tp(0);
+        let topics = incident.bench.topics.clone();
+        let mut step = Step::new(incident.bench.now, &topics);
+        let coordinator = &mut incident.bench.coordinator;
+        coordinator.change(&mut step, "g", |elastic, group| {
+            if awaits_reader {
+                elastic.ownership.await_reader("g", tp);
+            }
+            let merge = Permitted::for_stuck_member(tp);
+            elastic.ownership.assign_to_one(group, &merge, None)
+        });
+        incident.bench.take(step.effects);
+        incident.round();
+        incident.wait(3);
+        incident.owners(0).len()
+    };
+    assert!(owners_after_merge(&mut Incident::deferring(), false) > 1);
+
+    let mut incident = Incident::deferring();
+    assert_eq!(owners_after_merge(&mut incident, true), 1);
+    incident.run(5, 5);
+    assert!(incident.owners(0).len() > 1);
+    incident.finish();
 }
