@@ -126,6 +126,21 @@ impl<H: Host> Mirror<H> {
         (commits, after)
     }
 
+    /// Has the commits repeated whose date cannot show whether a member has renewed them. Dates stand still while the
+    /// wall clock is before a time that the journal has noted, as after a jump ahead was corrected.
+    fn doubt_undated_commits(&mut self) {
+        let standing_ms = self.shard.host.with(|core| {
+            let date_ms = core.node().dated(core.now).wall_ms;
+            (date_ms > core.now.wall_ms).then_some(date_ms)
+        });
+        if let Some(standing_ms) = standing_ms {
+            let omitted = self.placeholder.omitted();
+            self.mirrored
+                .commits
+                .retain(|(topic, ..), commit| commit.commit_ms != standing_ms || omitted.contains_key(topic));
+        }
+    }
+
     fn leader_epochs(&self, offsets: &Offsets) -> LeaderEpochs {
         self.shard.read(|node| {
             let epochs = offsets.iter().filter_map(|((_, id, partition), (offset, _))| {
@@ -140,8 +155,11 @@ impl<H: Host> Mirror<H> {
     /// Commits the offsets that members have committed, and keeps the placeholder's session. If Kafka has rejected some offsets
     /// while the lock holds, it returns the first error; the next call tries those again.
     pub(super) async fn mirror(&mut self) -> Result<Option<Failure>, Failure> {
-        let (mut changed, after) = self.unmirrored();
         let needs_heartbeat = self.shard.now() - self.confirmed_at >= HEARTBEAT_INTERVAL;
+        if needs_heartbeat {
+            self.doubt_undated_commits();
+        }
+        let (mut changed, after) = self.unmirrored();
         if changed.is_empty() && !needs_heartbeat {
             return Ok(None);
         }
