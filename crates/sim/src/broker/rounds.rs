@@ -89,6 +89,9 @@ impl Process {
                 ctx.oracle.exemptions.note(Exemption::PauseCancelled);
             } else if self.is_split_switched_off(ctx, &key) {
                 ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
+            } else if before.disabled_sharers.contains_key(&key) || self.is_split_beside_compaction(ctx, &key)
+            {
+                ctx.oracle.exemptions.note(Exemption::PauseInEndingSplit);
             } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
             } else if !self.node().groups().brakes(&key.0).parts.is_empty() {
@@ -133,6 +136,13 @@ impl Process {
         matches!(cursor, Some(Cursor::Divided(_))) && is_off
     }
 
+    /// Returns whether a partition is still split although the operator has made a topic of its group a compacted one.
+    fn is_split_beside_compaction(&self, ctx: &Ctx<'_>, (group, tp): &Key) -> bool {
+        let cursor = self.node().groups().cursor_of(group, *tp);
+        matches!(cursor, Some(Cursor::Divided(_)))
+            && ctx.oracle.strangers.has_compacted_topic(self.node(), group)
+    }
+
     /// Returns whether a member is to revoke a partition: one that it shares or is going to share, or a whole one.
     fn is_revoking(&self, (group, tp): &Key, member: &str) -> bool {
         let group = self.node().groups().groups().get(group);
@@ -154,9 +164,15 @@ impl Process {
     }
 
     /// Returns whether a member is to keep a partition: it is in its target and not shared, or the member is listed as
-    /// a holder.
+    /// a holder. One that has been told to revoke it does so even if its target has it again.
     fn keeps(&self, key: &Key, member: &str) -> bool {
         let group = self.node().groups().groups().get(&key.0);
+        let state = group.and_then(|group| group.consumer()?.members.get(member));
+        let (topic, partition) = key.1;
+        let revoking = state.and_then(|state| state.current.revoking.get(&topic));
+        if revoking.is_some_and(|partitions| partitions.contains_key(&partition)) {
+            return false;
+        }
         match group.and_then(|group| group.consumer()?.shared.get(&key.1)) {
             Some(sharers) => sharers.get(member) == Some(&Sharing::Holds),
             None => !self.is_revoking(key, member),

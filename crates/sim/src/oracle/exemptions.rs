@@ -43,6 +43,7 @@ exemptions! {
     ReadAfterForce(0.0, 5.0): "a member read beside a direct consumer until its next heartbeat: an operator had forced the release",
     PauseCancelled(0.1, 0.4): "a paused member had to revoke its slice: the group was marked",
     PauseAfterSwitchOff(0.1, 0.4): "a paused member had to revoke its slice: the operator had set `elastic.mode=off`",
+    PauseInEndingSplit(0.2, 0.4): "a paused member had to revoke its slice: the operator had disabled the group, or compacted one of its topics",
     PauseUnderCap(0.3, 0.6): "a paused member had to revoke its slice: the operator had lowered `elastic.slices.max`",
     PauseUnderBrake(0.0, 0.0): "a paused member had to revoke: the operator had set a brake on a key or partition",
     MoveForBrake(0.0, 0.0): "a planning round moved a partition in a group that was never enabled: the operator had braked a topic or partition",
@@ -78,6 +79,7 @@ exemptions! {
     BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BothSidesAtBatch(1.5, 1.5): "a member got both sides of a boundary: a producer had written a batch that cannot be opened",
     BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers or after a restart: its group commits the offsets of its last records",
+    WaitAtBatch(0.3, 0.4): "records waited a minute longer at a batch that cannot be opened: their group had deferred, and commits the offsets of its last records",
     WaitForBudget(1.0, 1.0): "a boundary or uneven queues stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
     IdleWhileDeferring(2.3, 2.0): "a look for idle members was left out: an operator had deferred the backlog",
 }
