@@ -436,6 +436,10 @@ impl Run {
                                 self.has_default_thresholds && [ENDS, SETTLED].contains(&violation.invariant);
                             if may_wait && !patience.has_outlasted_budget(now_ms) {
                                 self.oracle.exemptions.note(Exemption::WaitForBudget);
+                            } else if self.oracle.may_wait_at_batch(&violation)
+                                && !patience.has_outlasted_last_commits(now_ms)
+                            {
+                                self.oracle.exemptions.note(Exemption::WaitAtBatch);
                             } else {
                                 self.oracle.judge(Err(violation));
                             }
