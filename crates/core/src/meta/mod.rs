@@ -15,9 +15,11 @@
 //! The bytes are described in `docs/format/state.md` and pinned by tests.
 
 mod command;
+mod ordering_index;
 mod state;
 
 pub use command::{Command, Resource};
+pub(crate) use ordering_index::order_by;
 pub use state::{State, Topic};
 
 #[cfg(test)]

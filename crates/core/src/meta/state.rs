@@ -1,6 +1,7 @@
 //! Topics, configurations, counters: what commands have led to.
 
 use super::command::{Command, Resource, get_logs, put_logs};
+use super::ordering_index::OrderingIndex;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::compaction::Compaction;
 use crate::config::{Layers, TopicSettings, Values};
@@ -65,6 +66,7 @@ pub struct State {
     cluster_configs: Values,
     broker_configs: Values,
     group_configs: BTreeMap<String, Values>,
+    ordering_index: OrderingIndex,
     /// Deleted name -> wall clock of the deletion, for the few that count.
     deleted: BTreeMap<String, i64>,
     retention_clock_ms: Option<i64>,
@@ -145,6 +147,11 @@ impl State {
     /// All groups that have something set, in the order of their ids.
     pub fn all_group_configs(&self) -> &BTreeMap<String, Values> {
         &self.group_configs
+    }
+
+    /// Returns the groups by their ordering keys.
+    pub(crate) fn ordering_index(&self) -> &OrderingIndex {
+        &self.ordering_index
     }
 
     /// The groups that have something set, in the order of their ids.
@@ -289,11 +296,13 @@ impl State {
             }
             Resource::ClusterDefault => self.cluster_configs.clone_from(configs),
             Resource::Broker => self.broker_configs.clone_from(configs),
-            Resource::Group(id) if configs.is_empty() => {
-                self.group_configs.remove(id);
-            }
             Resource::Group(id) => {
-                self.group_configs.insert(id.clone(), configs.clone());
+                let before = if configs.is_empty() {
+                    self.group_configs.remove(id)
+                } else {
+                    self.group_configs.insert(id.clone(), configs.clone())
+                };
+                self.ordering_index.update(id, before.as_ref(), configs);
             }
         }
     }
@@ -359,6 +368,9 @@ impl State {
             .list(|d| Ok::<_, CodecError>((d.string()?, d.str_map()?)))?
             .into_iter()
             .collect();
+        for (id, configs) in &state.group_configs {
+            state.ordering_index.update(id, None, configs);
+        }
         state.deleted = d
             .list(|d| Ok::<_, CodecError>((d.string()?, d.ivar()?)))?
             .into_iter()

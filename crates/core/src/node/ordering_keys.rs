@@ -9,15 +9,9 @@ use crate::Refused;
 use crate::config::Values;
 use crate::group::Topics;
 use crate::limits::ORDERING_KEYS_MAX;
+use crate::meta::order_by;
 use crate::ordering::{OrderBy, OrderingKey, SETTING, unfit_for_compaction};
 use crate::share::Order;
-
-/// Returns the ordering keys among a group's settings, whose syntax was checked.
-pub(super) fn order_by(configs: Option<&Values>) -> OrderBy {
-    configs
-        .and_then(|configs| configs.get(SETTING)?.parse().ok())
-        .unwrap_or_default()
-}
 
 impl Node {
     /// Returns `elastic.order.by` of a group, which need not exist.
@@ -33,6 +27,33 @@ impl Node {
         topics.into_iter().filter_map(with_key).collect()
     }
 
+    /// Returns whether the groups other than `id` have the most ordering keys for a topic, and `key` is none of them.
+    fn is_one_key_too_many(&self, id: &str, topic: &str, key: &OrderingKey) -> bool {
+        let index = self.state.ordering_index();
+        let named = index.groups_by_key(Some(topic));
+        let of_others = named.filter(|(_, groups)| groups.iter().any(|group| group != id));
+        let mut in_use = BTreeSet::from_iter(of_others.map(|(used, _)| used));
+        // An entry without a topic counts only if its group reads this one, which no index knows.
+        let mut possible = in_use.clone();
+        let unnamed = index.groups_by_key(None).take(ORDERING_KEYS_MAX + 1);
+        possible.extend(unnamed.map(|(used, _)| used));
+        possible.remove(key);
+        if in_use.contains(key) || possible.len() < ORDERING_KEYS_MAX {
+            return false;
+        }
+        for (used, groups) in index.groups_by_key(None) {
+            let applies = |group: &String| {
+                group != id
+                    && self.share_topics(group).contains(topic)
+                    && self.order_by(group).of_topic(topic) == Some(used)
+            };
+            if !in_use.contains(used) && groups.iter().any(applies) {
+                in_use.insert(used);
+            }
+        }
+        in_use.len() >= ORDERING_KEYS_MAX && !in_use.contains(key)
+    }
+
     /// Checks the new settings of a group if they change its ordering keys. INVALID_CONFIG.
     pub(super) fn check_ordering_keys(&self, id: &str, configs: &Values) -> Result<(), Refused> {
         let reject = |message: String| Err(Refused::new(ErrorCode::InvalidConfig, message));
@@ -45,27 +66,14 @@ impl Node {
                 "`{SETTING}` needs `elastic.share.order=key` in share group {id:?}; set both"
             ));
         }
-        let own = self.ordering_keys(id, &setting);
-        if own.is_empty() {
-            return Ok(());
-        }
-        let mut of_others = BTreeMap::<String, BTreeSet<OrderingKey>>::new();
-        for (other, configs) in self.state.all_group_configs() {
-            if other != id && configs.contains_key(SETTING) {
-                for (topic, key) in self.ordering_keys(other, &order_by(Some(configs))) {
-                    of_others.entry(topic).or_default().insert(key);
-                }
-            }
-        }
-        for (name, key) in own {
+        for (name, key) in self.ordering_keys(id, &setting) {
             let topic = self.topic_by_name(&name);
             if topic.is_some_and(|topic| self.partitions().is_compacted(topic.id))
                 && let Some(why) = unfit_for_compaction(&key)
             {
                 return reject(format!("`{SETTING}` does not suit topic {name}: {why}"));
             }
-            let in_use = of_others.remove(&name).unwrap_or_default();
-            if in_use.len() >= ORDERING_KEYS_MAX && !in_use.contains(&key) {
+            if self.is_one_key_too_many(id, &name, &key) {
                 return reject(format!(
                     "other groups have {ORDERING_KEYS_MAX} different ordering keys for topic {name}, which is the \
                      most; use one of those, or delete `{SETTING}` of a group that is gone"

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
-use super::ordering_keys::order_by;
 use super::{Node, check_name, layers};
 use crate::Refused;
 use crate::config::{Reader, Scope, Source, Values};
 use crate::group::elastic::FailingRecord;
 use crate::ids::Now;
-use crate::meta::{Command, Resource};
+use crate::meta::{Command, Resource, order_by};
 use crate::share::settings::DEAD_LETTER_TOPIC;
 use crate::share::{Context, Letter, Letters, Order, ShareGroups, ShareSettings, Shares};
 
