@@ -27,11 +27,11 @@ jobs:
       - uses: actions/setup-go@v5
         with: { go-version: stable }
       - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: "21" }
+        with: { distribution: temurin, java-version: "25" }
       - uses: actions/setup-node@v4
-        with: { node-version: "22" }
+        with: { node-version: "26" }
       - uses: actions/setup-python@v5
-        with: { python-version: "3.12" }
+        with: { python-version-file: .python-version }
       - run: sudo -E env "PATH=$PATH" .ci/run
 
   dependencies:

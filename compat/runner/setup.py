@@ -123,7 +123,7 @@ def _python(requirements, folder=os.path.join(CLIENTS, "python"), interpreter=la
 
 
 def _node(environment, part):
-    _need("npm", "Node 20 or newer is needed for the Node clients")
+    _need("npm", "Node 26 or newer is needed for the Node clients")
     home = environment.path(part)
     os.makedirs(home, exist_ok=True)
     for path in _sources("node", ".json", ".npmrc", "js"):
@@ -133,21 +133,21 @@ def _node(environment, part):
 
 
 def _go(environment, part):
-    _need("go", "Go 1.26 or newer is needed for the Go clients")
+    _need("go", "Go 1.27 or newer is needed for the Go clients")
     os.makedirs(environment.path(part), exist_ok=True)
     output = environment.path(part, "driver")
     _run(environment, part, ["go", "build", "-mod=readonly", "-o", output, "."], cwd=os.path.join(CLIENTS, "go"))
 
 
 def _go_oldest(environment, part):
-    _need("go", "Go 1.26 or newer is needed for the Go clients")
+    _need("go", "Go 1.27 or newer is needed for the Go clients")
     os.makedirs(environment.path(part), exist_ok=True)
     command = ["go", "build", "-mod=readonly", "-modfile=oldest.mod", "-o", environment.path(part, "driver"), *oldest.GO_SOURCES]
     _run(environment, part, command, cwd=os.path.join(CLIENTS, "go"))
 
 
 def _maven(environment, part, pom, folder, version):
-    _need("java", "Java 17 or newer is needed for the Java clients and Kafka's tools")
+    _need("java", "Java 25 or newer is needed for the Java clients and Kafka's tools")
     _need("mvn", "Maven is needed for the Java clients and Kafka's tools")
     # Maven writes beside the file it is given, so it is given a copy.
     work = environment.path(part, "pom-" + os.path.basename(folder))
@@ -265,13 +265,13 @@ def _maven_application(name, *properties):
 
 
 def _nestjs(environment, part):
-    _need("npm", "Node 20 or newer is needed for the NestJS application")
+    _need("npm", "Node 26 or newer is needed for the NestJS application")
     _run(environment, part, ["npm", "ci"], cwd=_fresh_copy(environment, part, "nestjs"))
 
 
 def _go_application(name, module_file="go.mod"):
     def install(environment, part):
-        _need("go", "Go 1.26 or newer is needed for the Go applications")
+        _need("go", "Go 1.27 or newer is needed for the Go applications")
         command = ["go", "build", "-mod=readonly", "-buildvcs=false", f"-modfile={module_file}", "-o", "app", "."]
         _run(environment, part, command, cwd=_fresh_copy(environment, part, name))
 

@@ -5,7 +5,7 @@
 #
 # Settings come from the environment: ANABRANCH_* (anabranch config list), and the KAFKA_* variables of Kafka's images.
 
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends g++ make musl-tools && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .

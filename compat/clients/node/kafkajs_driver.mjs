@@ -1,13 +1,13 @@
 // Driver for kafkajs.
 
 import { createRequire } from 'node:module'
+import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { Store, OperationError, Work, findInside, pack, saslOf, serve, tlsOf, unpack, until } from './base.mjs'
 
 const require = createRequire(import.meta.url)
 const PACKAGE = process.env.KAFKAJS_PACKAGE ?? 'kafkajs'
 const kafkajs = require(PACKAGE)
 const wasm = require('@platformatic/wasm-utils')
-const zstd = require('@mongodb-js/zstd')
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
 
 // kafkajs brings gzip alone; the others are plugged in as its documentation says.
@@ -30,8 +30,8 @@ CompressionCodecs[CompressionTypes.LZ4] = () => ({
   decompress: data => Promise.resolve(Buffer.from(wasm.lz4Decompress(data)))
 })
 CompressionCodecs[CompressionTypes.ZSTD] = () => ({
-  compress: encoder => zstd.compress(encoder.buffer, 3),
-  decompress: data => zstd.decompress(data)
+  compress: encoder => Promise.resolve(zstdCompressSync(encoder.buffer)),
+  decompress: data => Promise.resolve(zstdDecompressSync(data))
 })
 const CODECS = {
   none: CompressionTypes.None,

@@ -1,5 +1,5 @@
 module anabranch-compat-confluent-go
 
-go 1.26
+go 1.27.0
 
 require github.com/confluentinc/confluent-kafka-go/v2 v2.14.1

@@ -1,6 +1,6 @@
 module anabranch-compat-watermill
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/IBM/sarama v1.60.2

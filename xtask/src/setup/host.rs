@@ -12,11 +12,11 @@ use super::{Action, Machine, System};
 use crate::step::{command, root, say, tools_directory};
 
 /// The Go that is fetched. Go publishes its toolchains as modules, which even a Go before 1.21 can download.
-const GO_VERSION: &str = "1.26.8";
+const GO_VERSION: &str = "1.27.5";
 /// The Node.js that is fetched: the one that `compat/clients/node` also uses.
-const NODE_VERSION: &str = "22.23.5";
+const NODE_VERSION: &str = "26.15.1";
 /// Debian's npm only works with Debian's Node.js.
-const NPM_VERSION: &str = "10.9.4";
+const NPM_VERSION: &str = "11.21.3";
 
 /// The machine that this process runs on.
 pub(crate) struct Host;

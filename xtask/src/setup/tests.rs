@@ -175,8 +175,8 @@ fn a_package_that_is_too_old_is_reported_with_both_versions() {
     let mut machine = Fake::bare(System::Ubuntu);
     machine.old_packages = [("Python", "Python 3.10.12"), ("JDK", "openjdk 11.0.2 2019-01-15")].into();
     let error = machine.error();
-    assert!(error.contains("Python 3.11 or newer (found 3.10)"), "{error}");
-    assert!(error.contains("JDK 17.0 or newer (found 11.0)"), "{error}");
+    assert!(error.contains("Python 3.14 or newer (found 3.10)"), "{error}");
+    assert!(error.contains("JDK 25.0 or newer (found 11.0)"), "{error}");
     assert!(
         !error.contains("apt-get"),
         "installing again would not help: {error}"

@@ -91,7 +91,7 @@ pub(crate) const PYTHON: Tool = Tool {
     name: "Python",
     why: "runs the client scenarios and the Python clients",
     probe: "python3 --version && python3 -c 'import ensurepip, venv'",
-    minimum: Some((3, 11)),
+    minimum: Some((3, 14)),
     source: Source::Apt(&["python3", "python3-venv"]),
 };
 
@@ -99,7 +99,7 @@ pub(crate) const JDK: Tool = Tool {
     name: "JDK",
     why: "runs the Java clients and Kafka's tools",
     probe: "java --version && command -v javac",
-    minimum: Some((17, 0)),
+    minimum: Some((25, 0)),
     source: Source::Apt(&["default-jdk-headless"]),
 };
 
@@ -107,7 +107,7 @@ pub(crate) const GO: Tool = Tool {
     name: "Go",
     why: "builds the Go clients and the checks of the Helm chart",
     probe: "go version",
-    minimum: Some((1, 26)),
+    minimum: Some((1, 27)),
     source: Source::AptThen(&["golang-go"], Upgrade::Go),
 };
 
@@ -115,7 +115,7 @@ pub(crate) const NODE: Tool = Tool {
     name: "Node.js",
     why: "runs the Node clients and the console's tests",
     probe: "node --version && command -v npm",
-    minimum: Some((20, 19)),
+    minimum: Some((26, 0)),
     source: Source::AptThen(&["nodejs", "npm"], Upgrade::Node),
 };
 

@@ -28,10 +28,10 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
+pub use apart::{Apart, KeyApart};
 pub use brakes::{
     BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, NewLimit, PartName, PlannerSwitch, WaitingPartition,
 };
-pub use apart::{Apart, KeyApart};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};
 pub use deferral::{DeferRequest, Deferral, DeferralMember, DeferralPartition};

@@ -32,7 +32,7 @@ pub(super) struct Speed {
     steady_per_s: Option<f64>,
     /// Records a second for each member, used only while the core's estimator has no speed: for a lone member or a
     /// group with an assignor of its own, which the planner does not watch. `None` until a backlog was seen.
-    member_per_s: Option<f64>,
+    pub(super) member_per_s: Option<f64>,
     /// For such a group too: its lag before the latest sample, or 0 if it has committed nothing in that sample.
     confirmed_backlog: u64,
 }

@@ -62,7 +62,7 @@ impl Coordinator {
             // A new topic would lose its position with its first record, and the members would have revoked in vain.
             let siblings = self.joinable_siblings(step, group, snapshot);
             self.inner.with_hooks(step, group, |_, group| {
-                Ownership::start_empty_logs(group, &siblings)
+                Ownership::start_empty_logs(group, &siblings);
             });
         }
         has_begun

@@ -116,7 +116,9 @@ impl Ownership {
 
     /// Returns whether a layout must leave a partition with one member, which may read the log instead of its slice.
     pub(in crate::elastic) fn awaits_reader(&self, group: &str, tp: TopicPartition) -> bool {
-        self.splits.get(group, tp).is_some_and(|split| split.awaits_reader)
+        self.splits
+            .get(group, tp)
+            .is_some_and(|split| split.awaits_reader)
     }
 
     /// Makes a member revoke a partition and get its slots again. No slot's position changes.

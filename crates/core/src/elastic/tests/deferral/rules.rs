@@ -9,8 +9,8 @@ use crate::elastic::{Entry, Mode};
 use crate::group::Topics;
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
-use crate::ids::Offset;
 use crate::group::step::Step;
+use crate::ids::Offset;
 
 impl Incident {
     /// Checks that the records from this number on were processed in the order of their keys.
