@@ -35,7 +35,7 @@ class Slice(NamedTuple):
 class Bench:
     """A running broker and a producer."""
 
-    def __init__(self, binary: str, broker: "subprocess.Popen[str]") -> None:
+    def __init__(self, binary: str, broker: subprocess.Popen[str]) -> None:
         assert broker.stdout
         started = json.loads(broker.stdout.readline())
         self.binary, self.pid = binary, broker.pid

@@ -17,7 +17,6 @@ import time
 import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from runner import clients, setup
 from runner.context import Context, Pool
@@ -37,8 +36,6 @@ PROTOCOLS = {
     "cooperative": {"assignor": "cooperative-sticky"},
     "kip848": {"protocol": "consumer"},
 }
-Servers = TypeVar("Servers")
-Outcome = TypeVar("Outcome")
 
 
 def arguments() -> argparse.Namespace:
@@ -135,7 +132,7 @@ def run_operator_round(
     print(f"{one.commands} commands, {one.restarts} restarts, {one.records} records", flush=True)
 
 
-def rounds(
+def rounds[Servers, Outcome](
     options: argparse.Namespace,
     environment: setup.Environment,
     problems: list[str],

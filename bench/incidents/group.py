@@ -45,7 +45,7 @@ class Outcome(NamedTuple):
     spare_capacity_used: float | None = None
 
     @classmethod
-    def of_runs(cls, runs: "list[Outcome]", pick: Callable[[list[float]], float]) -> "Outcome":
+    def of_runs(cls, runs: list[Outcome], pick: Callable[[list[float]], float]) -> Outcome:
         """Picks each figure from those of several runs, such that `max` gives the worst."""
         seconds = [pick(list(figure)) for figure in zip(*(run.seconds for run in runs), strict=True)]
         unused = [1 - run.spare_capacity_used for run in runs if run.spare_capacity_used is not None]

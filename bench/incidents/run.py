@@ -103,13 +103,13 @@ class CpuTime(NamedTuple):
     total: int
 
     @classmethod
-    def now(cls) -> "CpuTime":
+    def now(cls) -> CpuTime:
         """Reads the kernel's counters."""
         ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
         idle, waiting_for_io = ticks[3:5]
         return cls(idle + waiting_for_io, sum(ticks))
 
-    def busy_since(self, earlier: "CpuTime") -> float:
+    def busy_since(self, earlier: CpuTime) -> float:
         """Returns the part of the cores' time in which they worked."""
         return 1 - (self.idle - earlier.idle) / (self.total - earlier.total)
 

@@ -160,7 +160,7 @@ class Cluster:
                     with Wire(HOST, port) as wire:
                         if (answer := question(wire)) is not None:
                             return answer
-                except (OSError, Closed):
+                except OSError, Closed:
                     continue
             time.sleep(0.2)
         raise Late(f"not within {seconds} s in Kafka: {what}")

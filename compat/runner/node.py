@@ -45,13 +45,13 @@ class Node(Anabranch):
         self.is_alone = True
         self._log_start = 0
 
-    def peer(self, port: int, upstream: str = "") -> "Node":
+    def peer(self, port: int, upstream: str = "") -> Node:
         """Returns a second node of this deployment, not yet started."""
         peer = Node(f"{self.folder}-peer", port, self._binary, self._settings, self.cluster, upstream)
         self.is_alone = peer.is_alone = False
         return peer
 
-    def start(self) -> "Node":
+    def start(self) -> Node:
         """Starts the process, and waits until its role is settled."""
         self._log_start = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
         return super().start()
@@ -69,7 +69,7 @@ class Node(Anabranch):
         """Returns whether it answers, and says that it owns a shard."""
         try:
             return self.metric("anabranch_upstream_owner", seconds=2) > 0
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return False
 
     def coordinator_port(self, group: str) -> int | None:

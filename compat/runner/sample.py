@@ -5,7 +5,7 @@ Frameworks and drills are slow, so the sample has only those of their rows that 
 
 import zlib
 from collections.abc import Iterable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from .frameworks import SCENARIO_PREFIX
 
@@ -49,11 +49,7 @@ class Scenario(Protocol):
         """Returns whether `--short` runs the scenario with this client."""
 
 
-C = TypeVar("C", bound=Client)
-S = TypeVar("S", bound=Scenario)
-
-
-def of(matrix: list[tuple[C, S]]) -> list[tuple[C, S]]:
+def of[C: Client, S: Scenario](matrix: list[tuple[C, S]]) -> list[tuple[C, S]]:
     """Returns the sample of the (client, scenario) pairs, in their order. All of them are applicable."""
     able: dict[str, list[C]] = {}
     for client, scenario in matrix:
@@ -66,7 +62,7 @@ def of(matrix: list[tuple[C, S]]) -> list[tuple[C, S]]:
     ]
 
 
-def _clients(scenario: Scenario, able: list[C]) -> list[C]:
+def _clients[C: Client](scenario: Scenario, able: list[C]) -> list[C]:
     if scenario.name in CORE + CORE_OF_GUIDES or not able:
         return able
     preferred = [client for client in able if scenario.is_short(client)]

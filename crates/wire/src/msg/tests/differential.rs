@@ -65,10 +65,8 @@ with_messages!(compare_all);
 #[test]
 fn both_codecs_agree_on_every_message_and_version() {
     let versions = compare_all(&mut Rng::new(11));
-    // All of ours but three that Kafka 4.1 calls unstable: the requests OffsetCommit 10, OffsetFetch 10 and
-    // InitProducerId 6; and but ten that are newer: ListOffsets 11, DescribeLogDirs 5, ShareFetch 2, ShareAcknowledge 2
-    // and DescribeShareGroupOffsets 1, in both directions.
-    assert_eq!(versions, 500 - 3 - 10);
+    // All of ours but the request InitProducerId 6, which Kafka 4.4 calls unstable.
+    assert_eq!(versions, 500 - 1);
 }
 
 #[test]
