@@ -386,7 +386,11 @@ impl<J: Appender> Engine<J> {
             let at = SliceOffset::new(Some(slice.plan.slice), slice.plan.from);
             let found = at.map(|at| self.node.groups().locate_slice(slice.key, at));
             match found {
-                Some(SliceFetch::Read(read)) => slice.is_same(&read.plan),
+                // A slice that is read again loses the slots that have moved since, and keeps its bounds.
+                Some(SliceFetch::Read(found)) => {
+                    let is_kept = |record: &Record| found.plan.sieve.keeps(record.slot, record.offset);
+                    slice.is_same(&found.plan) && read.records.iter().all(is_kept)
+                }
                 _ => read.records.is_empty(),
             }
         };
