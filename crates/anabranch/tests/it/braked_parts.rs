@@ -185,7 +185,7 @@ fn a_suspended_key_waits_until_it_is_continued_by_name() {
     let settings = tenants.run("group config g").text();
     has(&settings, "(hidden)");
     for (line, input) in [
-        ("group disable g", ""),
+        ("group config g elastic.order=partition", ""),
         ("group config g elastic.mode=off", ""),
         ("group enable g --order-by key:payload", ""),
         ("group apply - --prune", "[groups]"),

@@ -17,6 +17,11 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "elastic.accept",
         "the coordinator, when it sees a sign against a split",
     ),
+    ("elastic.brakes.keys", "the coordinator, when it assigns slots"),
+    (
+        "elastic.brakes.topics",
+        "the coordinator, when it assigns partitions",
+    ),
     (
         "elastic.quiet.wait.ms",
         "the coordinator, when it chooses keepers",

@@ -5,6 +5,7 @@ mod backup;
 mod compaction;
 mod finalize;
 mod fixture;
+mod format_10;
 mod format_2;
 mod format_3;
 mod format_6;

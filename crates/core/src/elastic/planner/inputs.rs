@@ -276,7 +276,7 @@ pub enum Aim {
     Load,
     /// It separates quiet partitions from a backlog, or undoes that. All goes to the one member that takes.
     Keepers,
-    /// The layout of a deferral gives slots to the one member that takes. No balance has this aim.
+    /// The layout of a deferral, or of loud keys, gives slots to the one member that takes. No balance has this aim.
     Deferral,
 }
 

@@ -71,7 +71,7 @@ impl Decision {
             Kind::Fold if matches!(&self.inputs, Inputs::Fold(inputs) if inputs.aim == super::Aim::Deferral) =>
             {
                 format!(
-                    "moved {} of {of} from {owner} to {to}, for the layout of the deferral",
+                    "moved {} of {of} from {owner} to {to}, for the layout of the keepers",
                     slots(change)
                 )
             }

@@ -222,7 +222,7 @@ impl<'a> PartRequest<'a> {
         node.set_part_brake(self.group, &self.part, change.applied_to(brake))
     }
 
-    async fn store(&self, change: PartChange) -> Result<(), Rejection> {
+    async fn commit(&self, change: PartChange) -> Result<(), Rejection> {
         store_with(self.broker, |node| self.commands(node, change)).await?;
         let part = match &self.part {
             Part::Key(_) => "a key".to_owned(),
@@ -248,7 +248,7 @@ impl<'a> PartRequest<'a> {
         }
         let mut notes = Vec::new();
         if change.concerns(before.part(&self.part)) {
-            self.store(change).await?;
+            self.commit(change).await?;
         } else {
             notes.push(format!(
                 "{} is not {}, so nothing was changed",
@@ -323,11 +323,11 @@ impl<'a> PartRequest<'a> {
         let topic = topic_if_empty(broker, group).await?;
         if change == PartChange::Suspend {
             let _held = prepare_suspension(broker, group, topic.as_deref()).await?;
-            self.store(change).await?;
+            self.commit(change).await?;
             await_takeover(broker, group).await;
         } else {
             let _held = prepare_limit(broker, group, topic.as_deref()).await?;
-            self.store(change).await?;
+            self.commit(change).await?;
         }
         Ok(notes)
     }

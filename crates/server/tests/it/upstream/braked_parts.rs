@@ -31,7 +31,7 @@ impl Consumer {
             ..Default::default()
         };
         Self {
-            client: client(node).await,
+            client: LIBRDKAFKA.connect(node).await,
             request,
         }
     }

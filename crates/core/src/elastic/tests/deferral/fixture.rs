@@ -232,7 +232,9 @@ impl Incident {
 
     pub(super) fn record(&self, scheme: &SlotScheme, offset: Offset) -> Record {
         let is_hot = self.has_hot_key && offset % 2 == 0;
-        let mut ordinary = slot(if is_hot { 0 } else { slot_of(offset) });
+        // Beside an import, a few records in a row have slots of all slices.
+        let step = if self.import.is_empty() { 1 } else { 97 };
+        let mut ordinary = slot(if is_hot { 0 } else { slot_of(offset * step) });
         if self.import.contains(&offset) && offset % 10 != 0 {
             ordinary = slot_of_key(LOUD);
         }
@@ -362,6 +364,17 @@ impl Incident {
         let bench = &mut self.bench;
         let effects = bench.coordinator.recover_slices(bench.now, &bench.topics);
         bench.take(effects);
+        for wanted in self.bench.coordinator.recalls_wanted() {
+            let range = &wanted.recall;
+            let end = self.bench.topics.log_end(wanted.key.0, wanted.key.1);
+            let all = (range.from..range.to.min(end)).map(|offset| self.record(range.sieve.scheme(), offset));
+            let records = Vec::from_iter(all.filter(|record| range.sieve.keeps(record.slot, record.offset)));
+            let bench = &mut self.bench;
+            let effects = bench
+                .coordinator
+                .recall_slice(bench.now, &bench.topics, &wanted, &records);
+            bench.take(effects);
+        }
     }
 
     /// Runs until the deferral has ended and all is processed. Checks that each record was processed once.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::slot::slot_of_key;
 
+use super::super::steering::poll;
 use super::fixture::{FIRST, Incident, LOUD};
 use crate::config::Values;
 use crate::elastic::{Mode, SlotCounts};
@@ -44,6 +45,8 @@ impl Incident {
     fn importing(names: &[&'static str], assignor: &'static str, partitions: usize) -> Self {
         let mut incident = Self::new(names, assignor, &vec![1_500; partitions], &["a", "b", "c", "d"]);
         incident.import = FIRST..FIRST + 1_500;
+        // A member whose first Fetch is not at its committed offset counts as one that seeks.
+        poll(&mut incident.bench, &[]);
         incident
     }
 
