@@ -65,6 +65,11 @@ PARTS = {
         "[The method](README.md#a-store-that-slows-down-under-contention). A cell has records a second.",
         "incidents/contention.py",
     ),
+    "I6": Part(
+        "One tenant among many",
+        "[The method](README.md#one-tenant-among-many). No record was lost, and each key was in order.",
+        "incidents/tenants.py",
+    ),
     "N1": Part(
         "Catching up through a node",
         "[The method](README.md#upstream-mode). Of two rates, the second is of Kafka itself.",

@@ -1,11 +1,15 @@
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
@@ -13,11 +17,13 @@ import org.apache.kafka.common.serialization.StringDeserializer;
  *
  * <p>System properties: {@code group} names another group than the topic. With {@code drop.from} the members pass over the
  * records from that number on. With {@code contention} they share a store that bears one call at a time: with n calls, each
- * takes n to that power times as long.
+ * takes n to that power times as long. While the file {@code outage} exists, each record with the id 0 fails: its member goes
+ * back to it, and continues with its other partitions.
  */
 public final class Members {
     private static final long DROP_FROM = Long.getLong("drop.from", Long.MAX_VALUE);
     private static final double CONTENTION = Double.parseDouble(System.getProperty("contention", "0"));
+    private static final String OUTAGE = System.getProperty("outage");
     private static final AtomicInteger CALLS = new AtomicInteger();
 
     private Members() {}
@@ -40,7 +46,17 @@ public final class Members {
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic));
             while (true) {
+                var failed = new HashSet<Integer>();
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    if (failed.contains(record.partition())) {
+                        continue;
+                    }
+                    if (OUTAGE != null && record.value().startsWith("{\"id\":0,") && Files.exists(Path.of(OUTAGE))) {
+                        Thread.sleep(workMs);
+                        failed.add(record.partition());
+                        consumer.seek(new TopicPartition(topic, record.partition()), record.offset());
+                        continue;
+                    }
                     long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
                     String[] parts = record.value().split("@");
                     if (DROP_FROM < Long.MAX_VALUE && Long.parseLong(parts[0]) >= DROP_FROM) {

@@ -224,8 +224,8 @@ class Group:
             return b"tenant", b'{"id":%d,"number":%d}' % (key, number)
         return b"%d" % key, b"%d@%.4f" % (number, self._costs[number]) if self._costs else b"%d" % number
 
-    def _write(self, partition: int, count: int) -> None:
-        keys = [self._dice.randrange(self.incident.keys) for _ in range(count)]
+    def _write(self, partition: int, count: int, first_key: int = 0) -> None:
+        keys = [first_key + self._dice.randrange(self.incident.keys) for _ in range(count)]
         records: dict[int, list[tuple[bytes, bytes]]] = {}
         for number, key in enumerate(keys, len(self._sent)):
             record = self._record(number, key)
@@ -274,31 +274,39 @@ class Group:
             self._start(self._late)
         else:
             self._write_stream(began)
+        return self._judge(began, self._await_all(began))
+
+    def _await_all(self, began: float) -> dict[int, float]:
+        """Waits until each record has been processed. Returns when that first began, by its number."""
         count = len(self._sent)
         while len(self._begun) < count or len({number for _, number in list(self._begun)}) < count:
             check(self._process.poll() is None, f"the members of {self._topic} have ended")
             check(time.time() < began + LONGEST_SECONDS, f"records of {self._topic} are missing")
             time.sleep(1)
-        return self._judge(began)
+        return {number: at for at, number in sorted(self._begun, reverse=True)}
+
+    def _check_order(self, first: dict[int, float], numbers: range) -> None:
+        latest: dict[tuple[int, int], float] = {}
+        for number in numbers:
+            partition, key, _ = self._sent[number]
+            is_in_order = first[number] >= latest.get((partition, key), 0)
+            check(is_in_order, f"key {key} of {self._topic} is out of order")
+            latest[partition, key] = first[number]
 
     def stop(self) -> None:
         """Ends the members."""
         self._process.kill()
 
-    def _judge(self, began: float) -> Outcome:
-        begun = sorted(self._begun, reverse=True)
-        first = {number: at for at, number in begun}
-        latest: dict[tuple[int, int], float] = {}
+    def _judge(self, began: float, first: dict[int, float]) -> Outcome:
+        if self.incident.order != "none":
+            self._check_order(first, range(len(self._sent)))
         waits = []
         last_waits = []
-        for number, (partition, key, sent) in enumerate(self._sent):
-            is_in_order = first[number] >= latest.get((partition, key), 0)
-            check(is_in_order or self.incident.order == "none", f"key {key} of {self._topic} is out of order")
-            latest[partition, key] = first[number]
+        for number, (_, _, sent) in enumerate(self._sent):
             waits.append(first[number] - sent)
             if sent >= began + STREAM_SECONDS - LAST_SECONDS:
                 last_waits.append(waits[-1])
-        repeats = len(begun) - len(first)
+        repeats = len(self._begun) - len(first)
         if self.incident.has_quiet_partitions():
             return Outcome(
                 [p99(waits[self.incident.backlog :])], repeats, self._spare_capacity_used(first, began)

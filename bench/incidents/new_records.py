@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "compat"))
 # ruff: noqa: E402
 import script
 from brokers import KAFKA, NODE, SETTLE_SECONDS, Brokers
-from group import LONGEST_SECONDS, Group, Outcome, p99
+from group import Group, Outcome, p99
 from loads import JAVA, Incident
 
 from runner import messages, setup
@@ -54,11 +54,7 @@ class Bystander(Group):
             acted = pool.submit(self._act)
             self._write_stream(time.time())
             acted.result()
-        while len({number for _, number in list(self._begun)}) < len(self._sent):
-            check(self._process.poll() is None, f"the members of {self._topic} have ended")
-            check(time.time() < began + LONGEST_SECONDS, f"records of {self._topic} are missing")
-            time.sleep(1)
-        first = {number: at for at, number in sorted(self._begun, reverse=True)}
+        first = self._await_all(began)
         if self._keeps_order_across:
             self._check_order(first, range(len(self._sent)))
         else:
@@ -68,14 +64,6 @@ class Bystander(Group):
         waits = [first[number] - at for number, (_, _, at) in enumerate(self._sent) if at >= counted_from]
         drained = max(first[number] for number in range(INCIDENT.backlog)) - began
         return Outcome([p99(waits), drained], len(self._begun) - len(first))
-
-    def _check_order(self, first: dict[int, float], numbers: range) -> None:
-        latest: dict[tuple[int, int], float] = {}
-        for number in numbers:
-            partition, key, _ = self._sent[number]
-            is_in_order = first[number] >= latest.get((partition, key), 0)
-            check(is_in_order, f"key {key} of {self._topic} is out of order")
-            latest[partition, key] = first[number]
 
 
 class Deferring(Bystander):

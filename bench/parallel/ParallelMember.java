@@ -1,6 +1,9 @@
+import io.confluent.parallelconsumer.PCRetriableException;
 import io.confluent.parallelconsumer.ParallelConsumerOptions;
 import io.confluent.parallelconsumer.ParallelConsumerOptions.ProcessingOrder;
 import io.confluent.parallelconsumer.ParallelStreamProcessor;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
@@ -12,9 +15,12 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
  * Instances of Parallel Consumer, for the incidents. Each stands for a process. The arguments are its threads, its
- * cores, the order ("key" or "none"), and then those of members.py, whose input and output it shares.
+ * cores, the order ("key" or "none"), and then those of members.py, whose input and output it shares. The system
+ * property {@code outage} is that of Members.java.
  */
 public final class ParallelMember {
+    private static final String OUTAGE = System.getProperty("outage");
+
     private ParallelMember() {}
 
     public static void main(String[] arguments) {
@@ -40,6 +46,9 @@ public final class ParallelMember {
     }
 
     private static void work(String value, long workMs, Semaphore cores) {
+        if (OUTAGE != null && value.startsWith("{\"id\":0,") && Files.exists(Path.of(OUTAGE))) {
+            throw new PCRetriableException("the tenant's downstream is down");
+        }
         cores.acquireUninterruptibly();
         long begun = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
         try {

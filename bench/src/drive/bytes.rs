@@ -113,7 +113,12 @@ impl Produce {
     /// Writes a stamp over the start of each record's value, and the checksum.
     pub(crate) fn set_stamps(&mut self, stamps: impl Iterator<Item = u64>) {
         let batch = &mut self.frame[self.batch_at..];
-        for (record, stamp) in batch[BATCH_HEADER..].chunks_exact_mut(STAMPED_RECORD).zip(stamps) {
+        for (record, stamp) in batch[BATCH_HEADER..]
+            .as_chunks_mut::<STAMPED_RECORD>()
+            .0
+            .iter_mut()
+            .zip(stamps)
+        {
             record[STAMP_AT..STAMP_AT + 8].copy_from_slice(&stamp.to_be_bytes());
         }
         seal(batch);
@@ -136,7 +141,7 @@ const STAMPED_RECORD: usize = STAMP_AT + STAMPED_VALUE + 1;
 /// The stamps of a stamped batch.
 pub(crate) fn stamps(batch: &[u8]) -> impl Iterator<Item = u64> {
     let records = batch.get(BATCH_HEADER..).unwrap_or_default();
-    records.chunks_exact(STAMPED_RECORD).map(|record| {
+    records.as_chunks::<STAMPED_RECORD>().0.iter().map(|record| {
         let stamp = record[STAMP_AT..STAMP_AT + 8].try_into();
         u64::from_be_bytes(stamp.expect("eight bytes"))
     })

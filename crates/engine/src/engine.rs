@@ -177,7 +177,7 @@ impl<J: Appender> Engine<J> {
         outcome.notices.extend(notices);
         for (group, before) in brakes_before {
             let ((), more) = self.group(now, |groups, topics, now| {
-                ((), groups.brakes_changed(now, topics, &group, before))
+                ((), groups.brakes_changed(now, topics, &group, &before))
             });
             outcome.absorb(more);
         }

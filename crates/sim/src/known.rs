@@ -2,14 +2,18 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, delivery, progress, slices};
-use crate::plan::{Backend, Layout};
+use crate::oracle::{Violation, callbacks, slices, steering};
+use crate::plan::Backend;
 
 /// The back end, the seeds, and the invariant that they violate.
 const FAILING: [(Backend, &[u64], &str); 3] = [
-    (Backend::Embedded, &[898], slices::RECORDS),
-    (Backend::Embedded, &[1124], progress::DELIVERED),
-    (Backend::Upstream(Layout::Spread), &[955], delivery::DRAINED),
+    (
+        Backend::Embedded,
+        &[898, 129_206_219, 129_206_772],
+        slices::RECORDS,
+    ),
+    (Backend::Embedded, &[129_202_641], callbacks::REVOKED),
+    (Backend::Embedded, &[129_200_116], steering::PAUSE),
 ];
 
 /// Returns whether a seed is listed with this violation.

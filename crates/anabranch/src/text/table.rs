@@ -15,7 +15,7 @@ use crate::output::plural;
 const SAMPLE_LINES: usize = 32;
 
 /// The delimiters that are tried. The first wins a tie.
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// A column as the user names it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod advise;
 mod apply;
 #[cfg(test)]
 mod braked_parts;
+#[cfg(test)]
 mod brakes;
 #[cfg(test)]
 mod broken_connection;

@@ -123,7 +123,7 @@ const ABCD: [(&str, &str); 4] = [("a", "1"), ("b", "2"), ("a", "3"), ("c", "4")]
 fn with_four_letters(setting: &str) -> Setup {
     let setup = Setup::new(setting, &ABCD);
     for (offset, record) in (0..).zip(ABCD) {
-        setup.letter(offset, Some(record).filter(|_| offset % 2 == 0), &[]);
+        setup.letter(offset, (offset % 2 == 0).then_some(record), &[]);
     }
     setup
 }

@@ -32,17 +32,17 @@ impl Coordinator {
     }
 
     /// Acts on a change of a group's settings, and adds it to the history if the brakes are not those `before`.
-    pub fn brakes_changed(&mut self, now: Now, topics: &dyn Topics, group: &str, before: Brakes) -> Effects {
+    pub fn brakes_changed(&mut self, now: Now, topics: &dyn Topics, group: &str, before: &Brakes) -> Effects {
         let mut step = Step::new(now, topics);
         let view = self.model().view(group);
         let brakes = view.brakes().clone();
-        if brakes == before || view.state.is_none() || view.is_changing_shard() {
+        if brakes == *before || view.state.is_none() || view.is_changing_shard() {
             return step.effects;
         }
         self.inner.with_hooks(&mut step, group, |elastic, group| {
-            for text in changes(&before, &brakes)
+            for text in changes(before, &brakes)
                 .into_iter()
-                .chain(part_changes(&before, &brakes))
+                .chain(part_changes(before, &brakes))
             {
                 group.note(Event::new(EventKind::Pause, &text));
                 group.notice(text);
@@ -63,7 +63,7 @@ impl Coordinator {
             self.review_prefetched(now, topics, group);
         }
         if brakes.parts != before.parts && (brakes.has_keys() || before.has_keys()) {
-            self.lay_out_keys_for_operator(&mut step, group, &before);
+            self.lay_out_keys_for_operator(&mut step, group, before);
         }
         step.effects
     }

@@ -3,7 +3,7 @@
 //! Their quiet keys have the series of a deferral's new records. What is suspended is left out of their age, their stalls
 //! and their demand for members. It forms a further scrape, whose trends give its age for the retention's ratio.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::group::{Part, Withheld};
 use anabranch_core::ids::Now;
@@ -45,7 +45,7 @@ impl Group {
         let Some(apart) = GroupApart::of(node, &self.id) else {
             return;
         };
-        self.apart.keepers = apart.keepers.as_ref().map(|keepers| keepers.len());
+        self.apart.keepers = apart.keepers.as_ref().map(BTreeSet::len);
         for ((topic, _), why) in &apart.withheld {
             if let Some(topic) = node.topic_by_id(*topic).filter(|_| *why != Withheld::Suspended) {
                 *self.apart.withheld.entry(topic.name.clone()).or_default() += 1;

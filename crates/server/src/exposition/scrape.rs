@@ -180,7 +180,7 @@ impl Scrape {
         for group in scrape.groups.iter_mut().filter(|group| group.may_set_apart()) {
             let offsets = in_kafka.get(&group.id).map_or(&none, |offsets| &**offsets);
             broker.with(|core| {
-                group.divide_lags(core.node(), core.group_clock.now(broker.clock.now()), offsets)
+                group.divide_lags(core.node(), core.group_clock.now(broker.clock.now()), offsets);
             });
         }
         scrape

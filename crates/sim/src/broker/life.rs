@@ -97,7 +97,7 @@ impl Process {
             focus: settings.focus,
             fault: settings.fault,
             notices: Vec::new(),
-            stop_responses: Vec::new(),
+            tenant_commands: super::tenants::Commands::default(),
             effects: VecDeque::new(),
             commit_scheduled: false,
             armed: None,

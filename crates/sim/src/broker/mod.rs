@@ -167,7 +167,7 @@ struct Process {
     fault: Option<Fault>,
     /// What the coordinator has told the operator, with the entry by which it is so; nobody has looked at it.
     notices: Vec<Notice>,
-    stop_responses: Vec<tenants::StopResponse>,
+    tenant_commands: tenants::Commands,
     /// What the store is to be told.
     effects: VecDeque<LogEffect>,
     told: Arc<Mutex<Told>>,

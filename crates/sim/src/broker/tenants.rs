@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use anabranch_core::Refused;
 use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::group::{Effects, KeyLayout, Part, PartBrake, Withheld};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::{Command, Resource};
-use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_core::node::{AlterConfig, AlterOp, Node};
 use anabranch_core::slots::SlotSet;
 use anabranch_upstream::directory::Item;
+use anabranch_wire::ErrorCode;
+use tokio::sync::oneshot::{Receiver, error::TryRecvError};
 
 use super::Process;
 use crate::client::admin::{LONELY_GROUP, STEADY};
@@ -57,14 +60,32 @@ impl Tenancy {
     }
 }
 
+/// The operator's commands that have yet to return at one process.
+#[derive(Debug, Default)]
+pub(super) struct Commands {
+    /// At a node: the change of settings that is under way.
+    running: Option<Receiver<bool>>,
+    stops: Vec<StopResponse>,
+}
+
+impl Commands {
+    fn is_running(&mut self) -> bool {
+        self.running
+            .take_if(|result| result.try_recv() != Err(TryRecvError::Empty));
+        self.running.is_some()
+    }
+}
+
 /// A response which says that a part has stopped. It waits until the state that it was made from is durable.
 #[derive(Debug)]
-pub(super) struct StopResponse {
+struct StopResponse {
     group: String,
     part: Part,
     after: Lsn,
     /// How often the operator had continued a part by then.
     continuations: u64,
+    /// At a node: whether the directory has the brake. A successor may find one that was never acknowledged, or is lifted.
+    stored: Option<Receiver<bool>>,
 }
 
 impl Process {
@@ -99,12 +120,15 @@ impl Process {
 
     /// Asks whether the suspended parts have stopped, as `group suspend` does, and passes on the responses that may leave.
     pub(super) fn await_stops(&mut self, ctx: &mut Ctx<'_>) {
+        if self.tenant_commands.is_running() {
+            return;
+        }
         for group in self.groups_with_tenants() {
             for (part, brake) in self.node().groups().brakes(&group).parts {
                 let is_same = |response: &StopResponse| response.group == group && response.part == part;
                 if !brake.is_suspended
                     || ctx.oracle.tenants.has_stopped(&group, &part)
-                    || self.stop_responses.iter().any(is_same)
+                    || self.tenant_commands.stops.iter().any(is_same)
                 {
                     continue;
                 }
@@ -112,7 +136,17 @@ impl Process {
                     (groups.has_stopped_part(topics, &group, &part), Effects::default())
                 });
                 if has_stopped {
-                    self.stop_responses.push(StopResponse {
+                    let repeated = (group.clone(), part.clone());
+                    let stored = self.owner.as_ref().map(|owner| {
+                        owner.configure(move |node| {
+                            let is_suspended =
+                                node.groups().brakes(&repeated.0).part(&repeated.1).is_suspended;
+                            let lifted = || Refused::new(ErrorCode::InvalidRequest, "the brake is lifted");
+                            is_suspended.then(Vec::new).ok_or_else(lifted)
+                        })
+                    });
+                    self.tenant_commands.stops.push(StopResponse {
+                        stored,
                         group: group.clone(),
                         part,
                         after: self.node().state_lsn(),
@@ -121,10 +155,15 @@ impl Process {
                 }
             }
         }
-        for response in std::mem::take(&mut self.stop_responses) {
-            if !self.may_leave(response.after) {
-                self.stop_responses.push(response);
-            } else if response.continuations == ctx.oracle.tenants.continuations {
+        for mut response in std::mem::take(&mut self.tenant_commands.stops) {
+            let stored = match &mut response.stored {
+                _ if !self.may_leave(response.after) => Err(TryRecvError::Empty),
+                Some(stored) => stored.try_recv(),
+                None => Ok(true),
+            };
+            if stored == Err(TryRecvError::Empty) {
+                self.tenant_commands.stops.push(response);
+            } else if stored == Ok(true) && response.continuations == ctx.oracle.tenants.continuations {
                 let StopResponse { group, part, .. } = response;
                 ctx.world
                     .trace(format_args!("operator: {} of {group} has stopped", name(&part)));
@@ -199,13 +238,18 @@ impl Process {
     }
 
     fn set_part(&mut self, ctx: &mut Ctx<'_>, group: &str, part: &Part, brake: PartBrake) {
+        if self.tenant_commands.is_running() {
+            return;
+        }
         let result = self.node().set_part_brake(group, part, brake);
         ctx.world.trace(format_args!(
             "operator: {} of {group} gets {brake:?}: {:?}",
             name(part),
             result.as_ref().map(drop)
         ));
-        let Ok(commands) = result else { return };
+        if result.is_err() {
+            return;
+        }
         ctx.oracle.tenants.commanded(group, part, brake);
         if brake.records_per_second.is_some() {
             ctx.saw(match part {
@@ -213,10 +257,16 @@ impl Process {
                 Part::Topic(_) | Part::Partition(..) => Sight::PartitionLimited,
             });
         }
-        self.store_settings(ctx, commands);
+        let changed = (group.to_owned(), part.clone());
+        self.store_settings(ctx, move |node| {
+            node.set_part_brake(&changed.0, &changed.1, brake)
+        });
     }
 
     fn set_keepers(&mut self, ctx: &mut Ctx<'_>, group: &str, keepers: u64) {
+        if self.tenant_commands.is_running() {
+            return;
+        }
         ctx.world
             .trace(format_args!("operator: {KEEPERS}={keepers} of {group}"));
         let change = AlterConfig {
@@ -225,16 +275,24 @@ impl Process {
             value: Some(keepers.to_string()),
         };
         let resource = Resource::Group(group.to_owned());
-        if let Ok(commands) = self.node().incremental_alter_configs(&resource, &[change]) {
-            self.store_settings(ctx, commands);
-        }
+        self.store_settings(ctx, move |node| {
+            node.incremental_alter_configs(&resource, &[change])
+        });
     }
 
-    fn store_settings(&mut self, ctx: &Ctx<'_>, commands: Vec<Command>) {
-        let ((), outcome) = self
-            .engine
-            .update(self.group_now(ctx), |update| update.run(commands));
-        self.pass_on(outcome);
+    fn store_settings(
+        &mut self,
+        ctx: &Ctx<'_>,
+        decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
+    ) {
+        if let Some(owner) = &self.owner {
+            self.tenant_commands.running = Some(owner.configure(decide));
+        } else if let Ok(commands) = decide(self.node()) {
+            let ((), outcome) = self
+                .engine
+                .update(self.group_now(ctx), |update| update.run(commands));
+            self.pass_on(outcome);
+        }
     }
 
     /// Shows the oracles what `group explain` would show of a group.

@@ -16,7 +16,11 @@ impl Run {
     pub(super) fn await_other_tenants(&mut self, mut patience: Patience, now_ms: u64) -> Patience {
         let waiting = self.broker.with_node(&self.oracle, |node| self.unsuspended(node));
         let left = waiting.as_ref().map(|waiting| waiting.len() as u64);
-        let verdict = self.oracle.tenants.check_stopped().and(check_flow(waiting));
+        let verdict = self
+            .oracle
+            .tenants
+            .check_stopped()
+            .and(check_flow(waiting.as_deref()));
         match verdict {
             Ok(()) => {
                 self.world
@@ -68,8 +72,8 @@ impl Run {
 }
 
 /// Checks the records that wait; `None` stands for a broker that is down.
-fn check_flow(waiting: Option<Vec<(Key, i64)>>) -> Verdict {
-    match waiting.as_deref() {
+fn check_flow(waiting: Option<&[(Key, i64)]>) -> Verdict {
+    match waiting {
         None => Err(Violation::new(OTHERS_FLOW, "the broker is down".to_owned())),
         Some([]) => Ok(()),
         Some([(key, offset), ..]) => {

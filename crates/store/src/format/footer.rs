@@ -86,7 +86,12 @@ pub(crate) fn decode_runs(bytes: &[u8]) -> Vec<Run> {
             batches: get.u32(),
         }
     };
-    bytes.chunks_exact(RUN_BYTES).map(decode).collect()
+    bytes
+        .as_chunks::<RUN_BYTES>()
+        .0
+        .iter()
+        .map(|run| decode(run))
+        .collect()
 }
 
 impl Summary {
@@ -119,7 +124,12 @@ impl Summary {
                 batches: get.u32(),
             }
         };
-        bytes.chunks_exact(SUMMARY_BYTES).map(decode).collect()
+        bytes
+            .as_chunks::<SUMMARY_BYTES>()
+            .0
+            .iter()
+            .map(|summary| decode(summary))
+            .collect()
     }
 
     /// Length of its run entries.
@@ -199,7 +209,10 @@ impl FooterBuilder {
         };
         let start = self.entries.len();
         self.entries.resize(start + runs.len() * RUN_BYTES, 0);
-        for (run, bytes) in runs.iter().zip(self.entries[start..].chunks_exact_mut(RUN_BYTES)) {
+        for (run, bytes) in runs
+            .iter()
+            .zip(self.entries[start..].as_chunks_mut::<RUN_BYTES>().0)
+        {
             encode_run(run, bytes);
         }
         let newest = runs.iter().fold(
@@ -242,7 +255,7 @@ impl FooterBuilder {
         for (summary, bytes) in self
             .summaries
             .iter()
-            .zip(footer[summaries_at..content].chunks_exact_mut(SUMMARY_BYTES))
+            .zip(footer[summaries_at..content].as_chunks_mut::<SUMMARY_BYTES>().0)
         {
             summary.encode(bytes);
         }

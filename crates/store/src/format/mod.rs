@@ -113,7 +113,7 @@ impl<'a> Get<'a> {
 
 /// The numbers of a table of offsets or sequence numbers.
 pub(crate) fn u32s(bytes: &[u8]) -> impl Iterator<Item = u32> + '_ {
-    bytes.chunks_exact(4).map(|chunk| Get::new(chunk).u32())
+    bytes.as_chunks::<4>().0.iter().map(|chunk| Get::new(chunk).u32())
 }
 
 #[cfg(test)]

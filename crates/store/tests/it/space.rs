@@ -354,7 +354,9 @@ fn readers_are_not_disturbed_by_freeing_and_packing() {
                     let all = read_all(store, LogId(2));
                     assert_eq!(all.len() % (61 + 200), 0);
                     assert!(
-                        all.chunks_exact(261)
+                        all.as_chunks::<261>()
+                            .0
+                            .iter()
                             .enumerate()
                             .all(|(n, batch)| batch[61..] == [n as u8; 200])
                     );

@@ -343,7 +343,7 @@ impl Logs {
             partition.replica.fall_back(self.now(), failure);
             return;
         }
-        let error = Some(failure.code_or(ErrorCode::KafkaStorageError)).filter(|_| !failure.is_transient());
+        let error = (!failure.is_transient()).then(|| failure.code_or(ErrorCode::KafkaStorageError));
         if error.is_some() && partition.error != error {
             let (topic, index) = (&partition.topic, partition.index);
             tracing::error!(

@@ -23,7 +23,7 @@ impl Bench {
         self.coordinator.set_brakes("g", Some(&settings));
         let effects = self
             .coordinator
-            .brakes_changed(self.now, &self.topics, "g", before);
+            .brakes_changed(self.now, &self.topics, "g", &before);
         self.take(effects);
     }
 }

@@ -120,7 +120,6 @@ impl SplitGroup {
             member_id: Some(state.member_id.clone()),
             member_epoch: state.member_epoch,
             topics: Some(vec![(TopicRef::Name("t".to_owned()), owned.collect())]),
-            ..OffsetFetch::default()
         };
         let (response, _) = self.engine.group(at(2), |groups, topics, now| {
             groups.fetch(now, topics, &caller(member), &request, &InheritedOffsets::new())

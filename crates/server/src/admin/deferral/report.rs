@@ -128,7 +128,7 @@ fn document(node: &Node, now: Now, visible: &Visibility, group: &str, deferral: 
         summary: summary(group, deferral, backlog, new_records) + &unknown_positions(&partitions),
         partitions,
         roles: roles(deferral, &client_ids(node, now, group), Mood::Fact),
-        advice: missing.or_else(|| advice(deferral, node.groups().brakes(group))),
+        advice: missing.or_else(|| advice(deferral, &node.groups().brakes(group))),
         warning: WARNING.to_owned(),
         waits_for,
         failure: failure(node, visible, group),
@@ -232,7 +232,7 @@ fn missing_boundary(phase: DeferralPhase, partitions: &[DeferralPartition]) -> O
 }
 
 /// Returns what helps if new records wait although the group defers.
-fn advice(deferral: &DeferralReport, brakes: Brakes) -> Option<String> {
+fn advice(deferral: &DeferralReport, brakes: &Brakes) -> Option<String> {
     let members = deferral.members.len();
     if brakes.is_suspended || deferral.keepers == 0 {
         return None;
@@ -312,7 +312,7 @@ mod tests {
             (3, &[Keeper, Backlog], "too few members for 3 keepers"),
             (1, &[Both], "a second member"),
         ] {
-            let text = advice(&deferral(keepers, roles), Brakes::default()).unwrap();
+            let text = advice(&deferral(keepers, roles), &Brakes::default()).unwrap();
             assert!(text.contains(expected), "{text}");
         }
     }
@@ -321,12 +321,12 @@ mod tests {
     fn a_group_that_keeps_up_or_was_stopped_or_cancelled_gets_no_advice() {
         let mut keeping_up = deferral(1, &[Keeper, Backlog]);
         keeping_up.needs_keepers = false;
-        assert_eq!(advice(&keeping_up, Brakes::default()), None);
+        assert_eq!(advice(&keeping_up, &Brakes::default()), None);
         let mut suspended = Brakes::default();
         suspended.is_suspended = true;
-        assert_eq!(advice(&deferral(1, &[Idle, Idle]), suspended), None);
-        assert_eq!(advice(&deferral(1, &[]), Brakes::default()), None);
-        assert_eq!(advice(&deferral(0, &[Both, Both]), Brakes::default()), None);
+        assert_eq!(advice(&deferral(1, &[Idle, Idle]), &suspended), None);
+        assert_eq!(advice(&deferral(1, &[]), &Brakes::default()), None);
+        assert_eq!(advice(&deferral(0, &[Both, Both]), &Brakes::default()), None);
     }
 
     #[test]
@@ -364,10 +364,10 @@ mod tests {
     fn a_limit_that_leaves_no_keeper_or_some_member_idle_is_named() {
         let mut limited = deferral(2, &[Keeper, Backlog, Idle, Idle]);
         limited.slices_max = Some(2);
-        let text = advice(&limited, Brakes::default()).unwrap();
+        let text = advice(&limited, &Brakes::default()).unwrap();
         assert!(text.contains("2 members, which leaves 2 members idle"), "{text}");
         limited.slices_max = Some(1);
-        let text = advice(&limited, Brakes::default()).unwrap();
+        let text = advice(&limited, &Brakes::default()).unwrap();
         assert!(text.contains("only one member"), "{text}");
         assert!(!summary("g", &limited, 9, 1).contains("reads new records first"));
     }

@@ -21,7 +21,7 @@ fn escape(bytes: &[u8]) -> Option<(char, usize)> {
     if let Some(at) = br#""\/bfnrt"#.iter().position(|letter| Some(letter) == bytes.get(1)) {
         return Some((char::from(b"\"\\/\x08\x0c\n\r\t"[at]), 2));
     }
-    let units = bytes.chunks_exact(6).map_while(|unit| {
+    let units = bytes.as_chunks::<6>().0.iter().map_while(|unit| {
         let mut digits = unit.strip_prefix(b"\\u")?.iter();
         digits.try_fold(0, |unit: u16, digit| {
             Some(unit << 4 | char::from(*digit).to_digit(16)? as u16)

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now};
+use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, Options};
 use anabranch_engine::Recovery;
 use anabranch_engine::fetch::progress::Progress;
@@ -407,6 +409,18 @@ impl Owner {
     /// Returns whether requests that name a topic or a group are served.
     pub(in crate::broker) fn serves(&self, item: Item<'_>) -> bool {
         self.shard.locate(item).is_served()
+    }
+
+    /// Changes settings as a request of the HTTP API does. The result says whether that has succeeded.
+    pub(in crate::broker) fn configure(
+        &self,
+        decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
+    ) -> oneshot::Receiver<bool> {
+        let shard = self.shard.clone();
+        self.shard.host.prepare(async move {
+            shard::spread::refresh_settings(&shard).await.is_ok()
+                && matches!(spread::configure(&shard, decide).await, Some(Ok(())))
+        })
     }
 
     /// Returns a response that may leave as it is. Otherwise it comes back through `state`, since the check locks the engine.

@@ -87,8 +87,10 @@ impl Model {
         }
         let [next, start] = maps;
         let dropped = bytes
-            .chunks_exact(4)
-            .map(|log| u32::from_le_bytes(*log.first_chunk().expect("four")))
+            .as_chunks::<4>()
+            .0
+            .iter()
+            .map(|log| u32::from_le_bytes(*log))
             .collect();
         Model {
             lsn,

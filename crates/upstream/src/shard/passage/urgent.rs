@@ -181,7 +181,7 @@ impl<H: Host> Mirror<H> {
             let obstacle = node.groups().suspension_obstacle(&node.partitions(), &self.group);
             match consumer_of(node, &self.group).filter(|_| obstacle.is_none()) {
                 Some(consumer) => {
-                    urgent.suspend(self.shard.now(), consumer, suspended_partitions(node, brakes))
+                    urgent.suspend(self.shard.now(), consumer, suspended_partitions(node, brakes));
                 }
                 None => urgent.suspension = None,
             }

@@ -60,7 +60,7 @@ impl Incident {
         bench.coordinator.set_brakes("g", Some(&settings));
         let effects = bench
             .coordinator
-            .brakes_changed(bench.now, &bench.topics, "g", before);
+            .brakes_changed(bench.now, &bench.topics, "g", &before);
         bench.take(effects);
     }
 
