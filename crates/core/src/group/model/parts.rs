@@ -66,13 +66,13 @@ impl Model {
 }
 
 impl GroupView<'_> {
-    /// Iterates over the topic of each partition that is split or about to be.
+    /// Iterates over the topic of each partition that is split or about to be. The owner of a suspended partition is
+    /// listed as its one sharer only so that it yields.
     pub(crate) fn split_topics(self) -> impl Iterator<Item = TopicId> {
-        let shared = self
-            .consumer()
-            .into_iter()
-            .flat_map(|consumer| consumer.shared.keys().copied());
+        let shared = self.consumer().into_iter().flat_map(|consumer| &consumer.shared);
         shared
+            .filter(move |(_, sharers)| sharers.len() > 1 || !self.brakes().suspends_any())
+            .map(|(tp, _)| *tp)
             .chain(self.split_cursors().map(|(tp, _)| tp))
             .map(|tp| tp.0)
     }

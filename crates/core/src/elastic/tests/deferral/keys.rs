@@ -221,9 +221,9 @@ fn a_suspended_partition_stops_neither_the_others_nor_its_sibling() {
         incident.run(5, 10);
         let read = BTreeSet::from_iter(incident.processed[before..].iter().map(|(_, tp, _)| *tp));
         assert!(read.len() == 3 && !read.contains(&incident.tp(1)));
-        let changes = incident.bench.journal.len();
+        let epoch = incident.view().consumer().unwrap().epoch;
         incident.wait(5);
-        assert_eq!(incident.bench.journal.len(), changes);
+        assert_eq!(incident.view().consumer().unwrap().epoch, epoch);
         incident.brake(&part, PartBrake::default());
         incident.wait(1);
         incident.finish_keys();
