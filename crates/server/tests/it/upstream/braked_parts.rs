@@ -156,17 +156,11 @@ async fn a_brake_on_a_key_brings_all_topics_to_the_node_of_the_group_and_moves_w
         Consumer::new(&nodes[1], "m", &names).await,
     ];
     let mut beat = async || {
-        for member in &mut members {
-            member.beat(true).await;
-        }
         // The group may move, and its member with it.
-        let latest = members
-            .iter()
-            .map(|member| member.request.clone())
-            .max_by_key(|request| request.member_epoch);
-        members
-            .iter_mut()
-            .for_each(|member| member.request = latest.clone().unwrap());
+        for (here, there) in [(0, 1), (1, 0)] {
+            members[here].beat(true).await;
+            members[there].request = members[here].request.clone();
+        }
         members[0].request.member_epoch
     };
     until(async || beat().await > 0).await;
