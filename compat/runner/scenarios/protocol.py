@@ -22,12 +22,12 @@ def _coordinator(context, group):
 
 @scenario("wire-api-versions", who=RAW)
 def api_versions(context):
-    """An unknown ApiVersions version is answered in the layout of version 0, with error 35 and the ranges."""
+    """An unknown ApiVersions version is answered in the layout of version 0, with error 35 and its own range."""
     wire = context.wire()
     # From version 3 on the header ends with tagged fields: none, before two names in compact form.
     error, ranges = messages.api_versions(wire, 99, b"\x00\x06hello\x02x\x00")
     check(error == 35, f"error {error}")
-    check(messages.API_VERSIONS in ranges, f"ranges {ranges}")
+    check(list(ranges) == [messages.API_VERSIONS], f"ranges {ranges}")
     # The connection goes on.
     error, ranges = messages.api_versions(wire)
     check(error == 0, f"error {error}")

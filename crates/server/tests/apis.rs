@@ -149,7 +149,7 @@ fn key_of<R: Request>(_: &R) -> ApiKey {
 }
 
 #[tokio::test]
-async fn an_unknown_version_of_api_versions_gets_the_list_in_version_zero() {
+async fn an_unknown_version_of_api_versions_gets_its_own_range_in_version_zero() {
     let server = TestServer::start().await;
     let mut client = server.client().await;
     client
@@ -158,12 +158,8 @@ async fn an_unknown_version_of_api_versions_gets_the_list_in_version_zero() {
     let frame = client.frame().await.unwrap();
     let (id, response) = anabranch_wire::frame::decode_response::<ApiVersionsResponse>(frame, 0).unwrap();
     assert_eq!((id, response.error_code), (7, 35));
-    assert!(
-        response
-            .api_keys
-            .iter()
-            .any(|api| api.api_key == 18 && api.max_version == 4)
-    );
+    let ranges = response.api_keys.iter().map(|api| (api.api_key, api.max_version));
+    assert_eq!(Vec::from_iter(ranges), [(18, 4)]);
     // The connection is as good as before.
     client.call(0, &ApiVersionsRequest::default()).await;
 }

@@ -50,10 +50,14 @@ pub(crate) fn handle(call: Call<'_>, request: ApiVersionsRequest) -> Result<Pend
     call.now(&answer_of(call.broker, ErrorCode::None, call.version()))
 }
 
-/// The answer to a version that we do not know: in version 0, with the list, so that the client can try again.
+/// The answer to a version that we do not know: in version 0, with the versions of this request alone, as on Kafka. Given
+/// the whole list, franz-go does not try again, and so never tells its name.
 pub(crate) fn unsupported(broker: &Arc<Broker>, correlation_id: i32) -> Result<Pending, Close> {
     broker.code(ErrorCode::UnsupportedVersion);
-    let response = answer_of(broker, ErrorCode::UnsupportedVersion, 0);
+    let mut response = answer_of(broker, ErrorCode::UnsupportedVersion, 0);
+    response
+        .api_keys
+        .retain(|one| one.api_key == api::ApiKey::ApiVersions.number());
     match encode_response(correlation_id, &response, 0) {
         Ok(chunks) => Ok(Pending::Ready(Reply {
             chunks,
