@@ -33,9 +33,8 @@ impl Ownership {
                 let state = self.split_mut(group.id, tp);
                 state.floors = IdFloors::after_restart(group, tp);
                 state.recovered = split.chains().map(|(name, _)| name).collect();
-                // The members of a suspended group hold no slice, and only the broker causes their next assignment.
-                let is_suspended = group.brakes().suspends_any() && group.members().next().is_some();
-                state.was_revoked = !state.floors.is_empty() || is_suspended;
+                // A member may hold no slice because of a suspension or a pause, and the broker causes its next assignment.
+                state.was_revoked = group.members().next().is_some();
                 state
                     .live
                     .recover(split, step.topics.log_end(tp.0, tp.1), step.now.mono_ms);

@@ -211,6 +211,10 @@ impl Steering {
         if let Some(screened) = self.wait_for(&holders, is_revoking, fetch, history) {
             return screened;
         }
+        // The log has the records of a suspended key, and this may be a member that has sought there.
+        if holders.iter().any(|holder| holder.group.brakes().suspends_keys()) {
+            return Screened::Withhold;
+        }
         for holder in holders {
             let progress = self
                 .progress
