@@ -66,7 +66,8 @@ def _is_stable(crew, members):
 @scenario("elastic-hot-key", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
 def hot_key(context):
     """Nine of ten records have one key, four members: that key stands alone and is named, the other keys do not wait for it."""
-    crew, names = several(context, 4)
+    # These members commit after the work. Unless that is declared, the key of the last commit stays beside the hot one.
+    crew, names = several(context, 4, settings={"elastic_commit_evidence": "latest"})
     crew.write(RECORDS, key_of=lambda number: "hot" if number % 10 else f"k{number // 10 % 200}")
     crew.gather(*names)
     others = {place for place, (key, _) in crew.written.items() if key != "hot"}

@@ -207,17 +207,19 @@ def slow_skipped(context, **options):
     at = len(crew.written) + 500
     crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
     admin = ("--admin", f"http://{context.broker.host}:{context.broker.port + 1}")
-    crew.until(SOON_SECONDS, "a member is shown as stuck", lambda: any(row["state"] == "stuck" for row in crew.shown()["members"]))
+    # A member that a move meets at the record may be in a long batch, so it is waited for three poll intervals.
+    seconds = SOON_SECONDS + 3 * 5
+    crew.until(seconds, "a member is shown as stuck", lambda: any(row["state"] == "stuck" for row in crew.shown()["members"]))
     is_isolated = lambda: crew.remaining() == 1 and crew.holders() == 1
     # A member whose commits took 120 ms or more gets several suspects at a time. If it stalls at those, the search takes one more member.
     is_ambiguous = lambda: any("is stalled at a slow record" in row["text"] for row in crew.decisions())
-    crew.until(SOON_SECONDS, "only that record is left, with nobody", lambda: is_isolated() or is_ambiguous())
+    crew.until(seconds, "only that record is left, with nobody", lambda: is_isolated() or is_ambiguous())
     if not is_isolated():
         context.log("the second member stalled at several suspects")
         drivers["m4"] = context.spawn()
         crew.join("m4", driver=drivers["m4"])
-        crew.until(SOON_SECONDS, "a third member has stalled", lambda: any(f"record at offset {at} " in row["text"] for row in crew.decisions()))
-        crew.until(SOON_SECONDS, "only that record is left, with nobody", is_isolated)
+        crew.until(seconds, "a third member has stalled", lambda: any(f"record at offset {at} " in row["text"] for row in crew.decisions()))
+        crew.until(seconds, "only that record is left, with nobody", is_isolated)
     console.run(context, "group", "skip", crew.group, crew.topic, str(at), *admin)
     crew.until(SOON_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
     del crew.written[0, at]
