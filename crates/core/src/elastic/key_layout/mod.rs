@@ -243,7 +243,10 @@ impl KeyLayouts {
         }
         let is_behind = state.partitions.values().any(|own| !own.sides.behind.is_empty());
         let planted = sources.ownership.planted();
+        // At the end the assignor may move partitions, which would cancel a pause.
+        let has_pause = || snapshot.members.keys().any(|id| snapshot.may_have_paused_any(id));
         let is_behind = is_behind
+            || (state.is_active && has_pause())
             || (planted.is(Fault::KeyLayoutStays) && state.is_active)
             || planted.is(Fault::KeepersWithoutLoudKey);
         // Only the planner ends splits, and places queues.
