@@ -46,6 +46,8 @@ impl Property {
         match self.name.as_str() {
             "partition.assignment.strategy" => self.value.contains('.'),
             "auto.offset.reset" => self.value == "none" || self.value.starts_with("by_duration:"),
+            // librdkafka has it only for share consumers.
+            "max.poll.records" => true,
             _ => false,
         }
     }
