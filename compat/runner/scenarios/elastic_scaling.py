@@ -49,10 +49,10 @@ class Autoscaler:
             found = re.search(rf'anabranch_group_desired_members{{consumergroup="{self._crew.group}"}} (\d+)', answer.read().decode())
         return int(found.group(1)) if found else 0
 
-    def follow(self, wanted, until):
+    def follow(self, wanted, until, polls=POLLS_MAX):
         """Starts and stops consumers as `wanted()` says, twice as many at most with each poll, until there are `until`."""
         members = self._crew.members
-        for poll in range(POLLS_MAX):
+        for poll in range(polls):
             count = max(1, min(wanted(), MEMBERS_MAX, 2 * len(members)))
             self._crew.context.log(f"poll {poll + 1}: {len(members)} members, {count} wanted")
             for number in range(len(members) + 1, count + 1):
@@ -62,7 +62,7 @@ class Autoscaler:
             if count == until:
                 return
             time.sleep(POLL_SECONDS)
-        raise Failure(f"{len(members)} members after {POLLS_MAX} polls, not {until}")
+        raise Failure(f"{len(members)} members after {polls} polls, not {until}")
 
 
 @scenario("elastic-autoscaler", who=RAW, others=("librdkafka",), short=False, beyond_kafka=PLAIN)
@@ -87,7 +87,8 @@ def advised(context):
     crew.write(60_000)
     crew.gather(*names)
     scaler = Autoscaler(crew)
-    scaler.follow(scaler.advised, MEMBERS_MAX)
+    # A lone member's speed is known after 15 s, and the advice rises further only once the new members have committed twice.
+    scaler.follow(scaler.advised, MEMBERS_MAX, polls=3 * POLLS_MAX)
     crew.spread(MEMBERS_MAX)
     messages.delete_records(context.wire(), crew.topic, 0, -1)
     scaler.follow(scaler.advised, 1)
