@@ -130,7 +130,8 @@ impl Speed {
                 ..self
             };
         };
-        let (took_ms, came) = (now_ms.saturating_sub(before.at_ms), now.end - before.end);
+        let took_ms = now_ms.saturating_sub(before.at_ms);
+        let came = now.end - before.end;
         let worked = now.committed - before.committed;
         // Offsets that were reset, that are new or gone, say nothing about speed.
         if came < 0 || worked < 0 || before.places != now.places {

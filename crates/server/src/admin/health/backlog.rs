@@ -35,7 +35,8 @@ pub(super) fn add_backlog(
 ) {
     let now = core.group_clock.now(now);
     let now_ms = now.mono_ms;
-    let (node, group) = (core.node(), facts.group.clone());
+    let node = core.node();
+    let group = facts.group.clone();
     let logs = node.partitions();
     let reading = GroupProgress::new(node, &group, now);
     for one in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
@@ -52,7 +53,8 @@ pub(super) fn add_backlog(
             }
             Basis::FormerCommit | Basis::Assignment => continue,
         }
-        let (topic, partition) = (one.topic.id, one.partition);
+        let topic = one.topic.id;
+        let partition = one.partition;
         if node.groups().cursor_of(&group, one.key()).is_none() {
             // The planner does not know Kafka's offset.
             facts.unread += one.lag();
@@ -77,7 +79,8 @@ pub(super) fn add_backlog(
     }
     let Some(snapshot) = snapshot else { return };
     // The unread records of each owner, and the topic with the most.
-    let (mut loads, mut fullest) = (BTreeMap::<&str, u64>::new(), None::<(u64, TopicId)>);
+    let mut loads: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut fullest: Option<(u64, TopicId)> = None;
     for (id, topic) in snapshot
         .topics
         .iter()

@@ -111,7 +111,8 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
             slice: None,
         }];
     };
-    let (mut positions, mut unowned) = (Vec::new(), SlotSet::all().difference(&suspended));
+    let mut positions = Vec::new();
+    let mut unowned = SlotSet::all().difference(&suspended);
     for view in node
         .groups()
         .chains(group, (progress.topic.id, progress.partition))
