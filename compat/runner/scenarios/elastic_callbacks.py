@@ -4,18 +4,25 @@ from typing import Any
 
 from ..context import Context
 from ..handovers import check_callbacks
-from ..workers import Workers
+from ..workers import BATCH, Workers
 from .elastic import RECORDS, elastic
 from .registry import check
+
+
+def _until_batch(crew: Workers, name: str) -> None:
+    """Waits until a member has processed as many records as a batch has."""
+    crew.feed_until(f"{name} has processed {BATCH} records", lambda: crew.done_by(name) >= BATCH)
 
 
 def _come_and_go(crew: Workers) -> None:
     """Moves keys to a newcomer and from a leaver, and back to a member that had them."""
     crew.write(RECORDS)
-    crew.gather("first", "second")
-    crew.feed_until("second at work", lambda: crew.done_by("second"))
-    crew.join("third")
-    crew.feed_until("third at work", lambda: crew.done_by("third"))
+    # A key changes owner only if both members process it. So each processes a batch, which has all its keys, before the next move.
+    crew.gather("first")
+    _until_batch(crew, "first")
+    for newcomer in ("second", "third"):
+        crew.join(newcomer)
+        _until_batch(crew, newcomer)
     crew.leave("third")
     crew.spread(2)
     crew.drain()
