@@ -73,6 +73,17 @@ impl Sieve {
         !self.from.contains(&NEVER)
     }
 
+    /// Returns the slot in which a batch counts that cannot be opened, if it would be `slot` at `offset`.
+    ///
+    /// Such a batch may have records of any slot. So a slice with all slots gets it as long as one of them needs it.
+    pub fn slot_of_unopened(&self, slot: Slot, offset: Offset) -> Slot {
+        if self.from_of(slot) <= offset || !self.has_all_slots() {
+            return slot;
+        }
+        let all = SlotSet::all();
+        all.iter().min_by_key(|slot| self.from_of(*slot)).unwrap_or(slot)
+    }
+
     /// Returns how a reader must compute the slots that it asks [`Self::keeps`] about.
     pub fn scheme(&self) -> &SlotScheme {
         &self.scheme

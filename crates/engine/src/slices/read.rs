@@ -238,6 +238,7 @@ impl<'a> Answer<'a> {
                 // A read that ends within the batch takes it too: its first records would else count as searched.
                 let offset = last.min(self.end - 1);
                 let slot = self.query.sieve.scheme().place(slot, offset);
+                let slot = self.query.sieve.slot_of_unopened(slot, offset);
                 if self.keeps(slot, offset) {
                     tracing::warn!(log = %self.query.log, base_offset = batch.header.base_offset, %error,
                         "a batch cannot be read and is passed on as it is");

@@ -10,7 +10,7 @@ use super::ordered_log::OrderedLog;
 use super::read::{SliceQuery, Stop};
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
-use super::stretch::Opened;
+use super::stretch::{Content, Opened};
 use super::survey::records_of;
 use super::walk::{Halt, Way, walk};
 
@@ -62,7 +62,10 @@ pub fn recall(
         if let Some(span) = batch.spans.within(way.from..end, query.sieve.check()) {
             Barrier::extend(&mut barriers, span);
         }
-        let all = records_of(batch, query.sieve.scheme());
+        let all = records_of(batch, query.sieve.scheme()).map(|(offset, slot)| match batch.content {
+            Content::Unreadable(_) => (offset, query.sieve.slot_of_unopened(slot, offset)),
+            Content::Records(_) | Content::Control => (offset, slot),
+        });
         records.extend(all.filter(|(offset, slot)| keeps(*slot, *offset)));
         ControlFlow::Continue(())
     };

@@ -128,6 +128,23 @@ fn no_setting_lets_a_part_of_the_slots_pass_a_batch_that_cannot_be_opened() {
 }
 
 #[test]
+fn a_merged_slice_gets_a_batch_that_cannot_be_opened_whichever_slots_have_passed_it() {
+    let mut fake = Fake::new();
+    fake.push(Compression::None, 10, &["a", "b"]);
+    fake.push_unreadable();
+    for passed in 0..2 {
+        let mut merged = sieve(&share(passed, 2), 5, Offset::MAX);
+        merged.add(&share(1 - passed, 2), 2);
+        let read = read(&fake, &merged, 2);
+        assert_eq!((read.records.len(), read.end), (1, 5));
+        assert!(share(1 - passed, 2).contains(read.records[0].1));
+        let cache = ScanCache::new(BYTES);
+        let recalled = recall(&fake, &cache, &query(&fake, &merged, 2), fake.end(), BYTES);
+        assert_eq!(recalled.unwrap().records, read.records);
+    }
+}
+
+#[test]
 fn a_missing_field_and_a_message_that_is_not_approved_are_barriers() {
     let placed = MessageType::new(0, &[0, 0, 0, 0, 1, 0]);
     let paid = MessageType::new(0, &[0, 0, 0, 0, 1, 2, 2]);
