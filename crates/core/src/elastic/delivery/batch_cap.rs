@@ -89,11 +89,18 @@ impl BatchCap {
             None if fitting.abs_diff(records) <= records / 4 => records / 2,
             Some(false) | None => fitting,
         };
-        // The smallest cap cannot shrink, so only a larger batch can show a timer. It must fit the interval either way.
-        let may_try_more =
-            records == RECORDS_MIN && measured.ms / RECORDS_MIN * (RECORDS_MIN + 1) < self.interval_ms;
-        let least = RECORDS_MIN + u64::from(may_try_more);
-        self.records = Some(next.clamp(least, records.saturating_mul(2)));
+        let next = next.clamp(RECORDS_MIN, records.saturating_mul(2));
+        // Only another size can show a timer. A larger batch must fit the interval either way, and a single record is enough
+        // only for a member that commits its last one.
+        self.records = Some(if next > RECORDS_MIN || records != RECORDS_MIN {
+            next
+        } else if measured.ms / RECORDS_MIN * (RECORDS_MIN + 1) < self.interval_ms {
+            RECORDS_MIN + 1
+        } else if measured.records == RECORDS_MIN {
+            1
+        } else {
+            next
+        });
     }
 
     /// Finds out whether the time of a commit follows its records. A tenth more time is a change, and so are a quarter more records.
@@ -188,13 +195,23 @@ mod tests {
             earlier_timeouts: 0,
         };
         // The first commit of a timer comes after a part of its period. Some applications leave out their last record.
-        for (first_ms, left_out) in [(120_000, 0), (90_000, 0), (120_000, 1), (90_000, 1)] {
+        for (first_ms, timer_ms, left_out) in [
+            (120_000, 120_000, 0),
+            (90_000, 120_000, 0),
+            (120_000, 120_000, 1),
+            (90_000, 120_000, 1),
+            (280_000, 280_000, 0),
+            (90_000, 280_000, 0),
+        ] {
             let mut cap = BatchCap::new(limit, SliceId::new(1).unwrap(), None);
-            for ms in [first_ms].into_iter().chain([120_000; 12]) {
+            for ms in [first_ms].into_iter().chain([timer_ms; 12]) {
                 let records = cap.room(left_out);
                 cap.committed(Period { ms, records });
             }
-            assert!(cap.room(0) > 1_000, "{first_ms} ms, {left_out} left out: {cap:?}");
+            assert!(
+                cap.room(0) > 1_000,
+                "{first_ms} and {timer_ms} ms, {left_out} left out: {cap:?}"
+            );
         }
     }
 
