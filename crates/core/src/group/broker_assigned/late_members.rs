@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use crate::cursor::Fault;
 use crate::group::assign::{Assignor, Plan, Problem};
 use crate::group::coordinator::{GroupCoordinator, to_ms};
+use crate::group::history::EventKind;
 use crate::group::hooks::Hooks;
 use crate::group::model::TopicPartition;
 use crate::group::state::{MemberState, Partitions, Progress};
@@ -94,7 +95,13 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Makes the rebalance timeout bind a recovered member that has to revoke, unless the broker may have asked for that.
     pub(in crate::group) fn bind_recovered(&mut self, now_ms: u64, group: &str, id: &str) {
         let view = self.model.view(group);
+        let history = self.model.histories().get(group);
+        // A suspension that has ended, or a deferral that was given up, leaves no other trace.
+        let was_commanded = history.is_some_and(|history| {
+            history.contains(EventKind::Pause) || history.contains(EventKind::Deferral)
+        });
         let has_moved = self.model.decisions().get(group).is_some()
+            || was_commanded
             || view.brakes().needs_broker()
             || view
                 .consumer()

@@ -146,6 +146,21 @@ fn a_kip848_member_is_waited_for_also_after_a_restart_and_a_join_that_takes_noth
     assert!(world.bench.coordinator.late_members("g").is_empty());
 }
 
+#[test]
+fn a_revocation_for_a_suspension_that_has_ended_is_waited_for_after_a_restart() {
+    let mut world = World::new(&["a", "b"]);
+    let epoch = world.members.remove("a").unwrap().member_epoch;
+    world.bench.set_suspended(true);
+    world.bench.consumer(&alive("a", epoch, None)).unwrap();
+    world.bench.set_suspended(false);
+    world.restart();
+    for _ in 0..LONG_WAIT_S {
+        world.bench.consumer(&alive("a", epoch, None)).unwrap();
+        world.pass(1_000);
+    }
+    assert_eq!(world.bench.coordinator.late_members("g"), ["a"]);
+}
+
 /// The leader has assigned otherwise than the broker's range does, so the takeover swaps partitions.
 #[test]
 fn the_other_partitions_of_an_eager_group_do_not_wait_for_a_late_member() {
