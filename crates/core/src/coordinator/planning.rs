@@ -408,6 +408,9 @@ impl Coordinator {
                 elastic
                     .control
                     .snapshot(group, parts, &elastic.steering, subscriptions, counts);
+            elastic
+                .steering
+                .keep_unread_whole(group.view(), &mut elastic.ownership, &mut snapshot);
             snapshot.paused |= elastic.drills.is_in_charge(group.id);
             let obstacle = group.view().passed().and_then(|passed| passed.obstacle.as_ref());
             if let Some(obstacle) = obstacle.or(seek_refusal.as_ref()) {

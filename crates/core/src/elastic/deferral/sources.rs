@@ -256,9 +256,7 @@ impl<'a> Sources<'a> {
         let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
         let limits = siblings.filter_map(|tp| Some(self.snapshot.topics.get(&tp.0)?.settings.slices_max));
         let mut siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
-        let is_kept_whole = siblings.any(|tp| {
-            self.snapshot.kept_whole.contains(&tp) || self.ownership.awaits_reader(self.group.id, tp)
-        });
+        let is_kept_whole = siblings.any(|tp| self.snapshot.kept_whole.contains(&tp));
         let most = limits.min().filter(|_| !self.has_to_end(tp) && !is_kept_whole);
         most.map_or(1, |most| most.max(1) as usize)
     }

@@ -74,11 +74,6 @@ impl Ownership {
             split
                 .returned_ms
                 .retain(|member_id, _| view.held_chain(tp, member_id).is_some());
-            split.awaits_reader = split.awaits_reader
-                && view.sharers(tp).is_none_or(|sharers| sharers.len() == 1)
-                && view
-                    .split_cursor(tp)
-                    .is_some_and(|cursor| cursor.chains().all(|(_, chain)| !chain.was_read()));
             true
         });
         rebalance

@@ -109,16 +109,25 @@ impl Ownership {
         rebalance
     }
 
-    /// Keeps a partition that is assigned to one member with that member, until records of a slice are delivered.
+    /// Keeps a partition that is assigned to one member with that member, until it shows that it reads its slice.
     pub(in crate::elastic) fn await_reader(&mut self, group: &str, tp: TopicPartition) {
         self.split_mut(group, tp).awaits_reader = true;
     }
 
-    /// Returns whether a layout must leave a partition with one member, which may read the log instead of its slice.
-    pub(in crate::elastic) fn awaits_reader(&self, group: &str, tp: TopicPartition) -> bool {
-        self.splits
-            .get(group, tp)
-            .is_some_and(|split| split.awaits_reader)
+    /// Returns the partitions that have to stay with one member, which may read the log instead of its slice. The wait for
+    /// a partition ends for good once `is_read` holds for it.
+    pub(in crate::elastic) fn awaiting_readers(
+        &mut self,
+        group: &str,
+        is_read: impl Fn(TopicPartition) -> bool,
+    ) -> Vec<TopicPartition> {
+        let mut awaiting = Vec::new();
+        self.splits.retain(group, |tp, split| {
+            split.awaits_reader = split.awaits_reader && !is_read(tp);
+            awaiting.extend(split.awaits_reader.then_some(tp));
+            true
+        });
+        awaiting
     }
 
     /// Makes a member revoke a partition and get its slots again. No slot's position changes.

@@ -10,8 +10,9 @@
 //! | its new slice, beyond the position | a seek forward on assignment | delivers the records all the same |
 
 use super::Steering;
-use super::lookalikes::{Reassignment, lowest_offset};
+use super::lookalikes::lowest_offset;
 use super::progress::SliceRequest;
+use super::reassignment::Reassignment;
 use super::seeks::{Steer, SteerKind, skips};
 use super::slice_readers::SliceReader;
 use crate::cursor::{Chain, Found, SliceId, SliceOffset};

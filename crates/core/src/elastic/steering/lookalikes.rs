@@ -11,16 +11,14 @@
 //! Then, and after [`LOOKALIKE_WAIT_MS_MAX`] in any case, it gets the whole log. If it is the member's, the member's
 //! next commit proves that.
 
+use super::Steering;
 use super::fetches::{FetchContext, History, Screened};
 use super::readers::Watched;
+use super::reassignment::Reassignment;
 use super::seeks::SteerKind;
-use super::{Steering, name_of};
 use crate::cursor::{Chain, Fault, SliceId};
 use crate::elastic::clients::{Certain, Clients};
-use crate::elastic::gate::{self, Permitted};
-use crate::elastic::ownership::Ownership;
-use crate::group::hooks::Rebalance;
-use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::Offset;
 use crate::limits::{CONSUMING_SIGN_MS, LOOKALIKE_WAIT_MS_MAX, STRAY_FETCH_MS};
@@ -53,49 +51,6 @@ pub(super) struct Holder<'a> {
     may_reset: bool,
     /// The member has committed the log offset of the request.
     is_at_commit: bool,
-}
-
-/// Slots whose members have not read them, to be assigned again at the same positions.
-#[derive(Debug)]
-pub(crate) struct Reassignment {
-    pub(crate) group: String,
-    tp: TopicPartition,
-    /// The member that gets its own slots again. `None`: one member gets all slots.
-    member_id: Option<String>,
-}
-
-impl Reassignment {
-    /// Gives a member its own slots again, under another id. Returns `None` if it is asked to revoke already.
-    pub(super) fn of_holder(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> Option<Self> {
-        let sharing = group.sharers(tp)?.get(member_id)?;
-        (*sharing == Sharing::Holds).then(|| Self {
-            group: group.id.to_owned(),
-            tp,
-            member_id: Some(member_id.to_owned()),
-        })
-    }
-
-    /// Revokes the partition.
-    pub(crate) fn start(&self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) -> Rebalance {
-        let name = name_of(group.topics(), self.tp);
-        group.notice(format!(
-            "{name} is assigned again at the same positions: a member does not fetch its slice, and a client with its \
-             client id and address fetches the log"
-        ));
-        match self.member_id.clone() {
-            Some(member_id) => {
-                let slice = gate::Reassignment {
-                    tp: self.tp,
-                    member_id,
-                };
-                ownership.assign_again(group, &Permitted::for_stuck_member(slice))
-            }
-            None => {
-                ownership.await_reader(group.id, self.tp);
-                ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None)
-            }
-        }
-    }
 }
 
 impl Holder<'_> {

@@ -8,7 +8,8 @@
 //! - `lookups`: end offsets and times that members have looked up.
 //! - `signs`: a member's latest requests, for `pauses`.
 //! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
-//! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
+//! - `lookalikes`: a Fetch that may be a member's; `reassignment` finds that out.
+//! - `slice_readers`: other clients that fetch a slice offset.
 //! - `overtaken`: the offset reset of a member whose position is deleted.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
 //! - `skips`: what seeks on assignment have skipped. `seekers`: which members may do that.
@@ -23,6 +24,7 @@ mod lookups;
 mod overtaken;
 mod progress;
 mod readers;
+mod reassignment;
 mod seekers;
 mod seeks;
 mod signs;

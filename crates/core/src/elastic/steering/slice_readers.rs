@@ -9,7 +9,7 @@
 
 use super::Steering;
 use super::fetches::FetchContext;
-use super::lookalikes::Reassignment;
+use super::reassignment::Reassignment;
 use crate::cursor::{Chain, Fault, Position, SliceId};
 use crate::elastic::clients::{Certain, Clients};
 use crate::group::model::GroupView;

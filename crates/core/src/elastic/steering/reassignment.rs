@@ -1,0 +1,82 @@
+//! A new assignment at the same positions, which shows whether a member reads its slice or the log.
+
+use super::{Steering, name_of};
+use crate::elastic::Snapshot;
+use crate::elastic::gate::{self, Permitted};
+use crate::elastic::ownership::Ownership;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Sharing;
+
+const UNREAD: &str =
+    "its member has not fetched its slice, and a client with that client id and address fetches the log";
+
+/// Slots whose members have not read them, to be assigned again at the same positions.
+#[derive(Debug)]
+pub(crate) struct Reassignment {
+    pub(crate) group: String,
+    pub(super) tp: TopicPartition,
+    /// The member that gets its own slots again. `None`: one member gets all slots.
+    pub(super) member_id: Option<String>,
+}
+
+impl Reassignment {
+    /// Gives a member its own slots again, under another id. Returns `None` if it is asked to revoke already.
+    pub(super) fn of_holder(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> Option<Self> {
+        let sharing = group.sharers(tp)?.get(member_id)?;
+        (*sharing == Sharing::Holds).then(|| Self {
+            group: group.id.to_owned(),
+            tp,
+            member_id: Some(member_id.to_owned()),
+        })
+    }
+
+    /// Revokes the partition.
+    pub(crate) fn start(&self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) -> Rebalance {
+        let name = name_of(group.topics(), self.tp);
+        group.notice(format!(
+            "{name} is assigned again at the same positions: a member does not fetch its slice, and a client with its \
+             client id and address fetches the log"
+        ));
+        match self.member_id.clone() {
+            Some(member_id) => {
+                let slice = gate::Reassignment {
+                    tp: self.tp,
+                    member_id,
+                };
+                ownership.assign_again(group, &Permitted::for_stuck_member(slice))
+            }
+            None => {
+                ownership.await_reader(group.id, self.tp);
+                ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None)
+            }
+        }
+    }
+}
+
+impl Steering {
+    /// Keeps the partitions of a snapshot whole that were assigned to one member for a Fetch of the log, until that member
+    /// fetches its slice. If the Fetch was the member's, a second one would read the same keys beside it.
+    pub(crate) fn keep_unread_whole(
+        &self,
+        group: GroupView<'_>,
+        ownership: &mut Ownership,
+        snapshot: &mut Snapshot,
+    ) {
+        let is_read = |tp| {
+            let mut sharers = group.sharers(tp).into_iter().flatten();
+            !group.is_split(tp)
+                || sharers.any(|(id, sharing)| {
+                    let chain = group.held_chain(tp, id).filter(|_| *sharing == Sharing::Holds);
+                    chain.is_some_and(|(name, chain)| !self.is_fresh(group.id, tp, name, chain))
+                })
+        };
+        for tp in ownership.awaiting_readers(group.id, is_read) {
+            let topic = snapshot.topics.get_mut(&tp.0);
+            if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&tp.1)) {
+                partition.excluded.get_or_insert_with(|| UNREAD.to_owned());
+                snapshot.kept_whole.insert(tp);
+            }
+        }
+    }
+}
