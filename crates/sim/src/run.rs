@@ -412,7 +412,12 @@ impl Run {
                     self.stage = Stage::Calm(self.await_other_tenants(patience, now_ms));
                     return self.world.after_ms(500, Event::Fault);
                 }
+                let was_due = self.oracle.commits.retention.is_due();
                 match self.check_drained() {
+                    // Everything else may have taken all the time.
+                    Err(_) if !was_due && self.oracle.commits.retention.is_due() => {
+                        self.stage = Stage::Calm(self.patience(now_ms));
+                    }
                     // The groups have drained in time, but a lapse of the moving group may yet kill a node.
                     Ok(()) if !self.broker.cluster.as_deref().is_none_or(Cluster::has_moved_back) => {
                         self.stage = Stage::Calm(self.patience(now_ms));

@@ -17,7 +17,10 @@ const ONCE_HARMED: [&str; 9] = [
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
 const ONCE_FAILED: [&str; 4] = ["1000000001091", "121100377", "123100324", "120314798"];
-const ONCE_FAILED_UPSTREAM: [&str; 5] = ["121200019", "120403929", "129300403", "129300585", "129400679"];
+const ONCE_FAILED_UPSTREAM: [&str; 9] = [
+    "121200019", "120403929", "129300403", "129300585", "129400679", "130300186", "130301258", "130306350",
+    "130309899",
+];
 
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
 const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];

@@ -272,7 +272,10 @@ impl Process {
         }
         for ((key, offset), before) in keys.iter().zip(before) {
             // The oracle of progress looks at a split cursor slot by slot. The moving group has oracles of its own.
-            let is_whole = slice_of(*offset).is_none() && key.0 != moves::GROUP;
+            // A first offset may be the broker's own, which the oracles know of only when it is durable.
+            let is_whole = slice_of(*offset).is_none()
+                && key.0 != moves::GROUP
+                && ctx.oracle.replay.groups().cursor_of(&key.0, key.1).is_some();
             if let (true, Some(before), Some(now)) = (is_member && is_whole, before, self.position(key)) {
                 let verdict = ctx.oracle.commits.forward(key, before, now);
                 ctx.oracle.judge(verdict);

@@ -94,8 +94,10 @@ impl Process {
                 ctx.oracle.exemptions.note(Exemption::PauseInEndingSplit);
             } else if self.node().groups().brakes(&key.0).slices_max.is_some() {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderCap);
-            } else if !self.node().groups().brakes(&key.0).parts.is_empty() {
+            } else if self.is_braked(ctx, &key.0) {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderBrake);
+            } else if self.is_hidden_by_sibling(ctx, &key, &member) {
+                ctx.oracle.exemptions.note(Exemption::PauseOfIdleSibling);
             } else {
                 let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
                 let detail = format!("{key:?} is revoked from {member}: {news:?}");
@@ -141,6 +143,24 @@ impl Process {
         let cursor = self.node().groups().cursor_of(group, *tp);
         matches!(cursor, Some(Cursor::Divided(_)))
             && ctx.oracle.strangers.has_compacted_topic(self.node(), group)
+    }
+
+    /// Returns whether a group has a brake on a part, or has just lost one. The next round completes that command.
+    fn is_braked(&self, ctx: &Ctx<'_>, group: &str) -> bool {
+        let since_ms = ctx.world.elapsed_ms().saturating_sub(EVIDENT_MS);
+        !self.node().groups().brakes(group).parts.is_empty()
+            || ctx.oracle.tenants.has_commanded_since(group, since_ms)
+    }
+
+    /// Returns whether a paused partition has no records left, while its member fetches nothing at all and commits in a
+    /// partition of the same number. A client whose queue is full does just the same.
+    fn is_hidden_by_sibling(&self, ctx: &Ctx<'_>, key: &Key, member: &str) -> bool {
+        let records = ctx.oracle.replay.truth().of(key.1);
+        let mut offsets = records.into_iter().flat_map(|records| records.range(0, i64::MAX));
+        ctx.oracle
+            .steering
+            .only_commits_in_sibling(key, member, ctx.world.elapsed_ms())
+            && offsets.all(|(offset, _)| ctx.oracle.delivery.has(key, offset))
     }
 
     /// Returns whether a member is to revoke a partition: one that it shares or is going to share, or a whole one.

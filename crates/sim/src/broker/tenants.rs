@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anabranch_core::Refused;
 use anabranch_core::cursor::{ChainState, Cursor};
+use anabranch_core::group::state::Sharing;
 use anabranch_core::group::{Effects, KeyLayout, Part, PartBrake, Withheld};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::{Command, Resource};
@@ -250,7 +251,9 @@ impl Process {
         if result.is_err() {
             return;
         }
-        ctx.oracle.tenants.commanded(group, part, brake);
+        ctx.oracle
+            .tenants
+            .commanded(group, part, brake, ctx.world.elapsed_ms());
         if brake.records_per_second.is_some() {
             ctx.saw(match part {
                 Part::Key(_) => Sight::KeyLimited,
@@ -315,10 +318,12 @@ impl Process {
         if !apart.is_empty() {
             ctx.saw(Sight::LoudKeyApart);
         }
+        // One that is to revoke first commits what it has fetched, which takes a slow member long.
+        let staying = mixing.into_iter().filter(|reader| !reader.yields);
         let status = Status {
             parts,
             has_layout: layout.is_some() || !withheld.is_empty(),
-            mixing: BTreeSet::from_iter(mixing.into_iter().map(|reader| reader.member)),
+            mixing: BTreeSet::from_iter(staying.map(|reader| reader.member)),
         };
         ctx.oracle.tenants.shown(group, status, ctx.world.elapsed_ms());
     }
@@ -341,9 +346,14 @@ impl Process {
                 }
                 has_quiet_slots |= !slots.is_empty();
             }
+            let mut shared = group
+                .consumer()
+                .into_iter()
+                .flat_map(|group| group.shared.values());
             readers.extend(has_backlog.then(|| BacklogReader {
                 member: member.clone(),
                 has_quiet_slots,
+                yields: shared.any(|sharers| sharers.get(member) == Some(&Sharing::Yields)),
             }));
         }
         readers
@@ -353,6 +363,7 @@ impl Process {
 struct BacklogReader {
     member: String,
     has_quiet_slots: bool,
+    yields: bool,
 }
 
 /// Returns the slots that a member reads of a partition that is assigned to it.

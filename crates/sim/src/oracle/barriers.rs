@@ -14,7 +14,7 @@ use super::exemptions::Exemption;
 use super::progress::Facts;
 use super::truth::Barrier;
 use super::work::Worker;
-use super::{Oracles, Verdict, Violation};
+use super::{Oracles, Verdict, Violation, slices};
 use crate::plan::Plan;
 use crate::record::BARRIER_IDS;
 use crate::sights::Sight;
@@ -46,6 +46,21 @@ impl Oracles {
             self.exemptions.note(Exemption::SeekPastBarrier);
             self.work.sought_past.entry(key).or_default().extend(passed);
         }
+    }
+
+    /// Checks the log offsets of records that have come with a batch that cannot be opened, although their slots are beyond
+    /// them. Only a seek takes a slot there.
+    pub(super) fn check_unfiltered(&mut self, key: &Key, offsets: &[i64]) -> Verdict {
+        let sought_past = self.work.sought_past.get(key);
+        for offset in offsets {
+            if sought_past.is_none_or(|all| !all.contains(offset)) {
+                let detail =
+                    format!("{key:?}: the record at {offset} comes again, and no member has sought past it");
+                return Err(Violation::new(slices::RECORDS, detail));
+            }
+            self.exemptions.note(Exemption::BatchAfterSeek);
+        }
+        Ok(())
     }
 
     /// Checks the record at the log offset `at`, which a member begins in a slice.

@@ -124,8 +124,8 @@ impl Deferrals {
         self.limited.insert(group.to_owned());
     }
 
-    /// Notes that a member has sought out of its slice on assignment. One member may then get the whole partition, so that
-    /// the broker learns whose Fetch that is.
+    /// Notes that a member has sought out of its slice on assignment, or that a script which looks like one waits. One
+    /// member may then get the whole partition, so that the broker learns whose Fetch that is.
     pub(super) fn left_slice(&mut self, group: &str, step: u64) {
         let until = self.mixed_until.entry(group.to_owned()).or_default();
         *until = step.max(*until);

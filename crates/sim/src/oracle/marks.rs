@@ -46,6 +46,12 @@ impl Marks {
             .retain(|of, position| !(position.is_revoked && of.0 == client && of.1 == *key));
     }
 
+    /// Returns whether a member of a group has set its own position in a partition that it still has.
+    pub fn has_own_position(&self, group: &str) -> bool {
+        let mut all = self.own_positions.iter();
+        all.any(|((_, key), position)| key.0 == group && !position.is_revoked)
+    }
+
     /// Returns whether a group has a durable mark that had a cause.
     pub fn is_marked(&self, group: &str) -> bool {
         self.marked.contains(group)

@@ -218,7 +218,11 @@ impl Oracles {
         if slice_of(got.asked).is_none() && !is_redirected {
             let records = self.read(reader.who, got.tp, got.asked, got.high_watermark, &got.batches);
             let end = records.last().map_or(got.asked, |(offset, _)| offset + 1);
-            return slices::Found { records, end };
+            return slices::Found {
+                records,
+                end,
+                ..slices::Found::default()
+            };
         }
         let none = truth::Records::default();
         let records = self.replay.truth().of(got.tp).unwrap_or(&none);
@@ -240,6 +244,8 @@ impl Oracles {
                     let verdict = self.agreement.observe(got.tp, at, *id, reader.who);
                     self.judge(verdict);
                 }
+                let verdict = self.check_unfiltered(&key, &found.unfiltered);
+                self.judge(verdict.map_err(|violation| violation.about(&key)));
                 found
             }
             Err(violation) => {

@@ -12,6 +12,7 @@ use anabranch_core::node::Node;
 use super::work::Worker;
 use super::{Oracles, Verdict, Violation};
 use crate::client::member::{SESSION_MS, Style};
+use crate::message::Tp;
 
 /// The sentence about a member that owes nothing.
 pub const SENTENCE: &str = "a member is removed only if it has left, was replaced, or has let a timeout pass";
@@ -33,6 +34,8 @@ pub struct Removals {
     members: BTreeMap<String, Heard>,
     /// The last step at which each group has had a reason for a rebalance on Kafka.
     changed: BTreeMap<String, u64>,
+    /// The partitions that have been in a target assignment of each group.
+    targeted: BTreeMap<String, BTreeSet<Tp>>,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +115,15 @@ impl Removals {
                 old.member.topics != member.topics || old.member.assignor != member.assignor
             }),
             GroupChange::Led { .. } => true,
+            // A node learns of a new partition some time after Kafka has created it.
+            GroupChange::Target { partitions, .. } => {
+                let targeted = self.targeted.entry(group.to_owned()).or_default();
+                let known = targeted.len();
+                for (topic, numbers) in partitions {
+                    targeted.extend(numbers.iter().map(|number| (*topic, *number)));
+                }
+                targeted.len() > known
+            }
             _ => false,
         };
         if is_change {

@@ -125,8 +125,16 @@ impl Oracles {
         } else {
             0
         };
+        if got.batches.is_empty() {
+            self.deferrals.left_slice(&key.0, self.step);
+        }
         if *withheld * FETCH_WAIT_MS > WITHHELD_MS_MAX {
-            problem = Some(format!("nothing, {withheld} times"));
+            if self.tenants.has_stopped_key(&key.0) && self.marks.has_own_position(&key.0) {
+                self.exemptions.note(Exemption::ReaderBesideSuspendedKey);
+                *withheld = 0;
+            } else {
+                problem = Some(format!("nothing, {withheld} times"));
+            }
         }
         if let Some(problem) = problem {
             let detail = format!("{key:?}: it asks at {} and gets {problem}", got.asked);

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::boundary::{Boundary, Side};
 use super::commits::Key;
 use super::rested::Rested;
-use super::truth::Records;
+use super::truth::{Barrier, Records};
 use super::{Verdict, Violation};
 use crate::message::{Got, Tp};
 use crate::record::{self, RecordId};
@@ -49,6 +49,8 @@ pub struct Found {
     pub records: Vec<(i64, RecordId)>,
     /// Where the last batch ends, as its header says.
     pub end: i64,
+    /// The log offsets of the records that a slice with all slots has passed, in batches that cannot be opened.
+    pub unfiltered: Vec<i64>,
 }
 
 #[derive(Clone, Debug)]
@@ -259,7 +261,14 @@ impl Slices {
                 return Err(of(format!("a record at {at}, where nothing is durable")));
             };
             // A removed member on a new connection is a reader outside the group, and gets all keys as on Kafka.
-            let is_its = !reader.is_member || meaning.has(slot, at);
+            let mut is_its = !reader.is_member || meaning.has(slot, at);
+            if !is_its
+                && records.barriers().get(&at) == Some(&Barrier::Unopened)
+                && meaning.pieces.slots().is_all()
+            {
+                found.unfiltered.push(at);
+                is_its = true;
+            }
             if there != *number || at <= last || !is_its {
                 return Err(of(format!(
                     "record {number} at {at}, of slot {}, behind {last}; the log has record {there}, the slice {:?}",

@@ -27,6 +27,8 @@ pub struct Steering {
     paused: BTreeMap<(usize, Key), String>,
     /// When a request of a client last showed that it consumes a partition, in milliseconds since the start of the run.
     consumed_ms: BTreeMap<(usize, Tp), u64>,
+    /// When the last Fetch of each client arrived, in milliseconds since the start of the run.
+    fetched_ms: BTreeMap<usize, u64>,
     /// The partitions that each client has fetched since their assignment, on a connection that is still open.
     readers: BTreeSet<(usize, Tp)>,
     /// The last acknowledged commit of each member.
@@ -57,6 +59,7 @@ impl Steering {
     /// Notes that a Fetch has reached the broker.
     pub fn fetched(&mut self, client: usize, tp: Tp, now_ms: u64) {
         self.consumed_ms.insert((client, tp), now_ms);
+        self.fetched_ms.insert(client, now_ms);
         self.readers.insert((client, tp));
     }
 
@@ -96,6 +99,19 @@ impl Steering {
         evident
             .map(|((_, key), member)| (key.clone(), member.clone()))
             .collect()
+    }
+
+    /// Returns whether a member that has paused a partition has lately sent no Fetch at all, and a commit with progress in the
+    /// same partition of another topic.
+    pub fn only_commits_in_sibling(&self, key: &Key, member: &str, now_ms: u64) -> bool {
+        let is_recent = |at_ms: &u64| now_ms <= at_ms + EVIDENT_MS;
+        let pauses = self.paused.iter();
+        let mut pauses = pauses.filter(|((_, paused), by)| paused == key && *by == member);
+        pauses.any(|((client, _), _)| {
+            let mut consumed = self.consumed_ms.iter();
+            !self.fetched_ms.get(client).is_some_and(is_recent)
+                && consumed.any(|((of, tp), at_ms)| of == client && tp.1 == key.1.1 && is_recent(at_ms))
+        })
     }
 
     /// Notes a durable list of sharers.

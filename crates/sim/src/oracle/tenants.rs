@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::group::{Part, PartBrake};
+use anabranch_core::node::Node;
 
 use super::commits::Key;
 use super::{Oracles, Verdict, Violation, watch};
@@ -49,7 +50,7 @@ pub struct Status {
     pub parts: BTreeMap<Part, PartBrake>,
     /// Whether the layout for keys stands in for the planner, or a partition is withheld.
     pub has_layout: bool,
-    /// The members that have a loud slot with a backlog, and quiet slots too.
+    /// The members that have a loud slot with a backlog, and quiet slots too, and have not been asked to revoke any.
     pub mixing: BTreeSet<String>,
 }
 
@@ -62,8 +63,10 @@ pub struct Tenants {
     pub continuations: u64,
     /// The parts for which `suspend` has returned, by group.
     stopped: BTreeMap<String, BTreeSet<Part>>,
-    /// The groups that have ever had a brake on a part.
-    braked: BTreeSet<String>,
+    /// The parts whose latest command does not suspend them, by group. At a node it can take effect long after it was sent.
+    continued: BTreeMap<String, BTreeSet<Part>>,
+    /// When each group has last had a command for a part, in milliseconds since the start of the run.
+    commanded_ms: BTreeMap<String, u64>,
     statuses: BTreeMap<String, Status>,
     /// Since when each group has had a member with both kinds of slots, in milliseconds since the start of the run.
     mixing_since_ms: BTreeMap<String, u64>,
@@ -81,20 +84,41 @@ impl Tenants {
     }
 
     /// Notes a command that sets the brake of a part. It need not become durable.
-    pub fn commanded(&mut self, group: &str, part: &Part, brake: PartBrake) {
-        self.braked.insert(group.to_owned());
-        if brake.is_suspended {
+    pub fn commanded(&mut self, group: &str, part: &Part, brake: PartBrake, now_ms: u64) {
+        self.commanded_ms.insert(group.to_owned(), now_ms);
+        let continued = self.continued.entry(group.to_owned()).or_default();
+        if !brake.is_suspended {
+            continued.insert(part.clone());
+            self.continuations += 1;
+        } else if !continued.remove(part) {
             return;
         }
-        self.continuations += 1;
         if let Some(parts) = self.stopped.get_mut(group) {
             parts.remove(part);
         }
     }
 
+    /// Ends the stops that an earlier `continue` has ended only now. `node` is the durable state.
+    pub(super) fn note_late_continuations(&mut self, node: &Node) {
+        for (group, parts) in &mut self.stopped {
+            let continued = self.continued.get(group);
+            parts.retain(|part| {
+                continued.is_none_or(|continued| !continued.contains(part))
+                    || node.groups().brakes(group).part(part).is_suspended
+            });
+        }
+    }
+
+    /// Returns whether the operator has changed the brake of a part of a group after a moment of the run.
+    pub fn has_commanded_since(&self, group: &str, since_ms: u64) -> bool {
+        self.commanded_ms
+            .get(group)
+            .is_some_and(|at_ms| *at_ms >= since_ms)
+    }
+
     /// Returns whether the operator has ever braked a part of a group.
     pub fn has_ever_braked(&self, group: &str) -> bool {
-        self.braked.contains(group)
+        self.commanded_ms.contains_key(group)
     }
 
     /// Notes what the operator sees of a group, `now_ms` after the start of the run.

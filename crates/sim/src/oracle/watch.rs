@@ -117,6 +117,7 @@ impl Oracles {
             false => self.replay.committed(upto, &mut watch),
         };
         self.judge(verdict);
+        self.tenants.note_late_continuations(self.replay.node());
         self.judge(self.check_not_passed());
     }
 }

@@ -65,6 +65,7 @@ impl Run {
         let is_switched_off = self.oracle.callbacks.topics_are_joined && joins::is_switched_off(node);
         consumer.is_some_and(|consumer| self.oracle.strangers.unfit(consumer).is_none())
             && !self.oracle.marks.is_marked(id)
+            && !self.oracle.marks.has_own_position(id)
             && !self.oracle.strangers.has_compacted_topic(node, id)
             && !enabling::is_disabled(node, id)
             && !is_switched_off

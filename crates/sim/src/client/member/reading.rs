@@ -124,7 +124,7 @@ impl Member {
         if !got.batches.is_empty() {
             part.end = got.high_watermark;
         }
-        let Found { records, end } = ctx.oracle.read_as_member(&reader, got);
+        let Found { records, end, .. } = ctx.oracle.read_as_member(&reader, got);
         let Some((last, _)) = records.last() else { return };
         let (next, committed) = self.habits.behind(end, *last);
         part.before = part.position;

@@ -43,6 +43,11 @@ impl Retention {
         self.in_kafka.insert(key.clone(), step);
     }
 
+    /// Returns whether the run has begun to wait for Kafka to get the last commits.
+    pub fn is_due(&self) -> bool {
+        self.due.is_some()
+    }
+
     /// Checks that Kafka has got the commits that were acknowledged before the first call.
     pub fn check_mirrored(&mut self, node: &Node) -> Verdict {
         let due = self.due.get_or_insert_with(|| self.sent.clone());
