@@ -157,7 +157,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         !member_id.is_empty() || self.hooks.has_carried_member(caller, group)
     }
 
-    /// Gives a group without members an unsplit cursor at `offset`.
+    /// Gives a group without members an unsplit cursor at `offset`, with the metadata of its last commit.
     pub(crate) fn reset_cursor(
         &mut self,
         step: &mut Step<'_>,
@@ -165,11 +165,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         key: (TopicId, i32),
         offset: Offset,
     ) {
+        let before = self.model.view(group).cursor(key);
         let plain = Plain {
             offset,
             leader_epoch: -1,
             commit_ms: step.now.wall_ms,
-            ..Plain::default()
+            ..before.map_or_else(Plain::default, |cursor| cursor.outside_view(None))
         };
         let committer = Committer {
             member_id: "",
