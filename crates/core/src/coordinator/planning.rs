@@ -373,7 +373,7 @@ impl Coordinator {
     }
 
     /// Returns a group as the planner sees it: an unsplit partition is with the member of its target assignment.
-    pub(super) fn snapshot(
+    pub(crate) fn snapshot(
         &mut self,
         step: &mut Step<'_>,
         group: &str,

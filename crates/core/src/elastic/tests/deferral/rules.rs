@@ -6,10 +6,10 @@ use super::super::planning::slot_of;
 use super::fixture::{FIRST, Incident};
 use crate::elastic::gate::Permitted;
 use crate::elastic::{Entry, Mode};
-use crate::group::Topics;
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
+use crate::group::{Topics, Uncounted};
 use crate::ids::Offset;
 
 impl Incident {
@@ -366,29 +366,33 @@ fn commits_that_stand_at_the_last_record_for_a_minute_cancel() {
 }
 
 #[test]
-fn the_layout_leaves_a_partition_with_one_member_until_that_has_read_its_slice() {
-    let owners_after_merge = |incident: &mut Incident, awaits_reader: bool| {
-        let tp = incident.tp(0);
-        let topics = incident.bench.topics.clone();
-        let mut step = Step::new(incident.bench.now, &topics);
-        let coordinator = &mut incident.bench.coordinator;
-        coordinator.change(&mut step, "g", |elastic, group| {
-            if awaits_reader {
-                elastic.ownership.await_reader("g", tp);
-            }
-            let merge = Permitted::for_stuck_member(tp);
-            elastic.ownership.assign_to_one(group, &merge, None)
-        });
-        incident.bench.take(step.effects);
-        incident.round();
-        incident.wait(3);
-        incident.owners(0).len()
-    };
-    assert!(owners_after_merge(&mut Incident::deferring(), false) > 1);
-
+fn a_partition_stays_with_one_member_until_that_has_fetched_its_slice() {
     let mut incident = Incident::deferring();
-    assert_eq!(owners_after_merge(&mut incident, true), 1);
+    let tp = incident.tp(0);
+    let topics = incident.bench.topics.clone();
+    let mut step = Step::new(incident.bench.now, &topics);
+    let coordinator = &mut incident.bench.coordinator;
+    coordinator.change(&mut step, "g", |elastic, group| {
+        elastic.ownership.await_reader("g", tp);
+        let merge = Permitted::for_stuck_member(tp);
+        elastic.ownership.assign_to_one(group, &merge, None)
+    });
+    incident.bench.take(step.effects);
+    let is_kept_whole = |incident: &mut Incident| {
+        let mut step = Step::new(incident.bench.now, &topics);
+        let snapshot = incident.bench.coordinator.snapshot(&mut step, "g", &Uncounted);
+        incident.bench.take(step.effects);
+        snapshot.unwrap().kept_whole.contains(&tp)
+    };
+    assert!(is_kept_whole(&mut incident));
+    incident.paused = incident.members.iter().copied().collect();
+    incident.wait(3);
+    assert!(is_kept_whole(&mut incident) && incident.owners(0).len() == 1);
+
+    // A Fetch is enough, since a partition may have no records.
+    incident.paused.clear();
+    incident.wait(1);
+    assert!(!is_kept_whole(&mut incident));
     incident.run(5, 5);
     assert!(incident.owners(0).len() > 1);
-    incident.finish();
 }
