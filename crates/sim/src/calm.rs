@@ -50,11 +50,6 @@ impl Patience {
         now_ms - self.progress_ms > UNCOMMITTED_BACKLOG_MS + STILL_MS
     }
 
-    /// Returns whether the wait has also had room for a deferral's wait for its last commits.
-    pub(crate) fn has_outlasted_last_commits(&self, now_ms: u64) -> bool {
-        now_ms - self.since_ms > self.withheld_ms + AT_LEAST_MS + UNCOMMITTED_BACKLOG_MS
-    }
-
     /// Returns whether the revocations up to the last progress have left the members' budgets, and a move has had its time.
     pub(crate) fn has_outlasted_budget(&self, now_ms: u64) -> bool {
         now_ms - self.progress_ms > BUDGET_MS + STILL_MS

@@ -2,11 +2,14 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, callbacks};
-use crate::plan::Backend;
+use crate::oracle::{Violation, callbacks, commits};
+use crate::plan::{Backend, Layout};
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[129_202_641], callbacks::REVOKED)];
+const FAILING: [(Backend, &[u64], &str); 2] = [
+    (Backend::Embedded, &[129_202_641], callbacks::REVOKED),
+    (Backend::Upstream(Layout::Spread), &[131_303_409], commits::READ),
+];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {

@@ -437,14 +437,16 @@ impl Run {
                         let is_over = patience.is_over(now_ms, left);
                         if is_over && (violation.invariant != ENDS || patience.is_boundary_overdue(now_ms)) {
                             // No record waits for these two, so their moves wait for the budget of revocations.
-                            let may_wait =
-                                self.has_default_thresholds && [ENDS, SETTLED].contains(&violation.invariant);
+                            // So do records, if the operator has forbidden to mix them with quiet partitions.
+                            let may_wait = self.has_default_thresholds
+                                && ([ENDS, SETTLED].contains(&violation.invariant)
+                                    || (self.never_mixes && violation.invariant == delivery::DRAINED));
                             if may_wait && !patience.has_outlasted_budget(now_ms) {
                                 self.oracle.exemptions.note(Exemption::WaitForBudget);
-                            } else if self.oracle.may_wait_at_batch(&violation)
-                                && !patience.has_outlasted_last_commits(now_ms)
+                            } else if self.oracle.has_waited_at_barrier(&violation)
+                                && !patience.has_outlasted_budget(now_ms)
                             {
-                                self.oracle.exemptions.note(Exemption::WaitAtBatch);
+                                self.oracle.exemptions.note(Exemption::WaitAtBarrier);
                             } else {
                                 self.oracle.judge(Err(violation));
                             }

@@ -17,9 +17,17 @@ const ONCE_HARMED: [&str; 9] = [
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
 const ONCE_FAILED: [&str; 4] = ["1000000001091", "121100377", "123100324", "120314798"];
-const ONCE_FAILED_UPSTREAM: [&str; 9] = [
-    "121200019", "120403929", "129300403", "129300585", "129400679", "130300186", "130301258", "130306350",
+const ONCE_FAILED_UPSTREAM: [&str; 10] = [
+    "121200019",
+    "120403929",
+    "129300403",
+    "129300585",
+    "129400679",
+    "130300186",
+    "130301258",
+    "130306350",
     "130309899",
+    "2000131200513",
 ];
 
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.

@@ -32,6 +32,16 @@ impl Oracles {
         }
     }
 
+    /// Returns whether undone records may wait at a barrier, or have done so until the run's time was over. A group that commits
+    /// the offsets of its last records never shows that it is done with those before it.
+    pub fn has_waited_at_barrier(&self, violation: &Violation) -> bool {
+        let is_concerned = |(group, _): &Key| self.outside.last_offset_groups.contains(group);
+        let is_waiting = violation.invariant == super::delivery::DRAINED
+            && violation.about.as_ref().is_some_and(is_concerned)
+            && self.replay.truth().has_unopened_batch();
+        is_waiting || self.exemptions.count(Exemption::WaitAtBarrier) > 0
+    }
+
     /// Notes that a member seeks over these log offsets of its slice. The broker reads none of them for it.
     pub(super) fn excuse_barriers(&mut self, key: Key, offsets: Range<i64>) {
         let Some(records) = self.replay.truth().of(key.1) else {
@@ -46,6 +56,21 @@ impl Oracles {
             self.exemptions.note(Exemption::SeekPastBarrier);
             self.work.sought_past.entry(key).or_default().extend(passed);
         }
+    }
+
+    /// Notes that a member seeks away from a log offset, and is taken back. If that is within a batch that cannot be opened,
+    /// its client does not drop the earlier records of that batch.
+    pub(super) fn excuse_batch_at(&mut self, key: &Key, position: i64) {
+        let Some(records) = self.replay.truth().of(key.1) else {
+            return;
+        };
+        let is_unopened = |offset: &i64| records.barriers().get(offset) == Some(&Barrier::Unopened);
+        let earlier = (0..=position).rev().take_while(is_unopened).skip(1);
+        self.work
+            .sought_past
+            .entry(key.clone())
+            .or_default()
+            .extend(earlier);
     }
 
     /// Checks the log offsets of records that have come with a batch that cannot be opened, although their slots are beyond

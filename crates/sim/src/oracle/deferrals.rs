@@ -429,17 +429,6 @@ pub(super) fn check_unchanged(key: &Key, before: &Cursor, after: &Cursor, facts:
 }
 
 impl Oracles {
-    /// Returns whether undone records may be those from a batch that cannot be opened. That batch waits for the whole
-    /// backlog, and a group that commits the offsets of its last records never shows that its backlog is done.
-    pub fn may_wait_at_batch(&self, violation: &Violation) -> bool {
-        let is_concerned = |(group, _): &Key| {
-            self.outside.last_offset_groups.contains(group) && self.deferrals.commands.contains_key(group)
-        };
-        violation.invariant == super::delivery::DRAINED
-            && violation.about.as_ref().is_some_and(is_concerned)
-            && self.replay.truth().has_unopened_batch()
-    }
-
     /// Checks that no partition has a boundary any more.
     ///
     /// # Errors

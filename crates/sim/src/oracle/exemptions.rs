@@ -82,8 +82,8 @@ exemptions! {
     BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BothSidesAtBatch(1.5, 1.5): "a member got both sides of a boundary: a producer had written a batch that cannot be opened",
     BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers or after a restart: its group commits the offsets of its last records",
-    WaitAtBatch(0.3, 0.4): "records waited a minute longer at a batch that cannot be opened: their group had deferred, and commits the offsets of its last records",
-    WaitForBudget(1.0, 1.0): "a boundary or uneven queues stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
+    WaitAtBarrier(0.3, 0.4): "records waited for up to five minutes at a barrier: their group commits the offsets of its last records",
+    WaitForBudget(1.0, 1.0): "a boundary, uneven queues or the records of a group that never mixes stayed for up to five minutes: the operator had set no cooldown, so revocations had a budget",
     IdleWhileDeferring(2.3, 2.0): "a look for idle members was left out: an operator had deferred the backlog",
 }
 

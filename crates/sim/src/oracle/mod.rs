@@ -411,7 +411,9 @@ impl Oracles {
         let log = node
             .topic_by_id(key.1.0)
             .and_then(|topic| node.log(topic.log(key.1.1)?));
-        let deleted = log.map_or(0, |log| log.decided_start().min(self.log_start.allowed(key.1)));
+        let deleted = log
+            .map_or(i64::MAX, |log| log.decided_start())
+            .min(self.log_start.allowed(key.1));
         let start = self.log_start.highest(key.1).max(deleted);
         let verdict = self.delivery.resumed(key, position, start);
         self.judge(verdict);

@@ -56,6 +56,7 @@ impl Oracles {
         }
         if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
             self.sights.push(Sight::SoughtEndInSplit);
+            self.excuse_batch_at(&key, log_offset(told));
             if checks_start {
                 let skipped = log_offset(told)..log_offset(end);
                 self.steering.undone_seeks.push((key, skipped));

@@ -306,8 +306,13 @@ impl Watch<'_> {
                 self.sights.push(Sight::ChainOfMany);
             }
         }
-        self.slices
-            .edited(key, edits, Boundary::of(cursor).as_ref(), self.step)?;
+        let named = self
+            .slices
+            .edited(key, edits, Boundary::of(cursor).as_ref(), self.step);
+        // A node that drops a topic which Kafka has deleted may crash after its ids, and the next one may use them again.
+        if !self.deleted_in_kafka.contains_key(&key.1.0) {
+            named?;
+        }
         let none = Records::default();
         let facts = Facts {
             records: truth.in_group(key).unwrap_or(&none),
