@@ -17,7 +17,8 @@ def _until_batch(crew: Workers, name: str) -> None:
 def _come_and_go(crew: Workers) -> None:
     """Moves keys to a newcomer and from a leaver, and back to a member that had them."""
     crew.write(RECORDS)
-    # A key changes owner only if both members process it. So each processes a batch, which has all its keys, before the next move.
+    # A key changes owner only if both members process it. So each processes a batch, which has all its keys,
+    # before the next move.
     crew.gather("first")
     _until_batch(crew, "first")
     for newcomer in ("second", "third"):
