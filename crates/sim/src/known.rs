@@ -2,12 +2,19 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, callbacks, commits};
+use crate::oracle::{Violation, callbacks, commits, delivery, progress, work};
 use crate::plan::{Backend, Layout};
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 2] = [
+const FAILING: [(Backend, &[u64], &str); 5] = [
     (Backend::Embedded, &[129_202_641], callbacks::REVOKED),
+    (Backend::Embedded, &[131_502_155], work::ALONE),
+    (
+        Backend::Embedded,
+        &[131_502_477, 131_503_151],
+        progress::DELIVERED,
+    ),
+    (Backend::Embedded, &[131_509_386], delivery::DRAINED),
     (Backend::Upstream(Layout::Spread), &[131_303_409], commits::READ),
 ];
 

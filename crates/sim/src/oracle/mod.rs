@@ -110,6 +110,7 @@ pub mod watch;
 pub mod watermark;
 pub mod work;
 
+use anabranch_core::log::Log;
 use anabranch_core::node::Node;
 use anabranch_wire::batch::BatchHeader;
 use bytes::Bytes;
@@ -412,7 +413,7 @@ impl Oracles {
             .topic_by_id(key.1.0)
             .and_then(|topic| node.log(topic.log(key.1.1)?));
         let deleted = log
-            .map_or(i64::MAX, |log| log.decided_start())
+            .map_or(i64::MAX, Log::decided_start)
             .min(self.log_start.allowed(key.1));
         let start = self.log_start.highest(key.1).max(deleted);
         let verdict = self.delivery.resumed(key, position, start);

@@ -60,13 +60,18 @@ impl Strangers {
 
     /// Returns whether a group subscribes to a compacted topic, which the operator has not accepted.
     pub fn has_compacted_topic(&self, node: &Node, id: &str) -> bool {
+        !self.accepts_compacted && Self::reads_compacted_topic(node, id)
+    }
+
+    /// Returns whether a group subscribes to a compacted topic, accepted or not.
+    pub(super) fn reads_compacted_topic(node: &Node, id: &str) -> bool {
         let group = node.groups().groups().get(id).and_then(|group| group.consumer());
         let members = group.into_iter().flat_map(|group| group.members.values());
         let mut topics = members.flat_map(|state| &state.member.topics);
         let is_compacted = node
             .topic_by_name(LOOKUP)
             .is_some_and(|topic| topic.configs.contains_key(CLEANUP_POLICY));
-        is_compacted && !self.accepts_compacted && topics.any(|topic| topic == LOOKUP)
+        is_compacted && topics.any(|topic| topic == LOOKUP)
     }
 
     /// Returns the address of a member that stands in the way of a split, if the group has one.

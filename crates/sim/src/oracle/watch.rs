@@ -372,7 +372,7 @@ impl Watch<'_> {
         let mut keys = group.cursors.keys().map(|tp| (id.to_owned(), *tp));
         let must_merge = keys
             .any(|key| self.why_split_must_end(node, &key).is_some() || Self::is_switched_off(node, &key));
-        let is_disabled = enabling::is_disabled(node, id) || self.strangers.has_compacted_topic(node, id);
+        let is_disabled = enabling::is_disabled(node, id) || Strangers::reads_compacted_topic(node, id);
         // A member that commits its last offset reaches the boundary only with a later record.
         if must_merge || is_disabled || self.outside.last_offset_groups.contains(id) {
             self.deferrals.cancelled(id);
