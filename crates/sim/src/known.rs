@@ -2,11 +2,11 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, callbacks, commits, delivery, progress, work};
-use crate::plan::{Backend, Layout};
+use crate::oracle::{Violation, callbacks, delivery, progress, work};
+use crate::plan::Backend;
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 5] = [
+const FAILING: [(Backend, &[u64], &str); 4] = [
     (Backend::Embedded, &[129_202_641], callbacks::REVOKED),
     (Backend::Embedded, &[131_502_155], work::ALONE),
     (
@@ -15,7 +15,6 @@ const FAILING: [(Backend, &[u64], &str); 5] = [
         progress::DELIVERED,
     ),
     (Backend::Embedded, &[131_509_386], delivery::DRAINED),
-    (Backend::Upstream(Layout::Spread), &[131_303_409], commits::READ),
 ];
 
 /// Returns whether a seed is listed with this violation.

@@ -17,7 +17,7 @@ const ONCE_HARMED: [&str; 9] = [
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
 const ONCE_FAILED: [&str; 4] = ["1000000001091", "121100377", "123100324", "120314798"];
-const ONCE_FAILED_UPSTREAM: [&str; 10] = [
+const ONCE_FAILED_UPSTREAM: [&str; 11] = [
     "121200019",
     "120403929",
     "129300403",
@@ -27,6 +27,7 @@ const ONCE_FAILED_UPSTREAM: [&str; 10] = [
     "130301258",
     "130306350",
     "130309899",
+    "131303409",
     "2000131200513",
 ];
 

@@ -3,7 +3,8 @@
 //! Topics are named by id from version 10 of the first two on, by name before; the core takes both.
 
 use anabranch_core::group::{
-    CommitPartition, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef,
+    CommitAnswer, CommitPartition, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetCommit, OffsetFetch,
+    TopicRef,
 };
 use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_wire::ErrorCode;
@@ -48,6 +49,12 @@ pub(super) fn name_and_id(topic: TopicRef) -> (String, Uuid) {
 
 pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let (answer, after) = store_commit(&call, request);
+    call.after(&commit_response(answer, |error| call.code(error)), after)
+}
+
+/// Has the coordinator handle a commit. Returns its answer, and the entry that makes it durable.
+pub(crate) fn store_commit(call: &Call<'_>, request: OffsetCommitRequest) -> (CommitAnswer, Lsn) {
     let version = call.version();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|one| CommitPartition {
@@ -61,7 +68,7 @@ pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
             partitions.collect(),
         )
     });
-    let caller = caller(&call);
+    let caller = caller(call);
     let request = OffsetCommit {
         version,
         group_id: request.group_id,
@@ -71,7 +78,7 @@ pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
         retention_ms: request.retention_time_ms,
         topics: topics.collect(),
     };
-    let (answer, after) = if call.is_draining() {
+    if call.is_draining() {
         let refuse = |one: &CommitPartition| (one.partition, ErrorCode::NotCoordinator);
         let topics = request.topics.into_iter();
         (
@@ -83,14 +90,18 @@ pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
     } else {
         call.broker
             .group(|coordinator, topics, now| coordinator.commit(now, topics, &caller, &request))
-    };
+    }
+}
+
+/// Returns the response to a commit. `code` gives the number of an error.
+pub(crate) fn commit_response(answer: CommitAnswer, code: impl Fn(ErrorCode) -> i16) -> OffsetCommitResponse {
     let topics = answer
         .into_iter()
         .map(|(topic, partitions): (TopicRef, Vec<(i32, ErrorCode)>)| {
             let (name, topic_id) = name_and_id(topic);
             let partition = |(partition_index, error)| OffsetCommitResponsePartition {
                 partition_index,
-                error_code: call.code(error),
+                error_code: code(error),
             };
             OffsetCommitResponseTopic {
                 name,
@@ -98,11 +109,10 @@ pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
                 partitions: partitions.into_iter().map(partition).collect(),
             }
         });
-    let response = OffsetCommitResponse {
+    OffsetCommitResponse {
         topics: topics.collect(),
         ..Default::default()
-    };
-    call.after(&response, after)
+    }
 }
 
 /// Looks up the offsets of one group, given `require_stable`.

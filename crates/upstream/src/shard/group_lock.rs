@@ -19,6 +19,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::acknowledgement::KafkaOffsets;
 use super::mirror::{Mirror, State};
 use super::passage::{self, Passage};
 use super::static_joins::{StaticJoin, StaticJoins};
@@ -84,6 +85,8 @@ pub(super) struct Lock {
     pub(super) waiting_releases: AtomicUsize,
     /// Locked before the engine.
     pub(super) passage: Mutex<Passage>,
+    /// Locked before the engine too.
+    pub(super) kafka_offsets: Mutex<KafkaOffsets>,
     notes: Mutex<Notes>,
 }
 
@@ -98,6 +101,14 @@ impl Lock {
     /// Returns whether the group is given back, and its placeholder waits in Kafka for the members.
     pub(super) fn awaits_members(&self) -> bool {
         self.waiting_releases.load(Ordering::Relaxed) > 0
+    }
+
+    /// Waits for the next round of the held group's mirror.
+    pub(super) async fn await_mirror(&self, shard: &Shard<impl Host>) {
+        let (flushing, mut flushed) = mpsc::channel(1);
+        lock(&self.flushes).push(flushing);
+        self.wake.notify_one();
+        shard.runtime.within(MIRROR_WAIT_MAX, flushed.recv()).await;
     }
 
     pub(super) fn expects_join(&self, now: Instant) -> bool {
@@ -150,10 +161,7 @@ impl Entered {
     /// Waits for the next round of a held group's mirror, after which the placeholder subscribes to what the members do.
     pub async fn await_mirror(&self, shard: &Shard<impl Host>) {
         if self.is_held() {
-            let (flushing, mut flushed) = mpsc::channel(1);
-            lock(&self.lock.flushes).push(flushing);
-            self.lock.wake.notify_one();
-            shard.runtime.within(MIRROR_WAIT_MAX, flushed.recv()).await;
+            self.lock.await_mirror(shard).await;
         }
     }
 

@@ -77,7 +77,7 @@ pub(super) struct Mirror<H> {
     pub(super) group: String,
     pub(super) lock: Arc<Lock>,
     pub(super) placeholder: Placeholder,
-    /// Shard handovers that wait for the present round.
+    /// Requests and shard handovers that wait for the present round.
     flushes: Vec<mpsc::Sender<()>>,
     pub(super) mirrored: Mirrored,
     pub(super) confirmed_at: Instant,
@@ -297,6 +297,7 @@ impl<H: Host> Mirror<H> {
 
     async fn import(&self) -> Result<(), Failure> {
         let upstream = self.committed().await?;
+        self.note_kafka_offsets(&upstream);
         let after = drop_outdated(&self.shard, &self.group, &upstream);
         // Direct consumers may have read beyond the bounds that are known here.
         let logs: Vec<LogId> = self.shard.read(|node| {

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anabranch_core::cursor::{Cursor, Live};
-use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_core::ids::{Lsn, Offset, TopicId};
+use anabranch_core::node::Node;
 use anabranch_wire::prim::Uuid;
 
-use super::Host;
 use super::mirror::Mirror;
-use crate::Failure;
+use super::{Host, Shard};
 use crate::kafka::Mutant;
 use crate::placeholder::{LeaderEpochs, Offsets, SESSION};
+use crate::{Failure, lock};
 
 /// Without a commit, the placeholder sends a heartbeat after this time.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -45,6 +46,23 @@ fn to_offsets(commits: &Commits) -> Offsets {
     let each = commits.iter();
     each.map(|(key, commit)| (key.clone(), (commit.offset, commit.metadata.clone())))
         .collect()
+}
+
+/// Returns the offset at which a group could resume a partition in Kafka; `None` without a cursor.
+pub(super) fn offset_for_kafka(
+    shard: &Shard<impl Host>,
+    node: &Node,
+    group: &str,
+    key: (TopicId, i32),
+) -> Option<Offset> {
+    let groups = node.groups();
+    match groups.cursor_of(group, key)? {
+        Cursor::Divided(split) if shard.runtime.breaks(Mutant::HighestMirrored) => {
+            split.resume(&Live::default()).highest()
+        }
+        _ if shard.runtime.breaks(Mutant::GuessMirrored) => groups.committed(group, key),
+        _ => groups.resume_offset(group, key),
+    }
 }
 
 impl<H: Host> Mirror<H> {
@@ -81,24 +99,17 @@ impl<H: Host> Mirror<H> {
 
     /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
     pub(super) fn commits(&self) -> (Commits, Lsn) {
-        let breaks = |rule| self.shard.runtime.breaks(rule);
         self.shard.read(|node| {
-            let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));
+            let group = node.groups().groups().get(&self.group);
             let cursors = group.into_iter().flat_map(|group| &group.cursors);
             let offsets = cursors.filter_map(|(&key @ (id, partition), cursor)| {
-                let offset = match cursor {
-                    Cursor::Divided(split) if breaks(Mutant::HighestMirrored) => {
-                        split.resume(&Live::default()).highest()?
-                    }
-                    _ if breaks(Mutant::GuessMirrored) => groups.committed(&self.group, key)?,
-                    _ => groups.resume_offset(&self.group, key)?,
-                };
+                let offset = offset_for_kafka(&self.shard, node, &self.group, key)?;
                 let metadata = match cursor {
                     Cursor::Plain(plain) => plain.metadata.clone(),
                     Cursor::Divided(_) => self.shard.mark.at(offset),
                 };
                 let name = node.topic_by_id(id)?.name.clone();
-                let commit_ms = if breaks(Mutant::RenewalNotMirrored) {
+                let commit_ms = if self.shard.runtime.breaks(Mutant::RenewalNotMirrored) {
                     0
                 } else {
                     cursor.commit_ms()
@@ -118,11 +129,26 @@ impl<H: Host> Mirror<H> {
 
     /// Returns the commits that Kafka may lack, and the entry that makes them durable.
     fn unmirrored(&mut self) -> (Commits, Lsn) {
+        // A commit that comes after this reading must find what Kafka is about to get.
+        let mut in_kafka = lock(&self.lock.kafka_offsets);
+        for name in self.placeholder.omitted().keys() {
+            if let Some(id) = self.shard.read(|node| Some(node.topic_by_name(name)?.id)) {
+                in_kafka.unsubscribed(id);
+            }
+        }
         let (mut commits, after) = self.commits();
         let mirrored = &mut self.mirrored.commits;
         // A commit that fails may have been stored all the same, so Kafka's value is unknown from here on.
         mirrored.retain(|key, commit| commits.get(key) == Some(commit));
-        commits.retain(|key, _| !mirrored.contains_key(key));
+        commits.retain(|key @ (_, id, partition), commit| {
+            let is_mirrored = mirrored.contains_key(key);
+            if is_mirrored {
+                in_kafka.stored((TopicId(*id), *partition), commit.offset);
+            } else {
+                in_kafka.sent((TopicId(*id), *partition), commit.offset);
+            }
+            !is_mirrored
+        });
         (commits, after)
     }
 
@@ -171,6 +197,9 @@ impl<H: Host> Mirror<H> {
         }
         let rejected = self.placeholder.commit_each(&offsets, &epochs).await?;
         changed.retain(|key, _| !rejected.contains_key(key));
+        for ((_, id, partition), commit) in &changed {
+            lock(&self.lock.kafka_offsets).stored((TopicId(*id), *partition), commit.offset);
+        }
         self.mirrored.commits.extend(changed);
         // A commit that Kafka rejects does not count as a heartbeat.
         if needs_heartbeat {

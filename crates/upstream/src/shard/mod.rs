@@ -8,7 +8,7 @@
 //! | [`data_format`] | the format of a new deployment; finalizing an upgrade |
 //! | [`group_lock`], `mirror`, `other_members`, `mirrored_offsets` | which groups are held; the states of one group's lock; removing members beside it; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
-//! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
+//! | [`offsets`], `split_mark`, [`acknowledgement`] | whether a group's offsets are the shard's or Kafka's; which commits wait for Kafka |
 //! | [`rewind`] | setting a group's offsets in Kafka back from the journal, while no node runs |
 //! | `suspension` | locking suspended groups that have no members |
 //! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
@@ -17,6 +17,7 @@
 //! | [`shares`], `share_locks`, `share_mirror`, `share_settings` | what share groups need from Kafka; which have their id locked; the task of one; its settings in Kafka |
 //! | `letters` | writing dead letters, and their timestamps |
 
+pub mod acknowledgement;
 mod adoption;
 pub mod bounds;
 pub mod data_format;

@@ -14,6 +14,11 @@ use crate::divided::divided_unevenly;
 
 /// Commits in `t-0` as a member, or as a tool.
 async fn commit(at: &impl Endpoint, member: Option<&Member>, offset: i64, metadata: &str) {
+    assert_eq!(try_commit(at, member, offset, metadata).await, 0);
+}
+
+/// Returns the error code of such a commit.
+async fn try_commit(at: &impl Endpoint, member: Option<&Member>, offset: i64, metadata: &str) -> i16 {
     let partitions = vec![offset_commit::OffsetCommitRequestPartition {
         committed_offset: offset,
         committed_metadata: Some(metadata.to_owned()),
@@ -33,7 +38,7 @@ async fn commit(at: &impl Endpoint, member: Option<&Member>, offset: i64, metada
         ..Default::default()
     };
     let response = Client::connect(at.endpoint()).await.call(7, &request).await;
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    response.topics[0].partitions[0].error_code
 }
 
 /// Returns a node with one member of a group that is at offset 40 in Kafka.
@@ -52,6 +57,25 @@ async fn given_back(link: &Link, offset: i64) -> (i64, String) {
     leave(member).await;
     until_group_is_empty(&link.kafka).await;
     committed(&link.kafka).await
+}
+
+/// A group that loses its lock goes on from Kafka's offset, and would skip records if that were missing or ahead.
+#[tokio::test]
+async fn a_first_commit_and_one_that_goes_back_are_acknowledged_only_when_kafka_has_them() {
+    let link = Link::start().await;
+    link.kafka.client().await.create_topic("t", 1, &[]).await;
+    let node = link.node().await;
+    let member = held_member(&node).await;
+    for offset in [70, 20] {
+        link.set(|faults| faults.commit_error = Some(|_| Some(ErrorCode::CoordinatorLoadInProgress)));
+        let error = try_commit(&node, Some(&member), offset, "").await;
+        assert_eq!(error, ErrorCode::CoordinatorNotAvailable.code(), "{offset}");
+        link.set(|faults| faults.commit_error = None);
+        until(async || try_commit(&node, Some(&member), offset, "").await == 0).await;
+        assert_eq!(committed(&link.kafka).await.0, offset);
+    }
+    link.set(|faults| faults.commit_error = Some(|_| Some(ErrorCode::CoordinatorLoadInProgress)));
+    commit(&node, Some(&member), 30, "").await;
 }
 
 #[tokio::test]

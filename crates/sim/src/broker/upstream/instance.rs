@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use anabranch_core::group::{
-    Caller, FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, SyncGroup, TopicRef,
-};
+use anabranch_core::group::{Caller, FetchAnswer, InheritedOffsets, OffsetFetch, SyncGroup, TopicRef};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{AlterConfig, AlterOp};
@@ -13,17 +11,14 @@ use anabranch_upstream::placeholder::Partitions;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
 use anabranch_upstream::shard::passage::{self, Forwarder};
 use anabranch_upstream::shard::{Host, Shard, offsets, topics};
-use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::OffsetCommitRequest;
 use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
-use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use tokio::sync::oneshot;
 
 use super::kafka::topic;
 use super::node::Handle;
 use super::spread::{self, Stay};
-use super::{Layout, forwarding, lock};
+use super::{Layout, commits, forwarding, lock};
 use crate::broker::handle::ready;
 use crate::broker::{Process, Settings, Slot};
 use crate::message::{Answer, Request};
@@ -33,7 +28,7 @@ use crate::run::Ctx;
 use crate::sights::Sight;
 
 /// What Kafka's part of a request has led to.
-enum Prepared {
+pub(super) enum Prepared {
     /// The engine handles the request, perhaps while its group stays held.
     Pass(Option<Entered>),
     /// The offsets that an OffsetFetch of a held group inherits.
@@ -112,7 +107,18 @@ impl Instance {
                     if spread::is_placed(shard) && matches!(request, Request::Join(_) | Request::Sync(_)) {
                         self.parked.push((*lane, call, stay));
                     }
+                    let is_commit = matches!(
+                        (&prepared, &request),
+                        (Prepared::Pass(_), Request::OffsetCommit(_))
+                    );
+                    let commit = is_commit.then(|| request.clone());
                     complete(shard, ctx, settings, (*lane, call), request, prepared);
+                    if let Some(commit) = commit {
+                        inbox.first = commits::await_kafka(shard, (*lane, call), &commit);
+                        if inbox.first.is_some() {
+                            inbox.requests.push_front((call, commit));
+                        }
+                    }
                 }
             }
         }
@@ -262,7 +268,7 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
     if let Request::OffsetCommit(commit) = &request
         && commit.generation_or_epoch < 0
     {
-        return commit_without_epoch(shard, &caller, commit).await;
+        return commits::without_epoch(shard, &caller, commit).await;
     }
     if let Some(version) = forwarded_version(shard, &request) {
         if let Request::Join(join) = &request
@@ -320,7 +326,7 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
 }
 
 /// Returns a topic's name. The model's clients use ids, and a node serves only the versions that have names.
-fn name_of(shard: &Shard<Handle>, topic: &TopicRef) -> Option<String> {
+pub(super) fn name_of(shard: &Shard<Handle>, topic: &TopicRef) -> Option<String> {
     match topic {
         TopicRef::Name(name) => Some(name.clone()),
         TopicRef::Id(id) => Some(lock(&shard.host.process).node().topic_by_id(*id)?.name.clone()),
@@ -351,42 +357,6 @@ async fn look_up(
         )
     }));
     Ok(Prepared::Respond(Answer::Offsets(found), Lsn(0)))
-}
-
-/// Handles a commit of the administrator or of a fenced member, which names one partition.
-async fn commit_without_epoch(
-    shard: &Shard<Handle>,
-    caller: &Caller,
-    request: &OffsetCommit,
-) -> Result<Prepared, ErrorCode> {
-    let entered = group_lock::enter(shard, &request.group_id).await?;
-    if entered.is_held() {
-        return Ok(Prepared::Pass(Some(entered)));
-    }
-    let (topic, one) = (&request.topics[0].0, &request.topics[0].1[0]);
-    let forwarded = OffsetCommitRequest {
-        group_id: request.group_id.clone(),
-        member_id: request.member_id.clone(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: name_of(shard, topic).ok_or(ErrorCode::UnknownTopicId)?,
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: one.partition,
-                committed_offset: one.offset,
-                committed_metadata: one.metadata.clone(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let committed: Result<_, Failure> = offsets::commit_without_epoch(shard, caller, 9..=9, forwarded).await;
-    Ok(committed.map_or(Prepared::InDoubt, |(response, after)| {
-        let error = error_code(response.topics[0].partitions[0].error_code);
-        Prepared::Respond(
-            Answer::Committed(vec![(topic.clone(), vec![(one.partition, error)])]),
-            after,
-        )
-    }))
 }
 
 fn complete(

@@ -9,6 +9,7 @@
 //! them, and moves them between the nodes (`spread`, `transfers`). Of two fixed shards, shard 1 has the moving group.
 //! A former owner runs on beside its successor, with the connections that it had, until it learns of the claim.
 
+mod commits;
 mod deployment;
 mod executor;
 mod faults;

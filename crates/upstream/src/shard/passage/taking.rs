@@ -290,6 +290,7 @@ impl<H: Host> Mirror<H> {
         for one in offsets.values().flat_map(|partitions| partitions.values()) {
             Failure::check(one.error.code())?;
         }
+        self.note_kafka_offsets(&offsets);
         self.covered(self.shard.read(Node::state_lsn)).await
     }
 

@@ -7,7 +7,7 @@ use anabranch_core::group::{FetchAnswer, InheritedOffsets, OffsetFetch, TopicRef
 use anabranch_core::ids::Lsn;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_upstream::placeholder::Partitions;
-use anabranch_upstream::shard::{group_lock, offsets, passage, topics};
+use anabranch_upstream::shard::{acknowledgement, group_lock, offsets, passage, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
@@ -39,14 +39,14 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
         && let Some(entered) = shard.locks.try_enter(&request.group_id)
         && entered.is_held()
     {
-        return api::offsets::commit(call, request);
+        return commit_held(&shard, &call, request);
     }
     call.prepare(|mut call| async move {
         let broker = Arc::clone(&call.broker);
         let entered = group_lock::enter(&shard, &request.group_id).await;
         let error = match entered {
             Ok(entered) if entered.is_held() => match topics::adopt(&shard, &missing).await {
-                Ok(()) => return api::offsets::commit(call.call(), request),
+                Ok(()) => return commit_held(&shard, &call.call(), request),
                 Err(_) => UNAVAILABLE,
             },
             Ok(entered) if has_epoch => {
@@ -69,6 +69,30 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
         };
         call.now(&rejected_commit(request, || broker.code(error)))
     })
+}
+
+/// Handles the commit of a held group. Like Kafka's own, one that is in doubt gets [`UNAVAILABLE`].
+fn commit_held(shard: &Shard, call: &Call<'_>, request: OffsetCommitRequest) -> Handled {
+    let group = request.group_id.clone();
+    let (answer, after) = api::offsets::store_commit(call, request);
+    let Some(mirrored) = acknowledgement::awaited(shard, &group, &answer) else {
+        return call.after(
+            &api::offsets::commit_response(answer, |error| call.code(error)),
+            after,
+        );
+    };
+    let (broker, to) = (Arc::clone(call.broker), call.reply_to());
+    Ok(Pending::Later(Box::pin(async move {
+        let is_mirrored = mirrored.await;
+        let code = |error: ErrorCode| {
+            broker.code(if error.is_ok() && !is_mirrored {
+                UNAVAILABLE
+            } else {
+                error
+            })
+        };
+        to.encode(&api::offsets::commit_response(answer, code), after)
+    })))
 }
 
 pub(super) fn rejected_commit(request: OffsetCommitRequest, code: impl Fn() -> i16) -> OffsetCommitResponse {
