@@ -10,10 +10,16 @@
       <artifactId>kafka-clients</artifactId>
       <version>4.3.1</version>
     </dependency>
+    <!-- Kafka asks for the API of SLF4J 1.7, which does not find a logger of version 2. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
   <build>
@@ -21,7 +27,7 @@
       <plugins>
         <plugin>
           <artifactId>maven-dependency-plugin</artifactId>
-          <version>2.8</version>
+          <version>3.11.0</version>
         </plugin>
       </plugins>
     </pluginManagement>

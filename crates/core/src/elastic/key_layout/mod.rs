@@ -37,6 +37,10 @@ use loud::{Search, Unread};
 /// Beyond so many later slots in a partition, those that have caught up return to the keepers.
 const LATER_SLOTS_MAX: usize = 32;
 
+/// The moves begin so long before the quiet keys have waited too long, in milliseconds. Members hear of a move at their
+/// next heartbeat, and this is the default interval.
+const LEAD_MS: u64 = 3_000;
+
 /// How a group keeps loud and braked keys apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyLayout {
@@ -195,9 +199,12 @@ impl PartitionKeys {
         sources.resume(tp).restricted(&self.sides.first())
     }
 
-    /// Returns the offset below which records have waited too long.
+    /// Returns the offset below which records will have waited too long when a move takes effect.
     fn old_below(&self, sources: KeySources<'_>, tp: TopicPartition) -> i64 {
-        self.ends.at(sources.now_ms.saturating_sub(sources.wait_ms(tp)))
+        let wait_ms = sources.wait_ms(tp).saturating_sub(LEAD_MS);
+        self.ends.at(sources
+            .now_ms
+            .saturating_sub(wait_ms.max(COMMIT_INTERVAL_ASSUMED_MS)))
     }
 }
 

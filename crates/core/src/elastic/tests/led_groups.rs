@@ -292,6 +292,30 @@ fn a_newcomer_to_a_split_group_waits_for_its_partitions_but_not_beyond_its_timeo
     assert_eq!(group.all[1].assignments, [[0; 0]]);
 }
 
+#[test]
+fn a_member_that_rejoins_for_nothing_yet_gets_its_partitions_without_a_heartbeat_between() {
+    for (silent_seconds, next) in [(3, vec![0]), (6, vec![])] {
+        let mut group = Consumers::with_backlog("range", 1, &[0]);
+        group.add(&["range"]);
+        (0..3).for_each(|_| group.turn(1));
+        group.plan();
+        group.all[0].is_silent = true;
+        let owner = group.all[0].joined.clone();
+        let wait = |group: &mut Consumers| {
+            group.bench.heartbeat(&owner.member_id, owner.generation_id);
+            group.run();
+        };
+        (0..11).for_each(|_| wait(&mut group));
+        assert_eq!(group.all[1].assignments, [[0; 0]]);
+        group.all[1].must_join = true;
+        (0..silent_seconds).for_each(|_| wait(&mut group));
+        group.all[0].is_silent = false;
+        group.live(2);
+        assert_eq!(group.all[1].assignments[1], next);
+        assert_eq!(group.slice_readers(), 2);
+    }
+}
+
 /// It rejoins after a change of its subscription only if it is the leader.
 #[test]
 fn a_cooperative_librdkafka_member_of_a_split_group_is_named_the_leader() {

@@ -1,7 +1,7 @@
 //! JoinGroup and SyncGroup requests that wait in a broker-assigned group.
 //!
-//! - A newcomer's JoinGroup is *held* while all that it is to get is still with other members. Its first assignment
-//!   then has partitions, as after Kafka's barrier, and it need not wait for a heartbeat to learn of them.
+//! - A JoinGroup is *held* while all that its member is to get is still with other members. Its assignment then has
+//!   partitions, as after Kafka's barrier, and it need not wait for a heartbeat to learn of them.
 //! - Requests that waited at the barrier are *adopted* when the broker takes over. They are served after that
 //!   step, which may be in the middle of a planning round, and before any later request of the group.
 
@@ -19,6 +19,10 @@ use crate::group::timers::{TimerKey, TimerKind};
 /// How often a held JoinGroup is tried again, in milliseconds.
 const RETRY_MS: u64 = 50;
 
+/// The longest hold of a member that is no newcomer, in milliseconds: the others' default heartbeat interval, and a poll.
+/// On Kafka it might not have rejoined at all.
+const MEMBER_HOLD_MS: u64 = 5_000;
+
 /// The waiting requests by group: at most one for each member.
 #[derive(Debug, Default)]
 pub(in crate::group) struct Parked {
@@ -31,6 +35,7 @@ struct Join {
     token: Token,
     caller: Caller,
     request: JoinGroup,
+    is_newcomer: bool,
     /// Until when it may be held, in monotonic milliseconds.
     until_ms: u64,
 }
@@ -75,10 +80,11 @@ impl Join {
             token,
             caller,
             request,
-            until_ms: match is_newcomer {
-                true => now_ms.saturating_add(to_ms(patience_ms)),
-                false => 0,
-            },
+            is_newcomer,
+            until_ms: now_ms.saturating_add(match is_newcomer {
+                true => to_ms(patience_ms),
+                false => MEMBER_HOLD_MS.min(to_ms(patience_ms) / 2),
+            }),
         }
     }
 }
@@ -97,10 +103,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Some(joins) = self.parked.held.get_mut(group) {
             for replaced in joins.extract_if(.., |join| join.request.member_id == id) {
                 step.reply_join(replaced.token, refused_join(ErrorCode::RebalanceInProgress, id));
-                is_newcomer = true;
+                is_newcomer |= replaced.is_newcomer;
             }
         }
-        let is_newcomer = is_newcomer && !self.always_assigns();
         let join = Join::new(step.now.mono_ms, token, (caller, request.clone()), is_newcomer);
         self.serve_join(step, fresh, join);
     }
@@ -168,10 +173,11 @@ impl<H: Hooks> GroupCoordinator<H> {
             .join_consumer(step, fresh, &join.caller, &join.request)
             .unwrap_or_else(|error| refused_join(error, &join.request.member_id));
         let group = join.request.group_id.clone();
-        let waits = self
-            .member(&group, &answer.member_id)
-            .is_some_and(|state| state.current.assigned.is_empty() && !state.target.is_empty());
-        if answer.error.is_ok() && waits && step.now.mono_ms < join.until_ms {
+        // A cooperative member needs the response to revoke.
+        let waits = self.member(&group, &answer.member_id).is_some_and(|state| {
+            state.current.assigned.is_empty() && state.current.revoking.is_empty() && !state.target.is_empty()
+        });
+        if answer.error.is_ok() && waits && !self.always_assigns() && step.now.mono_ms < join.until_ms {
             join.request.member_id = answer.member_id;
             let retry_ms = step.now.mono_ms.saturating_add(RETRY_MS);
             self.timers

@@ -40,6 +40,8 @@ pub(crate) struct TestTopics {
     pub(crate) removed_wait_ms: Option<u64>,
     /// `elastic.keepers` of all groups.
     pub(crate) keepers: u16,
+    /// `elastic.quiet.wait.ms` of all groups; unlimited by default.
+    pub(crate) quiet_wait_ms: Option<u64>,
     made: u8,
 }
 
@@ -150,6 +152,10 @@ impl Topics for TestTopics {
     fn splits_transactional(&self, _: &str) -> Option<bool> {
         self.splits_transactional
     }
+    fn quiet_wait_ms(&self, _: &str, _: TopicId) -> u64 {
+        self.quiet_wait_ms.unwrap_or(u64::MAX)
+    }
+
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
         crate::elastic::GroupElasticSettings {
             keepers: self.keepers,

@@ -130,6 +130,26 @@ fn keepers_read_all_other_keys_while_a_loud_one_catches_up() {
 }
 
 #[test]
+fn the_moves_begin_a_heartbeat_before_the_other_keys_have_waited_too_long() {
+    let mut incident = Incident::new(&["t"], "uniform", &[10; 4], &["a", "b", "c", "d"]);
+    incident.bench.topics.keepers = 1;
+    incident.bench.topics.quiet_wait_ms = Some(10_000);
+    poll(&mut incident.bench, &[]);
+    incident.run(12, 10);
+    incident.import = FIRST + 130..FIRST + 1_630;
+    incident
+        .bench
+        .topics
+        .ends
+        .values_mut()
+        .for_each(|end| *end += 1_500);
+    incident.run(6, 10);
+    assert!(!incident.has_layout());
+    incident.run(3, 10);
+    assert!(incident.has_layout());
+}
+
+#[test]
 fn a_backlog_of_all_keys_is_left_to_the_planner() {
     let mut incident = Incident::usual();
     incident.bench.topics.keepers = 1;
