@@ -19,7 +19,7 @@ HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CLIENTS = os.path.join(HERE, "clients")
 FRAMEWORKS_DIRECTORY = os.path.join(HERE, "frameworks")
 # Spring Kafka, by major version. The asynchronous acknowledgements of 3.3.4 wait for consecutive offsets.
-SPRING_VERSIONS = {3: "3.3.4", 4: "4.2.0"}
+SPRING_VERSIONS = {3: "3.3.4", 4: "4.2.1"}
 # The release that Kafka's own tools, and the real Kafka of `--target kafka`, come from.
 KAFKA_VERSION = "4.3.1"
 JAVA_CLIENT_VERSIONS = ("4.3.1", "3.9.1", "2.8.2")

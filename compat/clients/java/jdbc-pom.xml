@@ -2,6 +2,6 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>anabranch.compat</groupId><artifactId>jdbc</artifactId><version>1</version><packaging>pom</packaging>
   <dependencies>
-    <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.7</version></dependency>
+    <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.15</version></dependency>
   </dependencies>
 </project>

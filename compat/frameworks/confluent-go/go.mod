@@ -2,4 +2,4 @@ module anabranch-compat-confluent-go
 
 go 1.27.0
 
-require github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
+require github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
