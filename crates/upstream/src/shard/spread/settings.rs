@@ -1,7 +1,8 @@
 //! Keeps the settings, users, ACLs and quotas of a shard's engine equal to the table's.
 //!
 //! A request waits for the latest table, and then changes the engine as on any broker. What then differs from the last
-//! merge goes into the table, entry by entry, before the response leaves. Of two changes of one entry the later one wins.
+//! merge goes into the table, entry by entry, before the response leaves. A change that finds its entry changed by
+//! another node is dropped, as if it had come first: its request may have failed long ago.
 
 use std::collections::BTreeMap;
 
@@ -24,15 +25,45 @@ const ALL_BROKERS: u8 = 2;
 pub(super) struct Replica {
     /// Its entries after the last merge.
     merged: SharedSettings,
-    /// Its own changes that the table may lack.
-    unpublished: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    unpublished: Unpublished,
+}
+
+/// An entry's value; `None` if there is no such entry.
+type Value = Option<Vec<u8>>;
+
+/// An engine's own changes that the table may lack: the new value of each entry, and those that it may replace.
+#[derive(Default)]
+struct Unpublished(BTreeMap<Vec<u8>, (Value, Vec<Value>)>);
+
+impl Unpublished {
+    fn add(&mut self, table: &SharedSettings, key: &[u8], value: Value) {
+        let mut replaced = vec![table.get(key).cloned()];
+        // An earlier change of its own may be on its way.
+        if let Some((earlier, others)) = self.0.remove(key) {
+            replaced.extend(others.into_iter().chain([earlier]));
+        }
+        self.0.insert(key.to_vec(), (value, replaced));
+    }
+
+    /// Drops the changes that the table has, or that another node has overtaken. Returns the others.
+    fn missing(&mut self, table: &SharedSettings) -> Vec<(Vec<u8>, Value)> {
+        self.0.retain(|key, (value, replaced)| {
+            let found = table.get(key);
+            found != value.as_ref() && replaced.iter().any(|one| one.as_ref() == found)
+        });
+        Vec::from_iter(
+            self.0
+                .iter()
+                .map(|(key, (value, _))| (key.clone(), value.clone())),
+        )
+    }
 }
 
 impl Replica {
     pub(super) fn of(node: &Node) -> Self {
         Self {
             merged: node.shared_settings(),
-            unpublished: BTreeMap::new(),
+            unpublished: Unpublished::default(),
         }
     }
 }
@@ -46,12 +77,12 @@ impl Tenure {
             .keys()
             .chain(merged.keys())
             .filter(|key| own.get(*key) != merged.get(*key));
-        unpublished.extend(changed.map(|key| (key.clone(), own.get(key).cloned())));
         let table = self.directory.table();
+        changed.for_each(|key| unpublished.add(&table.settings, key, own.get(key).cloned()));
         let mut wanted = SharedSettings::clone(&table.settings);
-        unpublished
-            .iter()
-            .for_each(|(key, value)| set(&mut wanted, key.clone(), value.clone()));
+        for (key, value) in unpublished.missing(&table.settings) {
+            set(&mut wanted, key, value);
+        }
         // Only this engine gets these. With the space, an operator who stores the same value makes a change.
         for (name, value) in cautious_values(&table, &self.process.profile) {
             wanted
@@ -70,7 +101,7 @@ impl Tenure {
     }
 
     pub(super) fn has_unpublished_settings(&self) -> bool {
-        !lock(&self.replica).unpublished.is_empty()
+        !lock(&self.replica).unpublished.0.is_empty()
     }
 }
 
@@ -93,12 +124,11 @@ pub async fn publish_settings(shard: &Shard<impl Host>) -> bool {
     let Some(tenure) = shard.tenure() else { return true };
     shard.update(|update| tenure.merge_settings(update));
     let missing = |table: &Table| {
-        let unpublished = &mut lock(&tenure.replica).unpublished;
-        unpublished.retain(|key, value| table.settings.get(key) != value.as_ref());
+        let missing = lock(&tenure.replica).unpublished.missing(&table.settings);
         Vec::from_iter(
-            unpublished
-                .iter()
-                .map(|(key, value)| Change::Setting(key.clone(), value.clone())),
+            missing
+                .into_iter()
+                .map(|(key, value)| Change::Setting(key, value)),
         )
     };
     let is_owner = tenure.update(missing).await;
@@ -117,4 +147,21 @@ pub(super) fn as_journal(table: &Table) -> Contents {
         journal.snapshot = Some(node.snapshot().into());
     }
     journal
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_replaces_what_its_node_had_seen_or_written_and_nothing_else() {
+        let table = |value: u8| SharedSettings::from([(vec![0], vec![value])]);
+        let mut unpublished = Unpublished::default();
+        unpublished.add(&table(1), &[0], Some(vec![2]));
+        unpublished.add(&table(1), &[0], None);
+        assert_eq!(unpublished.missing(&table(1)), [(vec![0], None)]);
+        assert_eq!(unpublished.missing(&table(2)), [(vec![0], None)]);
+        assert_eq!(unpublished.missing(&table(3)), []);
+        assert_eq!(unpublished.missing(&table(1)), []);
+    }
 }
