@@ -125,7 +125,7 @@ impl Oracles {
         } else {
             0
         };
-        if got.batches.is_empty() {
+        if *withheld > 0 {
             self.deferrals.left_slice(&key.0, self.step);
         }
         if *withheld * FETCH_WAIT_MS > WITHHELD_MS_MAX {
