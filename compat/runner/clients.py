@@ -118,6 +118,7 @@ CLIENTS_TABLE = [
         {
             "kip848": _NO_848,
             "shares": "run without division: its classic consumer is that of java-3.9",
+            "sasl": "it calls Subject.getSubject, which Java 25 does not support",
         },
         title="Java client",
     ),

@@ -47,8 +47,8 @@ def _declare(name: str, way: str, secured: bool | str = True, needs: tuple[str, 
 
 
 for _name, _way in WAYS.items():
-    _declare(_name, _way)
-_declare("oauthbearer", "OAUTHBEARER", "tokens", ("oauthbearer",))
+    _declare(_name, _way, needs=() if _way in ("SSL", "CERTIFICATE") else ("sasl",))
+_declare("oauthbearer", "OAUTHBEARER", "tokens", ("sasl", "oauthbearer"))
 
 
 @scenario("kcat-security", who=("kcat",), settings={"secured": True}, beyond_kafka=NO_TLS)
