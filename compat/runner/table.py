@@ -12,6 +12,8 @@ from . import frameworks
 PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 # Nothing was lost or out of order, but records were repeated without a fault.
 REPEATS = "REPEATS"
+# A page names the logs of a failed row relative to it.
+_CHECKOUT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _SECOND_TRY = " at the second try; the first: "
 _REMARKS = "These rows failed, needed a second try, passed with a remark, or ran at another commit. The totals count all rows."
 _NOT_RUN = (
@@ -158,7 +160,7 @@ class Table:
                     outcome += f" (run at `{r.commit}`, with the same broker and scenarios)"
                 lines.append(f"| {r.client} | {r.version or versions.get(client, '')} | {r.scenario} | {outcome} | {r.seconds:.1f} |")
         with open(path, "w", encoding="utf-8") as out:
-            out.write("\n".join(lines) + "\n")
+            out.write("\n".join(lines).replace(_CHECKOUT + os.sep, "") + "\n")
 
     def _divided(self, clients):
         """The scenarios of divided groups as a matrix: a column for each client that has any."""
