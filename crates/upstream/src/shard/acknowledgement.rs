@@ -97,7 +97,8 @@ pub fn awaited<H: Host>(
     if keys.is_empty() {
         return None;
     }
-    let (shard, group) = (shard.clone(), group.to_owned());
+    let shard = shard.clone();
+    let group = group.to_owned();
     Some(async move {
         held.await_mirror(&shard).await;
         let covered = coverage(&shard, &group, &held, &keys);

@@ -50,7 +50,8 @@ pub(super) async fn without_epoch(
     if entered.is_held() {
         return Ok(Prepared::Pass(Some(entered)));
     }
-    let (topic, one) = (&request.topics[0].0, &request.topics[0].1[0]);
+    let topic = &request.topics[0].0;
+    let one = &request.topics[0].1[0];
     let forwarded = OffsetCommitRequest {
         group_id: request.group_id.clone(),
         member_id: request.member_id.clone(),

@@ -81,7 +81,8 @@ fn commit_held(shard: &Shard, call: &Call<'_>, request: OffsetCommitRequest) -> 
             after,
         );
     };
-    let (broker, to) = (Arc::clone(call.broker), call.reply_to());
+    let broker = Arc::clone(call.broker);
+    let to = call.reply_to();
     Ok(Pending::Later(Box::pin(async move {
         let is_mirrored = mirrored.await;
         let code = |error: ErrorCode| {
