@@ -2,14 +2,11 @@
 //!
 //! Such a seed is run, and its violation is printed and counted. It does not fail its set.
 
-use crate::oracle::{Violation, delivery, progress};
+use crate::oracle::{Violation, progress};
 use crate::plan::Backend;
 
 /// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 2] = [
-    (Backend::Embedded, &[131_503_151], progress::DELIVERED),
-    (Backend::Embedded, &[132_505_215], delivery::DRAINED),
-];
+const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[131_503_151], progress::DELIVERED)];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {

@@ -16,7 +16,13 @@ const ONCE_HARMED: [&str; 9] = [
 ];
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
-const ONCE_FAILED: [&str; 4] = ["1000000001091", "121100377", "123100324", "120314798"];
+const ONCE_FAILED: [&str; 5] = [
+    "1000000001091",
+    "121100377",
+    "123100324",
+    "120314798",
+    "132505215",
+];
 const ONCE_FAILED_UPSTREAM: [&str; 11] = [
     "121200019",
     "120403929",

@@ -247,7 +247,8 @@ impl Barriers {
                     None => before < topic.settings.split_min_remaining,
                 }
             });
-            let cause = state.review_hold((is_near || state.has_merged) && !is_shared(view, tp), now_ms);
+            // The partition is still shared while its members revoke, and a layout would undo the merge then.
+            let cause = state.review_hold(state.has_merged || (is_near && !is_shared(view, tp)), now_ms);
             if let Some((cause, partition)) = cause.zip(topic.partitions.get_mut(&tp.1)) {
                 partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));
                 snapshot.kept_whole.insert(tp);
