@@ -18,7 +18,7 @@ use crate::group::model::{GroupView, TopicPartition};
 use crate::group::tests::fixture::{Bench, alive, fetch, modern};
 use crate::group::{ConsumerHeartbeat, TopicRef, Topics};
 use crate::ids::Offset;
-use crate::ordering::SlotScheme;
+use crate::ordering::{Barrier, SlotScheme};
 
 /// The offset that the group has committed in each partition at first.
 pub(super) const FIRST: Offset = 10;
@@ -40,6 +40,8 @@ pub(super) struct Incident {
     pub(super) has_hot_key: bool,
     /// Where one key has nine records of ten.
     pub(super) import: Range<Offset>,
+    /// A batch in each partition that only a slice with all slots passes.
+    pub(super) barrier: Option<Barrier>,
     /// The members that fetch and process records, and commit none.
     pub(super) uncommitting: Vec<&'static str>,
     /// Each processed record, in order, with its member and the offset that the member saw.
@@ -75,6 +77,7 @@ impl Incident {
             frozen: Vec::new(),
             has_hot_key: false,
             import: 0..0,
+            barrier: None,
             uncommitting: Vec::new(),
             processed: Vec::new(),
         };
@@ -250,7 +253,12 @@ impl Incident {
             return Vec::new();
         };
         let scheme = self.view().split_cursor(tp).unwrap().slot_scheme().clone();
-        let end = self.bench.topics.log_end(tp.0, tp.1);
+        let is_shared = self.view().split_cursor(tp).unwrap().chains().count() > 1;
+        let barrier = self
+            .barrier
+            .as_ref()
+            .filter(|it| is_shared && read.plan.scan_from <= it.offsets.start);
+        let end = barrier.map_or(self.bench.topics.log_end(tp.0, tp.1), |it| it.offsets.start);
         let all = (read.plan.scan_from..end).map(|offset| self.record(&scheme, offset));
         let own = all.filter(|record| read.plan.sieve.keeps(record.slot, record.offset));
         let records = Vec::from_iter(own.take(most));
@@ -268,6 +276,11 @@ impl Incident {
             bench
                 .coordinator
                 .note_searched(bench.now, &bench.topics, "g", tp, &read.plan, end);
+            if let Some(barrier) = barrier {
+                bench
+                    .coordinator
+                    .barrier_reached(bench.now, "g", tp, read.plan.chain, barrier);
+            }
         }
         let seen = |record: &Record| SliceOffset::new(Some(read.plan.slice), record.offset).unwrap();
         records.iter().map(seen).collect()

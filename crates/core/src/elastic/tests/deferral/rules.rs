@@ -11,6 +11,7 @@ use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Topics, Uncounted};
 use crate::ids::Offset;
+use crate::ordering::{Barrier, BarrierCause};
 
 impl Incident {
     /// Checks that the records from this number on were processed in the order of their keys.
@@ -395,4 +396,34 @@ fn a_partition_stays_with_one_member_until_that_has_fetched_its_slice() {
     assert!(!is_kept_whole(&mut incident));
     incident.run(5, 5);
     assert!(incident.owners(0).len() > 1);
+}
+
+#[test]
+fn the_layout_does_not_undo_a_merge_at_a_barrier_when_it_changes_the_receiver() {
+    let mut incident = Incident::new(&["t"], "uniform", &[3_000, 3_000], &["a", "b", "c"]);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
+    incident.cancel().unwrap();
+    incident.wait(60);
+    incident.barrier = Some(Barrier {
+        offsets: 200..210,
+        cause: BarrierCause::Unopened,
+    });
+    (0..10).for_each(|_| incident.work_all());
+    let sharers = |incident: &Incident| {
+        [0, 1].map(|partition| incident.view().sharers(incident.tp(partition)).unwrap().len())
+    };
+    assert_eq!(sharers(&incident), [3, 3]);
+    // Both partitions merge at this member, so the layout gives one of them to another.
+    incident.frozen = vec!["c"];
+    incident.wait(5);
+    assert_eq!(sharers(&incident), [2, 1]);
+    incident.frozen.clear();
+    incident.wait(2);
+    assert_eq!(sharers(&incident), [1, 1]);
+    incident.work_all();
+    for tp in [incident.tp(0), incident.tp(1)] {
+        let mut processed = incident.processed.iter();
+        assert!(processed.any(|(_, of, at)| *of == tp && at.offset() >= 200));
+    }
 }
