@@ -337,7 +337,11 @@ pub(super) const STEPS: &[Step] = &[
         .after(&["compat", "upstream"])
         .tools(&[DPKG])
         .short(),
-    step("unit-in-depth", Background, |_| unit::run_in_depth()).needs(&["unit-build"]),
+    step("unit-in-depth", Background, |_| unit::run_in_depth(false)).needs(&["unit-build"]),
+    // A server's own timeouts expire if it gets only the CPU time that others leave.
+    step("servers-in-depth", Timed, |_| unit::run_in_depth(true))
+        .needs(&["unit-build"])
+        .after(&["compat", "upstream"]),
     step("tools", Timed, |_| unit::run_tools())
         .needs(&["tools-build"])
         .after(&["compat"])

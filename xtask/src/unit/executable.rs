@@ -25,6 +25,9 @@ const CLAIMS_VARIABLE: &str = "XTASK_CLAIMS";
 /// Executables whose tests mostly wait for servers. They get two threads for each core.
 const WAITING: [&str; 2] = ["anabranch.it", "anabranch-server.it"];
 
+/// Is `true` if only the [`WAITING`] executables are to run, and `false` if only the others are.
+pub(super) const WAITING_VARIABLE: &str = "XTASK_WAITING";
+
 /// Packages whose tests only compute. They run at a low priority, so that tests with deadlines get the CPU first.
 const COMPUTING: [&str; 4] = [
     "anabranch-core",
@@ -116,9 +119,13 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     // Cargo names it `TARGET-HASH`.
     let file = file.to_string_lossy();
     let name = format!("{package}.{}", file.split('-').next().unwrap_or_default());
+    let is_waiting = WAITING.contains(&name.as_str());
+    if env::var(WAITING_VARIABLE).is_ok_and(|wanted| wanted != is_waiting.to_string()) {
+        return Ok(());
+    }
     let mut tests = Command::new(executable);
     tests.args(arguments).stdout(log.try_clone()?).stderr(log);
-    if WAITING.contains(&name.as_str()) && env::var_os("RUST_TEST_THREADS").is_none() {
+    if is_waiting && env::var_os("RUST_TEST_THREADS").is_none() {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         tests.env("RUST_TEST_THREADS", (2 * cores).to_string());
     }

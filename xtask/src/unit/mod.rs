@@ -68,9 +68,14 @@ pub(crate) fn run() -> Result<()> {
     })
 }
 
-/// Runs the tests of the product that [`run`] leaves out.
-pub(crate) fn run_in_depth() -> Result<()> {
-    executable::run_all(product_tests, &[IN_DEPTH])
+/// Runs tests of the product that [`run`] leaves out: those with real servers, or those that only compute.
+pub(crate) fn run_in_depth(with_servers: bool) -> Result<()> {
+    let cargo = || {
+        let mut cargo = product_tests()?;
+        cargo.env(executable::WAITING_VARIABLE, with_servers.to_string());
+        Ok(cargo)
+    };
+    executable::run_all(cargo, &[IN_DEPTH])
 }
 
 /// Builds the tools' test executables.
