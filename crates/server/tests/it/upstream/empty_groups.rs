@@ -1,6 +1,7 @@
 //! The metrics of a group whose members have all left the node.
 
 use anabranch_wire::msg::DeleteGroupsRequest;
+use anabranch_wire::prim::Request;
 
 use super::passage::custody;
 use super::*;
@@ -95,20 +96,35 @@ async fn with_three_records() -> TestServer {
     kafka
 }
 
+/// Repeats a request, as clients do, while the coordinator is loading or not available.
+async fn succeed<R: Request<Response: std::fmt::Debug>>(
+    client: &mut Client,
+    version: i16,
+    request: &R,
+    error_code: fn(&R::Response) -> i16,
+) -> R::Response {
+    let mut response = client.call(version, request).await;
+    for _ in 0..10 {
+        if matches!(error_code(&response), 14 | 15) {
+            response = client.call(version, request).await;
+        }
+    }
+    assert_eq!(error_code(&response), 0, "{:?}", R::KEY);
+    response
+}
+
 /// Has the only member of a group join, commit and leave.
 async fn pass_by(client: &mut Client, group: &str) {
-    let joined = client.call(3, &join(group, "", "range", subscription("t"))).await;
+    let join = join(group, "", "range", subscription("t"));
+    let joined = succeed(client, 3, &join, |it| it.error_code).await;
     assert_eq!(sync(client, group, &joined).await.error_code, 0);
     let mut commit = request::commit(group, 0, 0);
     commit.generation_id_or_member_epoch = joined.generation_id;
     commit.member_id.clone_from(&joined.member_id);
-    assert_eq!(
-        client.call(7, &commit).await.topics[0].partitions[0].error_code,
-        0
-    );
+    succeed(client, 7, &commit, |it| it.topics[0].partitions[0].error_code).await;
     let mut leave = request::leave(&joined);
     group.clone_into(&mut leave.group_id);
-    assert_eq!(client.call(1, &leave).await.error_code, 0);
+    succeed(client, 1, &leave, |it| it.error_code).await;
 }
 
 #[tokio::test]
