@@ -158,7 +158,7 @@ mod tests {
         {
             assert!(extended.contains(&name), "{name}");
         }
-        assert!(extended.contains(&"servers-in-depth") && !extended.contains(&"mutants"));
+        assert!(extended.contains(&"server-in-depth") && !extended.contains(&"mutants"));
         // The second time, Cargo has nothing to build.
         let twice = Vec::from_iter(short.into_iter().filter(|name| extended.contains(name)));
         assert_eq!(twice, ["unit-build"]);
@@ -207,7 +207,7 @@ mod tests {
         let dropped = drop_dependants(STEPS, &mut waiting, "unit-build");
         assert_eq!(
             Vec::from_iter(dropped.iter().map(|step| step.name)),
-            ["readme", "unit", "unit-in-depth", "servers-in-depth"]
+            ["readme", "unit", "unit-in-depth", "server-in-depth"]
         );
         assert!(waiting.iter().any(|step| step.name == "clippy"));
     }

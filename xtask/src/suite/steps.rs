@@ -339,7 +339,7 @@ pub(super) const STEPS: &[Step] = &[
         .short(),
     step("unit-in-depth", Background, |_| unit::run_in_depth(false)).needs(&["unit-build"]),
     // A server's own timeouts expire if it gets only the CPU time that others leave.
-    step("servers-in-depth", Timed, |_| unit::run_in_depth(true))
+    step("server-in-depth", Timed, |_| unit::run_in_depth(true))
         .needs(&["unit-build"])
         .after(&["compat", "upstream"]),
     step("tools", Timed, |_| unit::run_tools())
