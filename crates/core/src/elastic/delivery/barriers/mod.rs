@@ -247,7 +247,7 @@ impl Barriers {
                     None => before < topic.settings.split_min_remaining,
                 }
             });
-            // The partition is still shared while its members revoke, and a layout would undo the merge then.
+            // A merged partition has two sharers while it changes its owner, and must not be spread again then.
             let cause = state.review_hold(state.has_merged || (is_near && !is_shared(view, tp)), now_ms);
             if let Some((cause, partition)) = cause.zip(topic.partitions.get_mut(&tp.1)) {
                 partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));

@@ -40,7 +40,7 @@ pub(super) struct Incident {
     pub(super) has_hot_key: bool,
     /// Where one key has nine records of ten.
     pub(super) import: Range<Offset>,
-    /// A batch in each partition that only a slice with all slots passes.
+    /// A batch in each partition at which slices stop while the partition has several.
     pub(super) barrier: Option<Barrier>,
     /// The members that fetch and process records, and commit none.
     pub(super) uncommitting: Vec<&'static str>,
