@@ -2,6 +2,7 @@
 
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
+use anabranch_sim::oracle::sets::Set;
 use anabranch_sim::plan::{Backend, Layout};
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
@@ -76,6 +77,12 @@ pub(crate) struct Args {
     /// With --twins, checks the verdicts of `anabranch advise` against the off twin and the ideal.
     #[arg(long, requires = "twins", conflicts_with_all = ["no_harm", "jobs"])]
     pub(crate) advise: bool,
+    /// Does not hold the exemptions against their ceilings, for which a small sample has too few seeds.
+    #[arg(long, conflicts_with_all = ["share", "letters", "placement", "twins"])]
+    pub(crate) skip_ceilings: bool,
+    /// Runs the seeds that are listed as failing, and fails if one of them no longer shows its violation.
+    #[arg(long, exclusive = true)]
+    pub(crate) known: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     pub(crate) trace: bool,
@@ -100,6 +107,20 @@ impl Args {
         }
         let breaks = self.mutants || self.mutant.is_some();
         self.seeds.unwrap_or(if breaks { 3_000 } else { 200 })
+    }
+
+    /// Returns the set that the flags pick, or `None` if it has no ceilings.
+    pub(crate) fn set_with_ceilings(&self) -> Option<Set> {
+        if self.focus.is_some() || self.declaration.is_some() || self.braked {
+            return None;
+        }
+        match (self.tenants, self.deferred, self.barriers) {
+            (false, false, false) => Some(Set::Ordinary),
+            (true, false, false) => Some(Set::Tenants),
+            (false, true, false) => Some(Set::Deferred),
+            (false, false, true) => Some(Set::Barriers),
+            _ => None,
+        }
     }
 
     pub(crate) fn backend(&self) -> Backend {

@@ -1,17 +1,96 @@
 //! Seeds that fail because of a bug or a limit of the broker that is not fixed yet. The README describes each.
 //!
-//! Such a seed is run, and its violation is printed and counted. It does not fail its set.
+//! In a set, such a seed's violation is printed and counted, and does not fail the set. `--known` runs all of them, and
+//! fails if one no longer shows its violation.
 
-use crate::oracle::{Violation, progress};
+use std::io::Write;
+
+use crate::Run;
+use crate::oracle::Violation;
 use crate::plan::Backend;
+use crate::world::Keep;
 
-/// The back end, the seeds, and the invariant that they violate.
-const FAILING: [(Backend, &[u64], &str); 1] = [(Backend::Embedded, &[131_503_151], progress::DELIVERED)];
+/// A seed that fails.
+struct Failure {
+    backend: Backend,
+    seed: u64,
+    /// The invariant that it violates.
+    invariant: &'static str,
+}
+
+const FAILING: &[Failure] = &[];
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {
-    let mut all = FAILING.into_iter();
-    all.any(|(on, seeds, invariant)| {
-        on == backend && seeds.contains(&seed) && invariant == violation.invariant
+    FAILING.iter().any(|listed| {
+        listed.backend == backend && listed.seed == seed && listed.invariant == violation.invariant
     })
+}
+
+/// Runs the listed seeds, and returns whether each still violates its invariant.
+///
+/// # Errors
+/// Those of writing.
+pub fn check(out: &mut impl Write) -> std::io::Result<bool> {
+    check_list(out, FAILING)
+}
+
+fn check_list(out: &mut impl Write, list: &[Failure]) -> std::io::Result<bool> {
+    let mut outdated = 0;
+    for listed in list {
+        let run = match listed.backend {
+            Backend::Embedded => Run::new(listed.seed, Keep::Nothing),
+            Backend::Upstream(layout) => Run::upstream(listed.seed, layout, Keep::Nothing, None),
+        };
+        let violated = run.finish().violation.map(|violation| violation.invariant);
+        if violated != Some(listed.invariant) {
+            outdated += 1;
+            writeln!(
+                out,
+                "seed {}{} is listed with \"{}\", but violates {}; correct src/known.rs and the README",
+                listed.seed,
+                listed.backend.flags(),
+                listed.invariant,
+                violated.unwrap_or("nothing"),
+            )?;
+        }
+    }
+    let verdict = if outdated == 0 { "ok" } else { "FAILED" };
+    writeln!(
+        out,
+        "{verdict}: {} listed seeds, {outdated} of them outdated",
+        list.len()
+    )?;
+    Ok(outdated == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listed_seed_that_passes_fails_the_check() {
+        let passing = Failure {
+            backend: Backend::Embedded,
+            seed: 1,
+            invariant: "a rule",
+        };
+        let mut out = Vec::new();
+        assert!(!check_list(&mut out, &[passing]).unwrap());
+        assert!(String::from_utf8(out).unwrap().contains("violates nothing"));
+    }
+
+    #[test]
+    fn the_readme_describes_exactly_the_listed_seeds() {
+        let (_, section) = include_str!("../README.md")
+            .split_once("## Failing seeds")
+            .unwrap();
+        let (section, _) = section.split_once("\n## ").unwrap();
+        let seed_of_row = |row: &str| row.strip_prefix("| ")?.split(' ').next()?.parse().ok();
+        let described: Vec<u64> = section.lines().filter_map(seed_of_row).collect();
+        assert_eq!(
+            described,
+            Vec::from_iter(FAILING.iter().map(|listed| listed.seed))
+        );
+    }
 }

@@ -15,6 +15,7 @@ use anabranch_sim::broker::deferring::Deferring;
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
+use anabranch_sim::oracle::sets::Set;
 use anabranch_sim::plan::{Backend, has_barriers, tenants};
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::workloads::{letters, placement, share};
@@ -65,6 +66,9 @@ fn main() -> anyhow::Result<ExitCode> {
         args.first = args.first.saturating_add(tenants::FIRST_SEED);
     }
     let mut out = std::io::stdout().lock();
+    if args.known {
+        return Ok(ExitCode::from(u8::from(!anabranch_sim::known::check(&mut out)?)));
+    }
     if args.letters {
         let is_good = letters::run(
             &mut out,
@@ -121,10 +125,8 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let has_all_kinds = args.focus.is_none()
-        && args.declaration.is_none()
-        && !(args.braked || args.deferred || args.barriers || args.tenants);
-    let missing = if args.seeds() >= enough && has_all_kinds {
+    let set = args.set_with_ceilings();
+    let missing = if args.seeds() >= enough && set == Some(Set::Ordinary) {
         total.sights.missing(args.backend())
     } else if args.tenants && args.seeds() >= SEEDS_FOR_TENANT_SIGHTS {
         let all = Sight::ALL.iter().copied();
@@ -132,12 +134,11 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Vec::new()
     };
-    let excesses = if has_all_kinds {
-        total.exemptions.above_ceilings(args.backend())
-    } else {
-        Vec::new()
+    let excesses = match set {
+        Some(set) if !args.skip_ceilings => total.exemptions.above_ceilings(set, args.backend()),
+        _ => Vec::new(),
     };
-    total.report(&mut out, args.backend())?;
+    total.report(&mut out, set, args.backend())?;
     verdict(&mut out, &total, &missing, &excesses, started)
 }
 
@@ -325,7 +326,7 @@ impl Total {
         self.exemptions.add(&outcome.exemptions);
     }
 
-    fn report(&self, out: &mut impl Write, backend: Backend) -> std::io::Result<()> {
+    fn report(&self, out: &mut impl Write, set: Option<Set>, backend: Backend) -> std::io::Result<()> {
         writeln!(out, "situations that were met:")?;
         let is_told = |sight: &&Sight| sight.is_required(backend) || self.sights.count(**sight) > 0;
         for sight in Sight::ALL.iter().filter(is_told) {
@@ -334,7 +335,7 @@ impl Total {
         writeln!(out, "exemptions:\n     uses    seeds  ceiling")?;
         for (exemption, text) in Exemption::ALL {
             let usage = self.exemptions.usage(*exemption);
-            let ceiling = exemption.ceiling(backend);
+            let ceiling = set.map_or_else(String::new, |set| set.ceiling(*exemption, backend).to_string());
             writeln!(
                 out,
                 "{:>9}{:>9}{ceiling:>9}  {exemption:?}: {text}",

@@ -9,7 +9,7 @@ use anabranch_core::cursor::Fault;
 
 use crate::broker::Mutant;
 use crate::focus::Focus;
-use crate::plan::{Backend, Layout, Plan, tenants};
+use crate::plan::{Backend, Keys, Layout, Plan, tenants};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
@@ -230,7 +230,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
             plan.groups.iter().any(|group| group.joins)
         }
         Fault::RemovedForOwnMove => plan.rebalance_ms < crate::client::member::REBALANCE_MS,
-        Fault::MissingKeyPassed | Fault::BarrierUnnoted => plan.has_barriers,
+        Fault::MissingKeyPassed | Fault::BarrierUnnoted => plan.keys == Keys::Barriers,
         Fault::SplitsWithoutEnabling => return plan.broker.is_elastic() && !plan.broker.is_declared(),
         Fault::UnequalPairsFreed
         | Fault::DeferralEndsAtBoundary

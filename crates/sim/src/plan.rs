@@ -9,7 +9,7 @@ mod signs;
 pub mod tenants;
 
 use anabranch_core::elastic::SignKind;
-pub use barriers::has_barriers;
+pub use barriers::{Keys, has_barriers};
 
 use crate::broker::brakes::Braking;
 use crate::broker::{Intrusion, Settings, Upstream};
@@ -96,8 +96,8 @@ pub struct Plan {
     pub accepted: Vec<SignKind>,
     /// The shortest rebalance timeout of any member, in milliseconds.
     pub rebalance_ms: i32,
-    /// Whether few records lack their key, and some batches cannot be opened.
-    pub has_barriers: bool,
+    /// Which records have a key.
+    pub keys: Keys,
 }
 
 impl Plan {
@@ -231,11 +231,11 @@ impl Plan {
             compacts_output,
             accepted: Vec::new(),
             rebalance_ms: crate::client::member::REBALANCE_MS,
-            has_barriers: false,
+            keys: Keys::Present,
         };
         plan.outgrow_default_thresholds(rng);
         plan.draw_deferrals(rng);
-        plan.draw_barriers(rng);
+        plan.draw_keys(rng);
         plan.draw_accepted(rng);
         plan.draw_long_batches(rng);
         if has_tenants {

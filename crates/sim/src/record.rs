@@ -31,6 +31,9 @@ const CHECKSUM: std::ops::Range<usize> = 17..21;
 /// In a run with a hot key, the numbers of records have this bit.
 pub(crate) const HOT_IDS: RecordId = 1 << 28;
 
+/// In a run in which every record has its key, the numbers of records have this bit.
+pub(crate) const KEYED_IDS: RecordId = 1 << 27;
+
 /// In a run with loud keys, the numbers of records have this bit.
 pub(crate) const LOUD_IDS: RecordId = 1 << 26;
 
@@ -101,6 +104,11 @@ pub(crate) fn has_barriers(id: RecordId) -> bool {
     id & BARRIER_IDS != 0
 }
 
+/// Returns whether a record is of a run in which many records lack their key, and the groups accept that.
+pub(crate) fn often_lacks_key(id: RecordId) -> bool {
+    id & (BARRIER_IDS | KEYED_IDS) == 0
+}
+
 /// Returns whether the batch of these records is one that only the model's clients can read. It names zstd as its codec,
 /// and is not compressed. That stands for a batch that is too large for the broker when it is decompressed.
 pub(crate) fn is_unopened(ids: &[RecordId]) -> bool {
@@ -122,9 +130,10 @@ pub fn key(id: RecordId) -> Option<&'static [u8]> {
     if id & LOUD_IDS != 0 && !wave.is_multiple_of(4) && Rng::new(id.rotate_left(17)).percent(90) {
         return Some(key_of_number(wave / 4 % 2));
     }
-    let has_key = match has_barriers(id) {
-        true => Rng::new(!id).below(KEYLESS_EVERY) != 0,
-        false => !id.is_multiple_of(3),
+    let has_key = if often_lacks_key(id) {
+        !id.is_multiple_of(3)
+    } else {
+        !has_barriers(id) || Rng::new(!id).below(KEYLESS_EVERY) != 0
     };
     let is_hot = id & HOT_IDS != 0 && Rng::new(id.reverse_bits()).percent(50);
     let number = if is_hot {
@@ -156,9 +165,9 @@ pub(crate) fn slot_of_ordering_key(base: RecordId, value: &[u8]) -> Slot {
     }
 }
 
-/// Returns the entity of a record in a run with an ordering key. One record in 13 has none, unless the run has barriers.
+/// Returns the entity of a record in a run with an ordering key. Where keys are often missing, one record in 13 has none.
 pub(crate) fn entity(id: RecordId) -> Option<&'static [u8]> {
-    if has_barriers(id) {
+    if !often_lacks_key(id) {
         return key(id);
     }
     key(id)

@@ -15,20 +15,24 @@ use super::progress::Facts;
 use super::truth::Barrier;
 use super::work::Worker;
 use super::{Oracles, Verdict, Violation, slices};
-use crate::plan::Plan;
-use crate::record::BARRIER_IDS;
+use crate::plan::{Keys, Plan};
+use crate::record::{BARRIER_IDS, KEYED_IDS};
 use crate::sights::Sight;
 
 /// The sentence.
 pub const SENTENCE: &str = "a record of an unknown key is first delivered after all earlier records and before all later ones, and alone";
 
 impl Oracles {
-    /// Numbers the records of a run so that it has the barriers of its plan.
+    /// Numbers the records of a run so that it has the keys and the barriers of its plan.
     pub(crate) fn expect_barriers(&mut self, plan: &Plan) {
-        if plan.has_barriers {
-            self.ledger.base += BARRIER_IDS;
-            self.work.orders_missing_keys =
-                !plan.accepted.contains(&SignKind::MissingKeys) && !plan.broker.ignores_keys();
+        match plan.keys {
+            Keys::Present => self.ledger.base += KEYED_IDS,
+            Keys::Barriers => {
+                self.ledger.base += BARRIER_IDS;
+                self.work.orders_missing_keys =
+                    !plan.accepted.contains(&SignKind::MissingKeys) && !plan.broker.ignores_keys();
+            }
+            Keys::OftenMissing => {}
         }
     }
 

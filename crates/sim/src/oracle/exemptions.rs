@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::ceiling::Ceiling;
+use super::sets::Set;
 use crate::plan::Backend;
 
 macro_rules! exemptions {
@@ -20,8 +21,8 @@ macro_rules! exemptions {
             /// All exemptions, each with its sentence.
             pub const ALL: &[(Self, &str)] = &[$((Self::$name, $text),)*];
 
-            /// Returns the highest fraction of seeds that may use it.
-            pub fn ceiling(self, backend: Backend) -> Ceiling {
+            /// Returns the highest fraction of consecutive seeds that may use it.
+            pub(super) fn ceiling(self, backend: Backend) -> Ceiling {
                 Ceiling(match (self, backend) {
                     $((Self::$name, Backend::Embedded) => $embedded,)*
                     $((Self::$name, Backend::Upstream(_)) => $upstream,)*
@@ -138,10 +139,9 @@ impl ExemptionTotals {
     }
 
     /// Returns a failure for each exemption that too many seeds have used.
-    pub fn above_ceilings(&self, backend: Backend) -> Vec<String> {
+    pub fn above_ceilings(&self, set: Set, backend: Backend) -> Vec<String> {
         let check = |(exemption, usage): (&Exemption, &Usage)| {
-            exemption
-                .ceiling(backend)
+            set.ceiling(*exemption, backend)
                 .check(&format!("{exemption:?}"), usage.seeds, self.seeds)
         };
         self.usages.iter().filter_map(check).collect()
@@ -155,9 +155,13 @@ mod tests {
     #[test]
     fn each_exemption_fails_a_set_in_which_one_seed_too_many_uses_it() {
         for (exemption, _) in Exemption::ALL {
-            for (backend, seeds) in [
-                (Backend::Embedded, 2_000),
-                (Backend::Upstream(crate::plan::Layout::Spread), 500),
+            let upstream = Backend::Upstream(crate::plan::Layout::Spread);
+            for (set, backend, seeds) in [
+                (Set::Ordinary, Backend::Embedded, 2_000),
+                (Set::Ordinary, upstream, 500),
+                (Set::Tenants, Backend::Embedded, 200),
+                (Set::Deferred, upstream, 80),
+                (Set::Barriers, upstream, 80),
             ] {
                 let failures = |users| {
                     let mut totals = ExemptionTotals::default();
@@ -169,9 +173,9 @@ mod tests {
                         }
                         totals.add(&run);
                     }
-                    totals.above_ceilings(backend).len()
+                    totals.above_ceilings(set, backend).len()
                 };
-                let allowed = exemption.ceiling(backend).allowed(seeds);
+                let allowed = set.ceiling(*exemption, backend).allowed(seeds);
                 assert_eq!(
                     [failures(allowed), failures(allowed + 1)],
                     [0, 1],

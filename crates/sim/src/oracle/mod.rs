@@ -96,6 +96,7 @@ pub mod rested;
 pub mod rewinds;
 pub mod rising;
 pub mod scripts;
+pub mod sets;
 pub mod slices;
 pub mod slots;
 pub mod starts;

@@ -88,6 +88,8 @@ pub struct Upstream {
     pub visitors: Range<usize>,
     /// The protocol of those clients.
     pub protocol: Protocol,
+    /// Whether the moving group accepts records without a key.
+    pub accepts_missing_keys: bool,
     /// How many of a hundred requests to Kafka fail.
     pub failing_percent: u64,
     /// When Kafka rejects the writes of nodes.
@@ -117,6 +119,7 @@ impl Upstream {
             producers,
             visitors: 0..0,
             protocol: Protocol::draw(rng),
+            accepts_missing_keys: false,
             failing_percent: rng.below(4),
             rejections: Vec::new(),
             mutant: None,

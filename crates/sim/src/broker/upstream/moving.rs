@@ -1,6 +1,7 @@
 //! The group that moves between Kafka and a node, again and again: its producer, its direct consumer, and the faults
 //! that only it meets. Its members at the node are in `client/visitor.rs`.
 
+use anabranch_core::elastic::SignKind;
 use anabranch_core::meta::{Command, Resource};
 use anabranch_upstream::directory::Item;
 use anabranch_upstream::kafka::Kafka as _;
@@ -263,11 +264,14 @@ impl Cluster {
                 (ORDER, order),
                 ("elastic.split.min.remaining", "5"),
             ];
+            let accepted = (SignKind::SETTING, SignKind::MissingKeys.name());
             let command = Command::SetConfigs {
                 resource: Resource::Group(GROUP.to_owned()),
                 configs: configs
+                    .into_iter()
+                    .chain(self.upstream.accepts_missing_keys.then_some(accepted))
                     .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                    .into(),
+                    .collect(),
             };
             shard.host.with(|core| {
                 core.outcomes
