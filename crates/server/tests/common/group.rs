@@ -1,12 +1,71 @@
 //! Members of the classic protocol, and their requests.
 
+use std::fmt::Debug;
+use std::time::Duration;
+
 use anabranch_core::group::protocol::encode_assignment;
+use anabranch_testkit::Wait;
+use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchBuilder;
 use anabranch_wire::msg::*;
+use anabranch_wire::prim::Request;
 use bytes::Bytes;
 
 use super::{Client, Endpoint};
 use crate::common::request;
+
+/// The response of a group's coordinator.
+pub trait GroupResponse: Debug {
+    fn error_code(&self) -> i16;
+}
+
+macro_rules! with_one_error_code {
+    ($($response:ty),*) => {
+        $(impl GroupResponse for $response {
+            fn error_code(&self) -> i16 {
+                self.error_code
+            }
+        })*
+    };
+}
+
+with_one_error_code!(
+    JoinGroupResponse,
+    SyncGroupResponse,
+    HeartbeatResponse,
+    LeaveGroupResponse
+);
+
+impl GroupResponse for OffsetCommitResponse {
+    fn error_code(&self) -> i16 {
+        self.topics[0].partitions[0].error_code
+    }
+}
+
+impl Client {
+    /// Sends a request to a group's coordinator. As clients do, it repeats the request while the coordinator is loading or
+    /// not available, which a node responds when its timeouts expire on a busy machine.
+    pub async fn call_coordinator<R: Request<Response: GroupResponse>>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
+        let retriable = [
+            ErrorCode::CoordinatorLoadInProgress,
+            ErrorCode::CoordinatorNotAvailable,
+        ]
+        .map(ErrorCode::code);
+        let wait = Wait::begin(format!("the coordinator to take {}", R::NAME));
+        loop {
+            let response = self.call(version, request).await;
+            if !retriable.contains(&response.error_code()) {
+                return response;
+            }
+            wait.check();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
 
 /// ConsumerProtocolSubscription version 0 for one topic.
 pub fn subscription(topic: &str) -> Bytes {
@@ -62,7 +121,7 @@ async fn sync_with(
         member_id: joined.member_id.clone(),
         ..Default::default()
     };
-    client.call(3, &request).await
+    client.call_coordinator(3, &request).await
 }
 
 /// A client library: its id, the name and version that it introduces itself with, and its JoinGroup.
@@ -158,7 +217,7 @@ impl Member {
             while !has_entered.get() {
                 self.follow().await;
                 self.position().await;
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
         super::soon(async { tokio::join!(entering, following).0 }).await
@@ -172,7 +231,10 @@ impl Member {
                 self.assignor,
                 subscription_to(self.topics),
             );
-            self.joined = self.client.call(self.library.join_version, &request).await;
+            self.joined = self
+                .client
+                .call_coordinator(self.library.join_version, &request)
+                .await;
             if self.joined.error_code == 0 {
                 break;
             }
@@ -186,7 +248,7 @@ impl Member {
     /// Heartbeats, and does as it is told.
     pub async fn follow(&mut self) {
         let request = request::heartbeat(&self.joined);
-        match self.client.call(3, &request).await.error_code {
+        match self.client.call_coordinator(3, &request).await.error_code {
             0 => {}
             27 => self.join().await,
             other => panic!("heartbeat: {other}"),
@@ -212,7 +274,7 @@ impl Member {
             ..request::commit("g", 0, committed_offset)
         };
         topic.clone_into(&mut request.topics[0].name);
-        let answer = self.client.call(7, &request).await;
+        let answer = self.client.call_coordinator(7, &request).await;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
 }

@@ -126,7 +126,10 @@ async fn a_group_with_a_suspended_topic_stays_locked_without_members_and_at_the_
     assert!(!has_stopped(&first).await);
     member.follow().await;
     assert!(has_stopped(&first).await);
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     let released = post(&first, "release", r#"{"force":true}"#).await;
     assert_eq!(parts(&released).0, 409, "{released}");
     first.shutdown().await;

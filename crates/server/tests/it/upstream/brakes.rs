@@ -45,7 +45,10 @@ async fn a_suspended_group_is_reset_and_stays_suspended_at_the_next_node() {
     member.follow().await;
     assert!(has_stopped(&first).await);
     client(&first).await.call(7, &request::commit("g", 0, 20)).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     until(async || committed(&kafka).await.0 == 20).await;
     assert_eq!(custody(&first).await.state, "held");
     assert!(post(&first, "release", "{}").await.contains("group continue"));

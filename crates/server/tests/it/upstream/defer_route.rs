@@ -61,7 +61,10 @@ async fn a_backlog_whose_offset_only_kafka_has_is_not_reported_as_no_lag() {
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
     member.commit(40).await;
     post(&node, "groups/g/enable", r#"{"accept":["unique-keys"]}"#).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     until(async || custody(&node).await.state == "free").await;
     let response = post(&node, "groups/g/defer", r#"{"min_lag":10}"#).await;
     assert!(response.contains("only Kafka has its offset"), "{response}");

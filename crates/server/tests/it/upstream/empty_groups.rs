@@ -1,7 +1,6 @@
 //! The metrics of a group whose members have all left the node.
 
 use anabranch_wire::msg::DeleteGroupsRequest;
-use anabranch_wire::prim::Request;
 
 use super::passage::custody;
 use super::*;
@@ -21,7 +20,10 @@ async fn set_mode(node: &Node, mode: &str) {
 async fn visit(node: &Node) {
     let mut member = Member::enter(node, LIBRDKAFKA).await;
     member.commit(1).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     until(async || custody(node).await.state == "free").await;
 }
 
@@ -78,7 +80,10 @@ async fn status(node: &Node, path: &str) -> u16 {
 async fn go_down(node: &Node) {
     let mut member = Member::enter(node, LIBRDKAFKA).await;
     member.commit(1).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     until(async || status(node, "health").await == 404).await;
     until_lag_is(node, Some(2.0)).await;
 }
@@ -96,35 +101,19 @@ async fn with_three_records() -> TestServer {
     kafka
 }
 
-/// Repeats a request, as clients do, while the coordinator is loading or not available.
-async fn succeed<R: Request<Response: std::fmt::Debug>>(
-    client: &mut Client,
-    version: i16,
-    request: &R,
-    error_code: fn(&R::Response) -> i16,
-) -> R::Response {
-    let mut response = client.call(version, request).await;
-    for _ in 0..10 {
-        if matches!(error_code(&response), 14 | 15) {
-            response = client.call(version, request).await;
-        }
-    }
-    assert_eq!(error_code(&response), 0, "{:?}", R::KEY);
-    response
-}
-
 /// Has the only member of a group join, commit and leave.
 async fn pass_by(client: &mut Client, group: &str) {
     let join = join(group, "", "range", subscription("t"));
-    let joined = succeed(client, 3, &join, |it| it.error_code).await;
+    let joined = client.call_coordinator(3, &join).await;
+    assert_eq!(joined.error_code, 0);
     assert_eq!(sync(client, group, &joined).await.error_code, 0);
     let mut commit = request::commit(group, 0, 0);
     commit.generation_id_or_member_epoch = joined.generation_id;
     commit.member_id.clone_from(&joined.member_id);
-    succeed(client, 7, &commit, |it| it.topics[0].partitions[0].error_code).await;
+    assert_eq!(client.call_coordinator(7, &commit).await.error_code(), 0);
     let mut leave = request::leave(&joined);
     group.clone_into(&mut leave.group_id);
-    succeed(client, 1, &leave, |it| it.error_code).await;
+    assert_eq!(client.call_coordinator(1, &leave).await.error_code, 0);
 }
 
 #[tokio::test]
@@ -244,7 +233,10 @@ async fn a_released_group_is_reported_again_if_its_members_keep_committing_throu
     member.commit(1).await;
     node.advance_clock(Duration::from_secs(30));
     member.commit(2).await;
-    member.client.call(1, &request::leave(&member.joined)).await;
+    member
+        .client
+        .call_coordinator(1, &request::leave(&member.joined))
+        .await;
     until(async || custody(&node).await.state == "free").await;
     assert_eq!(find_metric(&node, LAG).await, Some(1.0));
 

@@ -111,7 +111,10 @@ async fn a_crash_loop_has_its_lag_and_one_stall_until_the_group_moves_to_kafka()
     for _ in 0..3 {
         let mut member = Member::enter(&node, LIBRDKAFKA).await;
         member.commit(10).await;
-        member.client.call(1, &request::leave(&member.joined)).await;
+        member
+            .client
+            .call_coordinator(1, &request::leave(&member.joined))
+            .await;
         until(async || custody(&node).await.state == "free").await;
         assert_eq!(find_metric(&node, LAG).await, Some(90.0));
     }
@@ -283,7 +286,10 @@ async fn a_group_whose_slices_are_level_stays_with_kafka_once_its_members_have_l
     let kafka = kafka().await;
     let node = node(&kafka).await;
     for (mut member, _) in divided(&node, LIBRDKAFKA).await {
-        member.client.call(1, &request::leave(&member.joined)).await;
+        member
+            .client
+            .call_coordinator(1, &request::leave(&member.joined))
+            .await;
     }
     until_group_is_empty(&kafka).await;
     assert_eq!(Member::enter(&node, LIBRDKAFKA).await.position().await, Some(0));
