@@ -29,6 +29,7 @@ def arguments():
     parser = argparse.ArgumentParser(prog="cargo xtask compat", description="Real Kafka clients against the real broker.")
     parser.add_argument("--short", action="store_true", help="smaller loads, and without the long scenarios")
     parser.add_argument("--sample", action="store_true", help="the loads of --short; every client with the core scenarios, every scenario with at least one client")
+    parser.add_argument("--gate", action="store_true", help="the rows of --sample that CI runs, with Java and librdkafka; none gets a second try")
     parser.add_argument("--client", action="append", default=[], metavar="NAME", help="only this client (repeatable)")
     parser.add_argument("--scenario", action="append", default=[], metavar="TEXT", help="only names that contain this (repeatable)")
     parser.add_argument("--target", choices=list(RESULTS), default="anabranch", help="the broker under test; upstream is a node in front of a real Kafka")
@@ -44,8 +45,9 @@ def arguments():
     parser.add_argument("--install-only", action="store_true", help="install the selected clients and end")
     parser.add_argument("--list", action="store_true", help="print clients and scenarios and end")
     options = parser.parse_args()
+    options.sample = options.sample or options.gate
     if options.sample and options.write_results:
-        parser.error("--write-results records the whole matrix; leave out --sample")
+        parser.error("--write-results records the whole matrix; leave out --sample and --gate")
     if options.brokers and options.target != "upstream":
         parser.error("--brokers is for --target upstream")
     return options
@@ -69,6 +71,9 @@ def selected(options):
         pairs = sample.of(pairs)
     elif options.short:
         pairs = [(client, scenario) for client, scenario in pairs if scenario.is_short(client)]
+    if options.gate:
+        gate = upstream.GATE if options.target == "upstream" else sample.GATE
+        pairs = [(client, scenario) for client, scenario in pairs if (client.name, scenario.name) in gate]
     if options.client:
         pairs = [(client, scenario) for client, scenario in pairs if client.name in options.client]
     if options.scenario:
@@ -121,7 +126,7 @@ def main():
         print(checkpoint.report(results.results, len(pairs)), flush=True)
     brokers = upstream.Nodes(environment, options.brokers or 1) if options.target == "upstream" else Brokers(options.target, environment)
     try:
-        Run(environment, brokers, options.short or options.sample, results).work(pairs * options.repeat, options.lanes)
+        Run(environment, brokers, options.short or options.sample, results, tries_again=not options.gate).work(pairs * options.repeat, options.lanes)
     finally:
         if checkpoint:
             checkpoint.close()

@@ -1,11 +1,12 @@
-# Every push to a branch and every pull request: the short and the extended test run on Linux, and a build that stores and serves on macOS.
+# Every push to a branch and every pull request: the gate on Linux, and a build that stores and serves on macOS.
+# The schedule and a release's tag add the extended run.
 name: test
 on:
   push:
     branches: ["**"]
   pull_request:
   workflow_call:
-  # Every Monday, only the dependencies: an advisory can appear without a commit.
+  # Every Monday, the extended run and the dependencies: an advisory can appear without a commit.
   schedule:
     - cron: "17 5 * * 1"
 
@@ -18,9 +19,8 @@ concurrency:
 
 jobs:
   linux:
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with: { fetch-depth: 0 }
@@ -33,6 +33,9 @@ jobs:
       - uses: actions/setup-python@v5
         with: { python-version-file: .python-version }
       - run: sudo -E env "PATH=$PATH" .ci/run
+      - name: the release check
+        if: github.event_name == 'schedule' || github.ref_type == 'tag'
+        run: sudo -E env "PATH=$PATH" CARGO_INCREMENTAL=0 cargo xtask test --extended --keep-going
 
   dependencies:
     runs-on: ubuntu-24.04

@@ -92,8 +92,9 @@ def _last_lines(path, count):
 class Run:
     """A whole run."""
 
-    def __init__(self, environment, brokers, short, table):
+    def __init__(self, environment, brokers, short, table, tries_again=True):
         self._environment, self._brokers, self._short, self._table = environment, brokers, short, table
+        self._tries_again = tries_again
         self._stalls = Stalls(environment.cache)
 
     def work(self, pairs, lanes):
@@ -132,7 +133,7 @@ class Run:
         result = self._one(client, scenario, pool)
         stall = self._stalls.worst_since(begun)
         # A wrong result is wrong on the slowest machine; only what came too late gets another chance.
-        if not (result.late and stall):
+        if not (self._tries_again and result.late and stall):
             return result
         self._table.note(f"{client.name} {scenario.name} again: the machine stood still for {stall:.1f} s")
         self._table.note(result.detail)

@@ -14,14 +14,19 @@ from .setup import Environment
 
 # The scenarios that exist only for this target.
 PREFIX = "upstream-"
-# The pairs of `--sample`.
-SAMPLE = (
-    ("librdkafka", "elastic-not-enabled"),
+# The pairs of `--gate`.
+GATE = (
     ("librdkafka", "elastic-split"),
     ("librdkafka", "upstream-move"),
+    ("java-4.3", "elastic-split"),
+    ("java-4.3", "upstream-move-kip848"),
+)
+# The pairs of `--sample`.
+SAMPLE = (
+    *GATE,
+    ("librdkafka", "elastic-not-enabled"),
     ("librdkafka", "upstream-release"),
     ("librdkafka", "upstream-runbook"),
-    ("java-4.3", "upstream-move-kip848"),
 )
 
 # For the scenarios `security-*`, whose users are the node's and not Kafka's.

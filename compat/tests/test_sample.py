@@ -44,6 +44,15 @@ class Sample(unittest.TestCase):
         self.assertFalse(own & {name for _, name in self.matrix})
         self.assertCountEqual(listed("--target", "upstream", "--sample"), upstream.SAMPLE)
 
+    def test_the_gate_has_java_and_librdkafka_on_both_back_ends(self):
+        from runner import sample, upstream
+
+        self.assertCountEqual(listed("--gate"), sample.GATE)
+        self.assertCountEqual(listed("--gate", "--target", "upstream"), upstream.GATE)
+        for gate in (sample.GATE, upstream.GATE):
+            splitting = {client for client, scenario in gate if scenario == "elastic-split"}
+            self.assertEqual(splitting, {"java-4.3", "librdkafka"})
+
     def test_every_client_runs(self):
         left_out = {client.name for client in self.clients} - {client for client, _ in self.sample}
         self.assertLessEqual(left_out, {client.name for client in self.clients if client.kind == "framework"})

@@ -32,9 +32,11 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND [ARGS]
 
   test     the product's own tests, the README's commands, format and documents; installs what they need
-             --extended           the other steps of CI: real clients, the simulator, the console in a browser,
-                                  crash cycles, linters, and the tests of the tools
-             --full               both, and the whole client matrix, the chart, rustdoc, fuzzing and the long runs
+             --gate               the other steps of CI: linters, a sample of seeds, and Java and librdkafka on both back ends
+             --extended           the release check: all client libraries, most seeds, the console in a browser,
+                                  crash cycles, the tests in depth and those of the tools
+             --full               all of those, and the whole client matrix, the chart, rustdoc, fuzzing and the long runs
+             --since COMMIT       name the extended steps for the changes since that commit, not since the latest release
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
              --changed            reuse what has passed with the same inputs; fails on untracked files
@@ -53,7 +55,8 @@ usage: cargo xtask COMMAND [ARGS]
   bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)
   docs     generated documents and links                    (--check fails instead of writing; --site DIR builds the manual with mdBook)
 
-compat, guides, crash, faults, sim and console use the test build, with assertions; --release asks for the optimised one.
+compat, guides, console and sim with `--seeds 1` use the unoptimised build, which is the quickest after an edit. crash, faults and
+other runs of sim use the test build, which is optimised and has assertions. --optimised asks for that one, --release for the users'.
 ";
 
 fn main() -> ExitCode {

@@ -22,7 +22,7 @@ pub(crate) const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
 /// A way to build the programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
-    /// The profile `dev`, as `cargo run` builds it.
+    /// The profile `dev`, as `cargo run` builds it: not optimised, and incremental.
     Dev,
     /// The profile `dev` with `xtask/programs.toml`: assertions and overflow checks are on, and faults can be planted.
     Test,
@@ -31,14 +31,18 @@ pub(crate) enum Build {
 }
 
 impl Build {
-    /// Returns the build that a command's arguments ask for, and the arguments without `--release`.
-    pub(crate) fn chosen_by(args: &[String]) -> (Self, Vec<String>) {
-        let others = Vec::from_iter(args.iter().filter(|arg| *arg != "--release").cloned());
-        if others.len() < args.len() {
-            (Build::Release, others)
-        } else {
-            (Build::Test, others)
+    /// Returns the build that a command's arguments ask for, or else `default`, and the other arguments.
+    pub(crate) fn chosen_by(args: &[String], default: Self) -> (Self, Vec<String>) {
+        let mut build = default;
+        let mut others = Vec::new();
+        for arg in args {
+            match arg.as_str() {
+                "--optimised" => build = Build::Test,
+                "--release" => build = Build::Release,
+                _ => others.push(arg.clone()),
+            }
         }
+        (build, others)
     }
 
     /// Returns the path of a program that [`build`] has built.
@@ -92,8 +96,7 @@ pub(crate) fn build(build: Build, programs: &[&str]) -> Result<()> {
     match build {
         Build::Dev | Build::Test => {
             let mut cargo = build.cargo("build")?;
-            // With an example among the targets, dev-dependencies count for features as they do in `cargo test`.
-            cargo.args(["--workspace", "--example", "wal_bench"]);
+            cargo.arg("--workspace");
             finish(cargo.args(programs.iter().flat_map(|program| ["--bin", program])))?;
         }
         Build::Release => {

@@ -26,7 +26,7 @@ pub(crate) const CLIENT_FILES: &[&str] = &["compat", "docs/guide", ":!*.md"];
 
 /// Real clients against the real binary.
 pub(crate) fn compat(args: &[String]) -> Result<String> {
-    let (mut build, args) = Build::chosen_by(args);
+    let (mut build, args) = Build::chosen_by(args, Build::Dev);
     // A page of results describes what users run.
     if args.iter().any(|arg| arg == "--write-results") {
         build = Build::Release;
@@ -67,7 +67,7 @@ pub(crate) fn guides(args: &[String]) -> Result<String> {
 
 /// kill -9 under load, restart, verify against what the clients were told.
 pub(crate) fn crash(args: &[String]) -> Result<String> {
-    let (build, args) = Build::chosen_by(args);
+    let (build, args) = Build::chosen_by(args, Build::Test);
     programs::build(build, &[BROKER, CRASH])?;
     run_crash(build, &args)?;
     Ok("nothing acknowledged was lost, reordered, doubled or invented".into())
@@ -84,7 +84,7 @@ pub(crate) fn run_crash<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()>
 
 /// Faults of three nodes, three Kafka brokers and the network between them, during splits.
 pub(crate) fn faults(args: &[String]) -> Result<String> {
-    let (build, args) = Build::chosen_by(args);
+    let (build, args) = Build::chosen_by(args, Build::Test);
     programs::build(build, &[BROKER])?;
     run_faults(build, &args)?;
     Ok("no record was lost, and no key out of order".into())
@@ -128,22 +128,26 @@ pub(crate) fn kafka(args: &[String]) -> Result<String> {
 /// The console in headless Chromium, before the real binary with real members. With `--shots FOLDER` it leaves pictures of
 /// each view there, in both themes and two sizes.
 pub(crate) fn console(args: &[String]) -> Result<String> {
-    let (build, args) = Build::chosen_by(args);
+    let (build, args) = Build::chosen_by(args, Build::Dev);
     let shots = match &args[..] {
         [] => None,
         [flag, folder] if flag == "--shots" => Some(std::path::absolute(folder)?),
-        _ => bail!("usage: cargo xtask console [--release] [--shots FOLDER]"),
+        _ => bail!("usage: cargo xtask console [--optimised | --release] [--shots FOLDER]"),
     };
     programs::build(build, &[BROKER])?;
+    run_console_without_browser()?;
     run_console(build, shots)?;
     Ok("the console shows what the broker does, and does what it is told".into())
 }
 
-/// Runs the console's tests against a broker that is already built.
+/// Runs the tests of the console's pure parts, which need nothing but Node.
+pub(crate) fn run_console_without_browser() -> Result<()> {
+    run_in(&root().join("console"), "npm", &["run", "--silent", "test"])
+}
+
+/// Runs the console's tests in a browser, against a broker that is already built.
 pub(crate) fn run_console(build: Build, shots: Option<PathBuf>) -> Result<()> {
     let folder = root().join("console");
-    // The pure parts need nothing but Node.
-    run_in(&folder, "npm", &["run", "--silent", "test"])?;
     run_in(
         &folder,
         "npm",
@@ -166,8 +170,15 @@ const HELD: &str = "every invariant held for every seed";
 
 /// Whole brokers with model clients and faults, from seeds.
 pub(crate) fn sim(args: &[String]) -> Result<String> {
-    let (build, args) = Build::chosen_by(args);
     let is_mutants = args.iter().any(|arg| arg.starts_with("--mutant"));
+    let is_one_seed = args.array_windows().any(|pair| *pair == ["--seeds", "1"]);
+    // One seed ends before the optimiser would. A seed has the same course in all builds.
+    let default = if is_one_seed && !is_mutants {
+        Build::Dev
+    } else {
+        Build::Test
+    };
+    let (build, args) = Build::chosen_by(args, default);
     if args.iter().any(|arg| arg == "--tuned") {
         ensure!(
             !is_mutants,

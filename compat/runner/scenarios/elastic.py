@@ -68,12 +68,12 @@ def split(context, **options):
     if quiet:
         crew.join("third")
         crew.feed_until("third at work", lambda: crew.done_by("third"))
+    crew.feed_until(f"second has worked on {RECORDS // 10} records", lambda: crew.done_by("second") > RECORDS // 10)
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
     if quiet:
         (_undisturbed if crew.seamless else _only_those_involved)(crew)
-    check(crew.done_by("second") > RECORDS // 10, f"the second member had only {crew.done_by('second')} records")
 
 
 def _undisturbed(crew):

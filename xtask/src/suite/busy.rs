@@ -7,18 +7,12 @@ use std::thread::{self, JoinHandle};
 
 use anyhow::{Context, Result};
 
-use super::steps::Step;
 use crate::step::say;
 
 /// Is set for the steps of such a run, which then lower no priority.
 pub(crate) const BUSY_VARIABLE: &str = "XTASK_BUSY";
 
 const LOOPS_PER_CORE: usize = 3;
-
-/// Returns whether a step only prepares others. The loops start when all such steps have ended.
-pub(super) fn is_build(step: &Step) -> bool {
-    step.name.ends_with("build") || step.name == "clients"
-}
 
 /// Loops that spin until this is dropped. They are threads, so they also end if xtask is killed.
 pub(super) struct BusyLoops {
@@ -59,7 +53,6 @@ impl Drop for BusyLoops {
 
 #[cfg(test)]
 mod tests {
-    use super::super::steps::STEPS;
     use super::*;
 
     #[test]
@@ -73,13 +66,5 @@ mod tests {
         assert!(!loops.threads.iter().any(JoinHandle::is_finished));
         drop(loops);
         assert_eq!(flag.strong_count(), 0, "a loop still runs");
-    }
-
-    #[test]
-    fn the_builds_are_the_steps_that_others_need() {
-        for step in STEPS {
-            let is_needed = STEPS.iter().any(|other| other.needs.contains(&step.name));
-            assert_eq!(is_build(step), is_needed, "{}", step.name);
-        }
     }
 }

@@ -4,11 +4,13 @@
 //! printed whole when it ends. The first failure stops all other steps, except with `--keep-going`.
 
 mod busy;
+mod definition;
 mod process;
 mod schedule;
 mod simulations;
 mod slow_waits;
 mod steps;
+mod touched;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,9 +26,10 @@ use crate::setup::{self, Host};
 use crate::step::{command, root, say, target};
 pub(crate) use busy::BUSY_VARIABLE;
 use busy::BusyLoops;
+use definition::{Depth, Phase, Step, Suite};
 use process::Process;
 use slow_waits::SlowWaits;
-use steps::{Depth, STEPS, Step};
+use steps::STEPS;
 
 /// The time between two looks at the running steps.
 const POLL: Duration = Duration::from_millis(100);
@@ -60,6 +63,11 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
         );
     }
 
+    let is_short = choice.steps.iter().all(|step| step.suite == Suite::Short);
+    let advice = (is_short || choice.since.is_some())
+        .then(|| touched::advice(&checkout, STEPS, choice.since.as_deref()))
+        .transpose()?;
+
     let count = choice.steps.len();
     let mut run = Run {
         started,
@@ -77,6 +85,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
     run.row("set-up", "passed", started, None);
     let result = run.all();
     run.finish();
+    advice.iter().for_each(|advice| say(advice));
     result.map(|()| format!("{count} steps in {} s", started.elapsed().as_secs()))
 }
 
@@ -151,7 +160,9 @@ impl Run {
 
     fn has_built_all(&self) -> bool {
         let running = self.running.iter().map(|(step, _)| step);
-        !running.chain(&self.waiting).any(|step| busy::is_build(step))
+        !running
+            .chain(&self.waiting)
+            .any(|step| step.phase == Phase::Compile)
     }
 
     fn next(&mut self) -> Option<&'static Step> {

@@ -1,13 +1,15 @@
 //! Decides which steps run, and which may start next. Starts no process.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
-use super::steps::{Depth, Load, Step, Suite};
+use super::definition::{Depth, Phase, Step, Suite};
 use crate::results::Reuse;
 
-/// At most this many timing-sensitive steps run at once. More would take CPU time from each other, which
-/// priorities cannot prevent.
-const TIMED_MAX: usize = 2;
+/// At most this many steps with a clock run at once. More would take CPU time from each other.
+const CLOCKS_MAX: usize = 2;
+
+/// The nice value of the steps in the background.
+const LOWEST_PRIORITY: i32 = 19;
 
 /// The command line of `cargo xtask test`.
 #[derive(Debug)]
@@ -18,6 +20,8 @@ pub(super) struct Choice<'a> {
     pub(super) keeps_going: bool,
     /// Whether busy loops run beside the tests.
     pub(super) is_busy: bool,
+    /// The commit of `--since`.
+    pub(super) since: Option<String>,
     /// The chosen steps and those that they need, in the table's order.
     pub(super) steps: Vec<&'a Step>,
 }
@@ -29,17 +33,24 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
     let mut reuse = Reuse::Nothing;
     let mut keeps_going = false;
     let mut is_busy = false;
-    let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
+    let mut since = None;
+    let mut chosen = Vec::from_iter(table);
+    let mut named = Vec::new();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--full" => depth = Depth::Full,
+            "--gate" | "--extended" if suite != Suite::Short => {
+                bail!("give only one of --gate and --extended; --full runs the steps of both")
+            }
+            "--gate" => suite = Suite::Gate,
             "--extended" => suite = Suite::Extended,
             "--list" => is_listing = true,
             "--changed" => reuse = Reuse::Changed,
             "--resume" => reuse = Reuse::Resume,
             "--keep-going" => keeps_going = true,
             "--busy" => is_busy = true,
+            "--since" => since = Some(args.next().context("--since needs a commit")?.clone()),
             "--only" => {
                 named = names(table, args.next())?;
                 chosen.retain(|step| named.contains(&step.name));
@@ -64,6 +75,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
         reuse,
         keeps_going,
         is_busy,
+        since,
         steps: with_needs(table, &chosen),
     })
 }
@@ -109,19 +121,26 @@ fn names<'a>(table: &[Step], list: Option<&'a String>) -> Result<Vec<&'a str>> {
 
 /// Returns the index of the first waiting step that may start. Steps in neither list have passed or were not chosen.
 pub(super) fn next(waiting: &[&Step], running: &[&Step]) -> Option<usize> {
-    let is_open = |name: &&str| waiting.iter().chain(running).any(|step| step.name == *name);
-    let timed = running.iter().filter(|step| step.load == Load::Timed).count();
+    let open = || waiting.iter().chain(running);
+    let phase = open().map(|step| step.phase).min()?;
+    let clocks = running.iter().filter(|step| step.phase == Phase::Clock).count();
     waiting.iter().position(|step| {
-        !step.needs.iter().chain(step.after).any(is_open) && (step.load != Load::Timed || timed < TIMED_MAX)
+        let is_due = match step.phase {
+            Phase::Background => true,
+            Phase::Clock => phase == Phase::Clock && clocks < CLOCKS_MAX,
+            Phase::Compile | Phase::Install => phase == step.phase,
+        };
+        let is_locked = step.lock.is_some() && running.iter().any(|other| other.lock == step.lock);
+        is_due && !is_locked && !open().any(|other| step.needs.contains(&other.name))
     })
 }
 
-/// Returns the nice value of a step. It gives way only if a timed step of this run can run beside it; otherwise it
-/// would only lose CPU time to the machine's other work.
+/// Returns the nice value of a step. A step in the background gives way only if this run has a step with a clock;
+/// otherwise it would only lose CPU time to the machine's other work.
 pub(super) fn niceness(step: &Step, chosen: &[&Step]) -> i32 {
-    let can_overlap = |other: &&Step| other.load == Load::Timed && !other.needs.contains(&step.name);
-    if chosen.iter().any(can_overlap) {
-        step.load.niceness()
+    let has_clock = chosen.iter().any(|other| other.phase == Phase::Clock);
+    if step.phase == Phase::Background && has_clock {
+        LOWEST_PRIORITY
     } else {
         0
     }
@@ -142,23 +161,26 @@ mod tests {
     fn a_step_waits_only_for_steps_above_it_in_the_table() {
         for (index, step) in STEPS.iter().enumerate() {
             let is_above = |name: &&str| STEPS[..index].iter().any(|above| above.name == *name);
-            assert!(step.needs.iter().chain(step.after).all(is_above), "{}", step.name);
+            assert!(step.needs.iter().all(is_above), "{}", step.name);
             assert!(!is_above(&step.name), "{} is there twice", step.name);
         }
     }
 
     #[test]
-    fn the_default_run_has_every_kind_of_check_and_the_full_run_has_all_steps() {
+    fn the_three_runs_have_every_kind_of_check_and_the_full_run_has_all_steps() {
         let short = chosen("").unwrap();
-        assert_eq!(short, ["fmt", "tidy", "unit-build", "docs", "readme", "unit"]);
+        assert_eq!(short.join(" "), "fmt tidy docs unit-build doctests readme unit");
+        assert_eq!(
+            chosen("--gate").unwrap().join(" "),
+            "sim-build dev-build clippy lint core-clients console-unit core-compat core-upstream seeds"
+        );
         let extended = chosen("--extended").unwrap();
-        for name in
-            "clippy lint unit-in-depth tools alerts systemd sim sim-upstream crash console compat upstream"
-                .split(' ')
-        {
+        let expected = "unit-in-depth server-in-depth tools tools-doctests alerts systemd sim sim-upstream crash console \
+                        compat upstream operators";
+        for name in expected.split(' ') {
             assert!(extended.contains(&name), "{name}");
         }
-        assert!(extended.contains(&"server-in-depth") && !extended.contains(&"mutants"));
+        assert!(!extended.contains(&"mutants"));
         // The second time, Cargo has nothing to build.
         let twice = Vec::from_iter(short.into_iter().filter(|name| extended.contains(name)));
         assert_eq!(twice, ["unit-build"]);
@@ -185,29 +207,31 @@ mod tests {
     #[test]
     fn a_chosen_step_brings_what_it_needs_and_nothing_else() {
         assert_eq!(chosen("--only tidy").unwrap(), ["tidy"]);
-        assert_eq!(chosen("--only sim --skip build").unwrap(), ["build", "sim"]);
+        assert_eq!(
+            chosen("--only sim --skip sim-build").unwrap(),
+            ["sim-build", "sim"]
+        );
         assert_eq!(chosen("--only explore").unwrap(), ["explore"]);
         assert!(!chosen("--extended --skip compat,sim").unwrap().contains(&"sim"));
     }
 
     #[test]
-    fn a_build_gives_way_only_to_timed_steps_that_can_run_beside_it() {
-        let of_first = |only: &str| {
+    fn only_a_step_in_the_background_gives_way_and_only_to_a_clock() {
+        let all_of = |only: &str| {
             let steps = choose(STEPS, &["--only".into(), only.into()]).unwrap().steps;
-            niceness(steps[0], &steps)
+            Vec::from_iter(steps.iter().map(|step| niceness(step, &steps)))
         };
-        assert_eq!(of_first("clippy"), 0);
-        assert_eq!(of_first("unit"), 0);
-        assert!(of_first("unit,crash") > 0);
+        assert_eq!(all_of("seeds"), [0, 0]);
+        assert_eq!(all_of("unit,seeds"), [0, 0, 0, LOWEST_PRIORITY]);
     }
 
     #[test]
-    fn a_failure_drops_the_steps_that_need_it_but_not_those_that_only_come_after_it() {
+    fn a_failure_drops_the_steps_that_need_it_and_no_other() {
         let mut waiting = Vec::from_iter(STEPS.iter().filter(|step| step.name != "unit-build"));
         let dropped = drop_dependants(STEPS, &mut waiting, "unit-build");
         assert_eq!(
             Vec::from_iter(dropped.iter().map(|step| step.name)),
-            ["readme", "unit", "unit-in-depth", "server-in-depth"]
+            ["doctests", "readme", "unit", "server-in-depth", "unit-in-depth"]
         );
         assert!(waiting.iter().any(|step| step.name == "clippy"));
     }
@@ -219,6 +243,8 @@ mod tests {
             ("--skip nope", "no step `nope`"),
             ("--busy --changed", "results of a quiet run"),
             ("--ful", "unknown argument"),
+            ("--gate --extended", "only one of"),
+            ("--since", "needs a commit"),
             ("--only fmt --skip fmt", "no step to run"),
         ] {
             assert!(chosen(line).unwrap_err().to_string().contains(expected), "{line}");
@@ -226,22 +252,29 @@ mod tests {
     }
 
     #[test]
-    fn every_step_runs_in_order_and_within_the_limit_whichever_ends_first() {
+    fn every_step_runs_and_no_compiler_beside_a_clock_whichever_ends_first() {
         for stride in 0..STEPS.len() {
             let mut waiting: Vec<&Step> = STEPS.iter().collect();
-            let (mut running, mut ended) = (Vec::new(), Vec::new());
+            let mut running: Vec<&Step> = Vec::new();
+            let mut ended = Vec::new();
             for _ in STEPS {
                 while let Some(index) = next(&waiting, &running) {
                     let step = waiting.remove(index);
+                    assert!(step.needs.iter().all(|name| ended.contains(name)));
                     assert!(
-                        step.needs
+                        running
                             .iter()
-                            .chain(step.after)
-                            .all(|name| ended.contains(name))
+                            .all(|other| other.lock.is_none() || other.lock != step.lock)
                     );
                     running.push(step);
                 }
-                assert!(running.iter().filter(|step| step.load == Load::Timed).count() <= TIMED_MAX);
+                let count = |phase| running.iter().filter(|step| step.phase == phase).count();
+                let phases = [Phase::Compile, Phase::Clock, Phase::Install].map(count);
+                assert!(
+                    phases.iter().filter(|steps| **steps > 0).count() <= 1,
+                    "{phases:?}"
+                );
+                assert!(count(Phase::Clock) <= CLOCKS_MAX);
                 ended.push(running.remove(stride % running.len()).name);
             }
             assert!(waiting.is_empty() && running.is_empty());

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::steps::Depth;
+use super::definition::Depth;
 use crate::programs::{Build, SIMULATOR};
 use crate::step::run;
 
@@ -40,28 +40,57 @@ const ONCE_FAILED_UPSTREAM: [&str; 11] = [
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
 const LATE_HINDRANCES: [&str; 3] = ["323", "361", "935"];
 
+/// The gate's sample: the flags of each set, and how many of its first seeds are run. The extended run has these seeds too.
+const SAMPLE: [(&[&str], &str); 12] = [
+    (&["--skip-ceilings"], "250"),
+    (&["--skip-ceilings", "--order-by"], "30"),
+    (&["--skip-ceilings", "--tenants"], "30"),
+    (&["--skip-ceilings", "--upstream"], "100"),
+    (&["--skip-ceilings", "--upstream", "--fixed-shards"], "20"),
+    (&["--skip-ceilings", "--upstream", "--order-by"], "15"),
+    (&["--skip-ceilings", "--upstream", "--tenants"], "15"),
+    (&["--share"], "60"),
+    (&["--share", "--upstream"], "20"),
+    (&["--letters"], "30"),
+    (&["--placement"], "20"),
+    (&["--twins", "--basic", "--no-harm"], "10"),
+];
+
+/// Runs the gate's seeds: a sample of each set, the seeds that have failed or are listed as failing, and the named twins.
+pub(super) fn sample() -> Result<()> {
+    for (flags, seeds) in SAMPLE {
+        simulate(&[flags, &["--seeds", seeds]].concat())?;
+    }
+    let singles: [(&[&str], &[&str]); 5] = [
+        (&["--skip-ceilings"], &ONCE_FAILED),
+        (&["--skip-ceilings", "--upstream"], &ONCE_FAILED_UPSTREAM),
+        (&["--placement"], &LATE_HINDRANCES),
+        (&["--twins", "--basic", "--no-harm"], &ONCE_HARMED),
+        (&["--twins", "--no-harm"], &ONCE_DELAYED),
+    ];
+    for (flags, seeds) in singles {
+        for seed in seeds {
+            simulate(&[flags, &["--first", seed, "--seeds", "1"]].concat())?;
+        }
+    }
+    simulate(&["--known"])?;
+    simulate(&["--twins", "--case", "all"])
+}
+
 /// Runs the twins, and brokers on their own log.
 pub(super) fn own_log(depth: Depth) -> Result<()> {
     simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
-    simulate(&["--twins", "--case", "all"])?;
     simulate(&["--twins", "--basic", "--no-harm", "--seeds", "60"])?;
     // The seeds between these ranges come to harm. Two have a database that slows down under contention. In 72000020
     // records are deleted above the committed offsets, and only the off twin's clients have fetched them by then.
     for (first, seeds) in [("72000001", "17"), ("72000019", "1"), ("72000022", "19")] {
         simulate(&["--twins", "--no-harm", "--first", first, "--seeds", seeds])?;
     }
-    for seed in ONCE_HARMED {
-        simulate(&["--twins", "--basic", "--no-harm", "--first", seed, "--seeds", "1"])?;
-    }
-    for seed in ONCE_DELAYED {
-        simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
-    }
     simulate(&["--twins", "--advise", "--seeds", "40"])?;
     simulate(&["--seeds", depth.pick("2000", "10000")])?;
     simulate(&["--order-by", "--seeds", depth.pick("150", "1000")])?;
-    simulate(&["--tenants", "--seeds", depth.pick("100", "1000")])?;
-    for seed in ONCE_FAILED {
-        simulate(&["--first", seed, "--seeds", "1"])?;
+    for set in ["--tenants", "--deferred", "--barriers"] {
+        simulate(&[set, "--seeds", depth.pick("200", "1000")])?;
     }
     simulate(&["--order-by", "--share", "--seeds", depth.pick("40", "1000")])?;
     simulate(&["--share", "--seeds", depth.pick("300", "10000")])
@@ -78,15 +107,11 @@ pub(super) fn upstream(depth: Depth) -> Result<()> {
     ])?;
     let seeds = depth.pick("60", "2000");
     simulate(&["--order-by", "--upstream", "--seeds", depth.pick("50", "1000")])?;
-    simulate(&["--tenants", "--upstream", "--seeds", depth.pick("40", "500")])?;
+    for set in ["--tenants", "--deferred", "--barriers"] {
+        simulate(&[set, "--upstream", "--seeds", depth.pick("80", "500")])?;
+    }
     simulate(&["--share", "--upstream", "--seeds", seeds])?;
     simulate(&["--share", "--upstream", "--fixed-shards", "--seeds", seeds])?;
-    for seed in ONCE_FAILED_UPSTREAM {
-        simulate(&["--upstream", "--first", seed, "--seeds", "1"])?;
-    }
-    for seed in LATE_HINDRANCES {
-        simulate(&["--placement", "--first", seed, "--seeds", "1"])?;
-    }
     simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
 }
 

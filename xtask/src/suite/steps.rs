@@ -2,11 +2,14 @@
 
 use anyhow::Result;
 
+use super::definition::Lock::{Cargo, Cores, Maven, Simulator, Soak};
+use super::definition::Phase::{Background, Clock, Compile, Install};
+use super::definition::Suite::{Extended, Full, Gate, Short};
+use super::definition::{Depth, Step, step};
 use super::simulations;
 use crate::checkout::PRODUCT;
 use crate::programs::{self, BENCH, BROKER, Build, COMMIT_VARIABLE, CRASH, GUIDE, SIMULATOR};
-use crate::results::{Inputs, Reuse};
-use crate::setup::Host;
+use crate::results::Reuse;
 use crate::setup::tools::{
     CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, MAKE, MAVEN, NODE, PLAIN_PYTHON, PROMETHEUS, PYTHON, SHELLCHECK,
     SYSTEMD, Tool,
@@ -14,194 +17,47 @@ use crate::setup::tools::{
 use crate::step::{cargo, command, finish, run};
 use crate::{deploy, docs, fuzz, install, lint, readme, tasks, tidy, unit};
 
-/// Whether `--full` was given.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Depth {
-    Default,
-    Full,
-}
-
-impl Depth {
-    pub(super) fn pick<T>(self, default: T, full: T) -> T {
-        match self {
-            Depth::Default => default,
-            Depth::Full => full,
-        }
-    }
-
-    fn build(self) -> Build {
-        self.pick(Build::Test, Build::Release)
-    }
-}
-
-/// Which command runs a step. `--full` runs the steps of all three.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Suite {
-    /// `cargo xtask test`.
-    Short,
-    /// `cargo xtask test --extended`.
-    Extended,
-    /// Only `cargo xtask test --full`.
-    Full,
-}
-
-/// How a step uses the CPU, which decides its priority.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Load {
-    /// Has deadlines or runs for a fixed time, so it gets the CPU whenever it asks.
-    Timed,
-    /// As `Timed`, but it mostly waits, so it runs beside any number of those.
-    Light,
-    /// Only computes, and later steps or the developer wait for it.
-    Compute,
-    /// Only computes, and takes the CPU time that the others leave.
-    Background,
-}
-
-impl Load {
-    pub(super) fn niceness(self) -> i32 {
-        match self {
-            Load::Timed | Load::Light => 0,
-            Load::Compute => 12,
-            Load::Background => 19,
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct Step {
-    pub(super) name: &'static str,
-    pub(super) load: Load,
-    pub(super) run: fn(Depth) -> Result<()>,
-    /// Steps that must pass first. Choosing this step chooses them too.
-    pub(super) needs: &'static [&'static str],
-    /// Steps that go first if they are chosen. Cargo locks its directory, so this orders the builds.
-    pub(super) after: &'static [&'static str],
-    pub(super) tools: &'static [Tool],
-    /// The programs that it runs.
-    programs: &'static [&'static str],
-    /// Git pathspecs of the files that it reads.
-    files: &'static [&'static str],
-    pub(super) suite: Suite,
-}
-
-const fn step(name: &'static str, load: Load, run: fn(Depth) -> Result<()>) -> Step {
-    Step {
-        name,
-        load,
-        run,
-        needs: &[],
-        after: &[],
-        tools: &[],
-        programs: &[],
-        files: &[],
-        suite: Suite::Extended,
-    }
-}
-
-impl Step {
-    /// Returns what its result depends on, or `None` if it declares nothing and so always runs. Such a step is quick, or
-    /// leaves it to Cargo to do nothing twice, or keeps a result for each of its parts.
-    pub(super) fn inputs(&self, depth: Depth) -> Option<Inputs> {
-        if self.programs.is_empty() && self.files.is_empty() {
-            return None;
-        }
-        let path = |program: &&str| match *program {
-            SIMULATOR => Build::Test.path(program),
-            _ if self.suite == Suite::Short => Build::Dev.path(program),
-            _ => depth.build().path(program),
-        };
-        let mut settings = Host.versions(self.tools);
-        settings.push(format!("{depth:?}"));
-        Some(Inputs {
-            executables: self.programs.iter().map(path).collect(),
-            files: self.files.iter().map(ToString::to_string).collect(),
-            settings,
-        })
-    }
-
-    const fn runs(self, programs: &'static [&'static str]) -> Step {
-        Step { programs, ..self }
-    }
-
-    const fn reads(self, files: &'static [&'static str]) -> Step {
-        Step { files, ..self }
-    }
-
-    const fn needs(self, needs: &'static [&'static str]) -> Step {
-        Step { needs, ..self }
-    }
-
-    const fn after(self, after: &'static [&'static str]) -> Step {
-        Step { after, ..self }
-    }
-
-    const fn tools(self, tools: &'static [Tool]) -> Step {
-        Step { tools, ..self }
-    }
-
-    const fn short(self) -> Step {
-        Step {
-            suite: Suite::Short,
-            ..self
-        }
-    }
-
-    const fn full_only(self) -> Step {
-        Step {
-            suite: Suite::Full,
-            ..self
-        }
-    }
-}
-
-use Load::{Background, Compute, Light, Timed};
-
 const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 
 /// Pathspecs of what the linters may read. They recognise a script by its first line.
 const LINTED: &[&str] = &[":!*.md", ":!*.rs"];
 
-/// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
-/// long ones come first.
+/// Every step comes after those that it needs. Of the steps that are ready, the first ones start, so the long ones come
+/// first.
 pub(super) const STEPS: &[Step] = &[
-    step("fmt", Compute, |_| cargo("fmt --all --check")).short(),
-    step("tidy", Compute, |_| tidy::run()).tools(&[GIT]).short(),
-    step("build", Compute, |depth| match depth {
-        Depth::Default => programs::build(Build::Test, &[BROKER, CRASH, GUIDE, SIMULATOR]),
-        Depth::Full => {
-            programs::build(Build::Release, &[BROKER, CRASH, GUIDE, BENCH])?;
-            programs::build(Build::Test, &[SIMULATOR])
-        }
+    step("fmt", Short, Compile, |_| cargo("fmt --all --check")),
+    step("tidy", Short, Compile, |_| tidy::run()).tools(&[GIT]),
+    step("docs", Short, Compile, |_| docs::check_pages().map(drop)).tools(&[GIT]),
+    step("sim-build", Gate, Compile, |_| {
+        programs::build(Build::Test, &[SIMULATOR])
     })
+    .locks(Cargo)
     .tools(&[MAKE, CXX]),
-    step("clients", Compute, |depth| {
-        let mut args = vec!["compat/run.py", "--install-only"];
-        args.extend(depth.pick(Some("--sample"), None));
-        run("python3", &args)
+    step("build", Extended, Compile, |depth| match depth {
+        Depth::Default => programs::build(Build::Test, &[BROKER, CRASH, GUIDE]),
+        Depth::Full => programs::build(Build::Release, &[BROKER, CRASH, GUIDE, BENCH]),
     })
-    .tools(tasks::CLIENT_TOOLS),
-    // After `clients`, because two Mavens must not fill one local repository at the same time.
-    step("lint", Compute, |_| lint::run())
-        .reads(LINTED)
-        .after(&["clients"])
-        .tools(LINTERS),
-    step("deploy-build", Background, |_| deploy::compile())
-        .after(&["build", "clients"])
-        .tools(&[GO])
-        .full_only(),
-    step("fuzz-build", Background, |_| fuzz::build())
-        .after(&["build"])
-        .tools(&[CXX])
-        .full_only(),
-    step("unit-build", Compute, |_| unit::build())
-        .after(&["build"])
-        .tools(&[MAKE, CXX])
-        .short(),
-    step("tools-build", Compute, |_| unit::build_tools())
-        .after(&["build", "unit-build"])
+    .locks(Cargo)
+    .tools(&[MAKE, CXX]),
+    step("dev-build", Gate, Compile, |_| {
+        programs::build(Build::Dev, &[BROKER, GUIDE])
+    })
+    .locks(Cargo)
+    .tools(&[MAKE, CXX]),
+    step("unit-build", Short, Compile, |_| unit::build())
+        .locks(Cargo)
         .tools(&[MAKE, CXX]),
-    step("clippy", Compute, |_| {
+    step("doctests", Short, Compile, |_| unit::run_doctests())
+        .needs(&["unit-build"])
+        .locks(Cargo),
+    step("tools-build", Extended, Compile, |_| unit::build_tools())
+        .locks(Cargo)
+        .tools(&[MAKE, CXX]),
+    step("tools-doctests", Extended, Compile, |_| unit::run_tool_doctests())
+        .needs(&["tools-build"])
+        .locks(Cargo)
+        .covers(&["crates/sim/src/lib.rs", "fuzz/src"]),
+    step("clippy", Gate, Compile, |_| {
         let args = "clippy --workspace --all-targets --locked -- -D warnings".split(' ');
         finish(
             command("cargo")
@@ -209,33 +65,118 @@ pub(super) const STEPS: &[Step] = &[
                 .env(COMMIT_VARIABLE, Build::Test.commit()?),
         )
     })
-    .after(&["build", "unit-build", "tools-build"])
+    .locks(Cargo)
     .tools(&[MAKE, CXX]),
-    step("docs", Compute, |_| docs::check_pages().map(drop))
-        .tools(&[GIT])
-        .short(),
-    step("rustdoc", Compute, |_| docs::rustdoc())
-        .after(&["build", "unit-build", "clippy"])
-        .tools(&[MAKE, CXX])
-        .full_only(),
-    step("alerts", Compute, |_| deploy::alerts())
-        .reads(&["deploy/prometheus"])
-        .tools(&[PROMETHEUS]),
-    step("compat", Timed, |depth| {
-        matrix(depth, depth.pick("--sample", "--lanes 4"))
+    step("lint", Gate, Compile, |_| lint::run())
+        .reads(LINTED)
+        .locks(Maven)
+        .tools(LINTERS),
+    step("core-clients", Gate, Compile, |_| {
+        let args = [
+            "compat/run.py",
+            "--install-only",
+            "--gate",
+            "--target",
+            "upstream",
+        ];
+        run("python3", &args)
     })
-    .needs(&["build", "clients"]),
-    step("upstream", Timed, |depth| {
+    .locks(Maven)
+    .tools(&[PYTHON, JDK, MAVEN]),
+    step("clients", Extended, Compile, |depth| {
+        let mut args = vec!["compat/run.py", "--install-only"];
+        args.extend(depth.pick(Some("--sample"), None));
+        run("python3", &args)
+    })
+    .locks(Maven)
+    .tools(tasks::CLIENT_TOOLS),
+    step("console-unit", Gate, Compile, |_| {
+        tasks::run_console_without_browser()
+    })
+    .reads(&["console"])
+    .tools(&[NODE]),
+    step("alerts", Extended, Compile, |_| deploy::alerts())
+        .reads(&["deploy/prometheus"])
+        .covers(&["deploy/prometheus"])
+        .tools(&[PROMETHEUS]),
+    step("systemd", Extended, Compile, |depth| {
+        deploy::unit(&depth.build().path(BROKER))
+    })
+    .needs(&["build"])
+    .covers(&["deploy/systemd"])
+    .tools(&[SYSTEMD]),
+    step("deploy-build", Full, Compile, |_| deploy::compile()).tools(&[GO]),
+    step("fuzz-build", Full, Compile, |_| fuzz::build())
+        .locks(Cargo)
+        .tools(&[CXX]),
+    step("rustdoc", Full, Compile, |_| docs::rustdoc())
+        .locks(Cargo)
+        .tools(&[MAKE, CXX]),
+    step("lint-self-test", Full, Compile, |_| lint::self_test())
+        .reads(LINTED)
+        .locks(Maven)
+        .tools(LINTERS),
+    step("explore", Full, Compile, |_| tasks::explore(&[]).map(drop))
+        .reads(&[
+            "crates/core",
+            "crates/ids",
+            "crates/ordering",
+            "crates/wire*",
+            ":!*.md",
+        ])
+        .locks(Cargo),
+    step("full-disk", Full, Compile, |_| unit::full_disk())
+        .locks(Cargo)
+        .tools(&[MAKE, CXX]),
+    step("release", Full, Compile, |_| install::quick_build())
+        .reads(PRODUCT)
+        .locks(Cargo)
+        .tools(&[MAKE, CXX]),
+    step("core-compat", Gate, Clock, |_| {
+        matrix(Build::Dev, Depth::Default, "--gate")
+    })
+    .needs(&["dev-build", "core-clients"])
+    .locks(Cores),
+    step("core-upstream", Gate, Clock, |_| {
+        matrix(Build::Dev, Depth::Default, "--gate --target upstream")
+    })
+    .needs(&["dev-build", "core-clients"])
+    .locks(Cores),
+    step("compat", Extended, Clock, |depth| {
+        matrix(depth.build(), depth, depth.pick("--sample", "--lanes 4"))
+    })
+    .needs(&["build", "clients"])
+    .locks(Cores)
+    .covers(&[
+        "compat",
+        "crates/core/src/elastic/clients",
+        "crates/core/src/elastic/delivery",
+        "crates/core/src/elastic/steering",
+        "crates/core/src/group",
+        "crates/core/src/share",
+        "crates/server/src/api",
+        "crates/server/src/net",
+        "crates/server/src/security",
+        "crates/tls",
+        "crates/wire*",
+        "docs/guide",
+    ]),
+    step("upstream", Extended, Clock, |depth| {
         let args = depth.pick(
             "--target upstream --sample",
             "--target upstream --brokers 3 --scenario elastic- --scenario framework- --scenario upstream-",
         );
-        matrix(depth, args)
+        matrix(depth.build(), depth, args)
     })
     .needs(&["build", "clients"])
-    // Both matrices at once make clients miss their deadlines on two cores.
-    .after(&["compat"]),
-    step("operators", Timed, |depth| match depth {
+    .locks(Cores)
+    .covers(&[
+        "compat/runner",
+        "crates/client",
+        "crates/server/src/backend/upstream",
+        "crates/upstream",
+    ]),
+    step("operators", Extended, Clock, |depth| match depth {
         Depth::Default => tasks::run_faults(Build::Test, &["--operators", "own", "--rounds", "1"]),
         Depth::Full => ["own", "nodes"].into_iter().try_for_each(|back_end| {
             tasks::run_faults(Build::Release, &["--operators", back_end, "--rounds", "10"])
@@ -245,8 +186,15 @@ pub(super) const STEPS: &[Step] = &[
     .reads(tasks::CLIENT_FILES)
     .tools(tasks::CLIENT_TOOLS)
     .needs(&["build", "clients"])
-    .after(&["compat"]),
-    step("faults", Timed, |depth| {
+    .locks(Cores)
+    .covers(&[
+        "compat/faults.py",
+        "compat/runner/operator*",
+        "crates/anabranch/src/group",
+        "crates/core/src/coordinator*",
+        "crates/core/src/elastic",
+    ]),
+    step("faults", Full, Clock, |depth| {
         tasks::run_faults(depth.build(), &["--rounds", "24"])?;
         tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
     })
@@ -254,22 +202,27 @@ pub(super) const STEPS: &[Step] = &[
     .reads(tasks::CLIENT_FILES)
     .tools(tasks::CLIENT_TOOLS)
     .needs(&["build", "clients"])
-    .after(&["upstream"])
-    .full_only(),
-    step("crash", Timed, |depth| {
+    .locks(Cores),
+    step("crash", Extended, Clock, |depth| {
         tasks::run_crash(depth.build(), &["--cycles", depth.pick("30", "1000")])
     })
     .runs(&[BROKER, CRASH])
-    .needs(&["build"]),
-    step("soak", Light, |depth| match depth {
+    .needs(&["build"])
+    .covers(&[
+        "crash",
+        "crates/engine",
+        "crates/server/src/backend/embedded",
+        "crates/store",
+    ]),
+    step("soak", Full, Clock, |depth| match depth {
         Depth::Full => tasks::run_soak(&[]),
         Depth::Default => tasks::soak(&[]).map(drop),
     })
     .runs(&[BROKER])
     .reads(&["bench/Cargo.toml", "bench/src", "crates", ":!*.md"])
     .needs(&["build"])
-    .full_only(),
-    step("soak-upstream", Light, |depth| {
+    .locks(Soak),
+    step("soak-upstream", Full, Clock, |depth| {
         let args = ["--upstream".to_owned()];
         match depth {
             Depth::Full => tasks::run_soak(&args),
@@ -280,9 +233,8 @@ pub(super) const STEPS: &[Step] = &[
     .reads(&["bench/Cargo.toml", "bench/kafka", "bench/src", "crates", ":!*.md"])
     .tools(&[JDK, MAVEN])
     .needs(&["build"])
-    .after(&["soak"])
-    .full_only(),
-    step("readme", Timed, |_| readme::run(&Build::Dev.path(BROKER)))
+    .locks(Soak),
+    step("readme", Short, Clock, |_| readme::run(&Build::Dev.path(BROKER)))
         .runs(&[BROKER])
         .reads(&[
             "README.md",
@@ -293,33 +245,34 @@ pub(super) const STEPS: &[Step] = &[
             "*Cargo.toml",
         ])
         .needs(&["unit-build"])
-        .tools(&[PLAIN_PYTHON, KCAT])
-        .short(),
-    step("console", Timed, |depth| tasks::run_console(depth.build(), None))
-        .runs(&[BROKER])
-        .reads(&[
-            "console",
-            "compat/kafka_cluster.py",
-            "compat/runner",
-            "crates/registry/tests/records.json",
-        ])
-        // `clients` installs the Kafka for the tests of a node.
-        .needs(&["build", "clients"])
-        .tools(&[NODE, CHROMIUM, PYTHON, JDK, MAVEN]),
-    step("systemd", Compute, |depth| {
-        deploy::unit(&depth.build().path(BROKER))
+        .tools(&[PLAIN_PYTHON, KCAT]),
+    step("console", Extended, Clock, |depth| {
+        tasks::run_console(depth.build(), None)
     })
-    .needs(&["build"])
-    .tools(&[SYSTEMD]),
-    step("deploy", Timed, |depth| {
+    .runs(&[BROKER])
+    .reads(&[
+        "console",
+        "compat/kafka_cluster.py",
+        "compat/runner",
+        "crates/registry/tests/records.json",
+    ])
+    // `clients` installs the Kafka for the tests of a node.
+    .needs(&["build", "clients"])
+    .covers(&[
+        "console",
+        "crates/registry",
+        "crates/server/src/admin",
+        "crates/server/src/http",
+    ])
+    .tools(&[NODE, CHROMIUM, PYTHON, JDK, MAVEN]),
+    step("deploy", Full, Clock, |depth| {
         deploy::check(&depth.build().path(BROKER))
     })
     .runs(&[BROKER])
     .reads(&["deploy"])
     .needs(&["build", "deploy-build"])
-    .tools(&[GO, SYSTEMD, PROMETHEUS])
-    .full_only(),
-    step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60)))
+    .tools(&[GO, SYSTEMD, PROMETHEUS]),
+    step("fuzz", Full, Clock, |depth| fuzz::run(depth.pick(15, 60)))
         .reads(&[
             "fuzz",
             "crates/ids",
@@ -328,79 +281,87 @@ pub(super) const STEPS: &[Step] = &[
             "crates/wire*",
             ":!*.md",
         ])
-        .needs(&["fuzz-build"])
-        .full_only(),
-    // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear. Cargo
-    // unlocks its directory before it runs them, so Clippy and rustdoc can use the time in which they wait.
-    step("unit", Timed, |_| unit::run())
+        .needs(&["fuzz-build"]),
+    step("unit", Short, Clock, |_| unit::run())
         .needs(&["unit-build"])
-        .after(&["compat", "upstream"])
-        .tools(&[DPKG])
-        .short(),
-    step("unit-in-depth", Background, |_| unit::run_in_depth(false)).needs(&["unit-build"]),
-    // A server's own timeouts expire if it gets only the CPU time that others leave.
-    step("server-in-depth", Timed, |_| unit::run_in_depth(true))
+        .locks(Cores)
+        .tools(&[DPKG]),
+    step("server-in-depth", Extended, Clock, |_| unit::run_in_depth(true))
         .needs(&["unit-build"])
-        .after(&["compat", "upstream"]),
-    step("tools", Timed, |_| unit::run_tools())
+        .locks(Cores)
+        .covers(&[
+            "crates/anabranch",
+            "crates/server",
+            "crates/testkit",
+            "crates/upstream",
+        ]),
+    step("tools", Extended, Clock, |_| unit::run_tools())
         .needs(&["tools-build"])
-        .after(&["compat"])
-        .tools(&[GIT]),
-    step("sim", Background, simulations::own_log)
-        .runs(&[SIMULATOR])
-        .needs(&["build"])
-        .after(&["tools-build"]),
-    step("sim-upstream", Background, simulations::upstream)
-        .runs(&[SIMULATOR])
-        .needs(&["build"])
-        .after(&["sim"]),
-    step("lint-self-test", Compute, |_| lint::self_test())
-        .reads(LINTED)
-        .after(&["clients", "lint"])
-        .tools(LINTERS)
-        .full_only(),
-    step("mutants", Background, |_| simulations::mutants())
-        .runs(&[SIMULATOR])
-        .needs(&["build"])
-        .full_only(),
-    step("explore", Background, |_| tasks::explore(&[]).map(drop))
-        .reads(&[
+        .locks(Cores)
+        .covers(&[
+            "bench",
+            "crash",
+            "crates/checker",
             "crates/core",
-            "crates/ids",
-            "crates/ordering",
-            "crates/wire*",
-            ":!*.md",
+            "crates/peer",
+            "crates/sim",
+            "fuzz",
+            "xtask",
         ])
-        .after(&["build"])
-        .full_only(),
-    step("full-disk", Background, |_| unit::full_disk())
-        .needs(&["build"])
-        .after(&["unit", "unit-in-depth"])
-        .full_only(),
-    step("release", Background, |_| install::quick_build())
-        .reads(PRODUCT)
-        .after(&["build"])
-        .tools(&[MAKE, CXX])
-        .full_only(),
-    step("install", Background, |depth| {
+        .tools(&[GIT]),
+    step("install", Full, Install, |depth| {
         install::check(&depth.build().path(BROKER))
     })
     .runs(&[BROKER])
     .reads(&["crates", "deploy", ":!*.md"])
     .needs(&["build"])
-    .after(&["release"])
-    .tools(&[GIT, MAKE, CXX, DPKG])
-    .full_only(),
+    .tools(&[GIT, MAKE, CXX, DPKG]),
+    step("seeds", Gate, Background, |_| simulations::sample())
+        .runs(&[SIMULATOR])
+        .needs(&["sim-build"])
+        .locks(Simulator),
+    step("unit-in-depth", Extended, Background, |_| {
+        unit::run_in_depth(false)
+    })
+    .needs(&["unit-build"])
+    .covers(&[
+        "crates/core",
+        "crates/engine",
+        "crates/ids",
+        "crates/ordering",
+        "crates/store",
+        "crates/wire*",
+    ]),
+    step("sim", Extended, Background, simulations::own_log)
+        .runs(&[SIMULATOR])
+        .needs(&["sim-build"])
+        .locks(Simulator)
+        .covers(&[
+            "crates/advice",
+            "crates/core",
+            "crates/engine",
+            "crates/sim",
+            "crates/store",
+        ]),
+    step("sim-upstream", Extended, Background, simulations::upstream)
+        .runs(&[SIMULATOR])
+        .needs(&["sim-build"])
+        .locks(Simulator)
+        .covers(&["crates/core", "crates/engine", "crates/sim", "crates/upstream"]),
+    step("mutants", Full, Background, |_| simulations::mutants())
+        .runs(&[SIMULATOR])
+        .needs(&["sim-build"])
+        .locks(Simulator),
 ];
 
 /// Runs a client matrix, which keeps a result for each row.
-fn matrix(depth: Depth, args: &str) -> Result<()> {
+fn matrix(build: Build, depth: Depth, args: &str) -> Result<()> {
     let results = match (Reuse::of_run(), depth) {
         (Reuse::Nothing, _) => "--record",
         (Reuse::Resume, Depth::Full) => "--write-results",
         (Reuse::Changed | Reuse::Resume, _) => "--resume",
     };
-    tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ').chain([results])))
+    tasks::run_compat(build, &Vec::from_iter(args.split(' ').chain([results])))
 }
 
 #[cfg(test)]
@@ -410,17 +371,19 @@ mod tests {
     #[test]
     fn every_declared_input_exists_when_its_step_starts() {
         for step in STEPS {
-            let build = if step.suite == Suite::Short {
-                "unit-build"
-            } else {
-                "build"
+            let build = match step.suite {
+                _ if step.programs == [SIMULATOR] => "sim-build",
+                Short => "unit-build",
+                Gate => "dev-build",
+                Extended | Full => "build",
             };
             assert!(
                 step.programs.is_empty() || step.needs.contains(&build),
                 "{}",
                 step.name
             );
-            for file in step.files.iter().filter(|file| !file.starts_with(':')) {
+            let declared = step.files.iter().chain(step.covers);
+            for file in declared.filter(|file| !file.starts_with(':')) {
                 let listed = crate::checkout::Checkout::own().git(&["ls-files", "--error-unmatch"], &[file]);
                 assert!(listed.is_ok(), "{}: {listed:?}", step.name);
             }

@@ -3,9 +3,8 @@
 pub(crate) mod executable;
 
 use std::process::Command;
-use std::thread;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::programs::{self, BENCH, BROKER, Build, CRASH, GUIDE, SIMULATOR};
 use crate::results::{Inputs, Results};
@@ -18,12 +17,9 @@ const FUZZ: &str = "anabranch-fuzz";
 /// Is in the name of each test that continues a test of the short run with further seeds, cases or states.
 const IN_DEPTH: &str = "in_depth";
 
-/// Returns `cargo test` for the product's packages.
+/// Returns `cargo test` for the product's packages, which are the workspace's default members.
 pub(crate) fn product() -> Result<Command> {
-    let mut cargo = Build::Dev.cargo("test")?;
-    cargo.arg("--workspace");
-    cargo.args(TOOLS.iter().flat_map(|tool| ["--exclude", tool]));
-    Ok(cargo)
+    Build::Dev.cargo("test")
 }
 
 /// Returns `cargo test` for the product's test executables.
@@ -59,13 +55,14 @@ pub(crate) fn build() -> Result<()> {
     programs::keep(Build::Dev, &[BROKER])
 }
 
-/// Runs the product's tests except those [in depth](run_in_depth), and the examples in its doc comments.
+/// Runs the product's tests except those [in depth](run_in_depth).
 pub(crate) fn run() -> Result<()> {
-    thread::scope(|scope| {
-        let doctests = scope.spawn(|| run_doctests("doctests", product));
-        executable::run_all(product_tests, &["--skip", IN_DEPTH])?;
-        doctests.join().ok().context("a thread of xtask has panicked")?
-    })
+    executable::run_all(product_tests, &["--skip", IN_DEPTH])
+}
+
+/// Compiles and runs the examples in the product's doc comments.
+pub(crate) fn run_doctests() -> Result<()> {
+    doctests("doctests", product)
 }
 
 /// Runs tests of the product that [`run`] leaves out: those with real servers, or those that only compute.
@@ -83,13 +80,17 @@ pub(crate) fn build_tools() -> Result<()> {
     finish(tool_tests()?.arg("--no-run"))
 }
 
-/// Runs the tools' tests, and the examples in their doc comments.
+/// Runs the tools' tests.
 pub(crate) fn run_tools() -> Result<()> {
-    executable::run_all(tool_tests, &[])?;
-    run_doctests("tool-doctests", tools)
+    executable::run_all(tool_tests, &[])
 }
 
-fn run_doctests(name: &str, cargo: fn() -> Result<Command>) -> Result<()> {
+/// Compiles and runs the examples in the tools' doc comments.
+pub(crate) fn run_tool_doctests() -> Result<()> {
+    doctests("tool-doctests", tools)
+}
+
+fn doctests(name: &str, cargo: fn() -> Result<Command>) -> Result<()> {
     let inputs = Inputs {
         files: vec!["*.rs".into(), "*Cargo.toml".into()],
         ..Inputs::default()
