@@ -157,7 +157,7 @@ class Group:
         node = self._context.broker
         options = ["--admin", f"http://{node.host}:{node.port + 1}"]
         if self.incident.has_ordering_key:
-            options += ["--order-by", "value:/id"]
+            options += ["--order-by", "value:/id", "--accept", "ordering-key"]
         else:
             options += ["--order", self.incident.order]
         if self._side == STANDING:

@@ -182,7 +182,7 @@ class Bench:
             started = json.loads(node.stdout.readline())
             members = Members(started["kafka"][0]["address"], topic, records)
             settings = ["elastic.mode=slices", "elastic.order=key"]
-            settings += [f"elastic.order.by={order_by}"] if order_by else []
+            settings += [f"elastic.order.by={topic}={order_by}"] if order_by else []
             self.cli(members.address, "group", "config", name, *settings)
             for index in range(MEMBERS):
                 process = PROCESSES.Process(target=members.work, args=(name, index))

@@ -36,7 +36,7 @@ test("Enable shows the command's signs, and stores an ordering key and a limit",
   await shots(page, "enable");
 
   await dialog.getByLabel("The application passes the checklist").check();
-  assert.equal(await enable.isDisabled(), true, "the sign is not accepted");
+  assert.equal(await enable.isDisabled(), false, "records without a key refuse nothing");
   await dialog.getByLabel("Ordering key").fill("value:/typo");
   await dialog.getByText(/none of [\d,]+ sampled records of orders has value:\/typo/).waitFor();
   assert.equal(await enable.isDisabled(), true);
@@ -66,20 +66,20 @@ async function enabling(group, prepare) {
 }
 
 test("Enable needs each sign accepted, also one that arises while the dialog is open", { timeout: 120_000 }, async () => {
-  const { page, dialog, enable, close } = await enabling("ledger");
-  await dialog.getByLabel("Accept missing-keys").check();
-  await dialog.getByText("anabranch group enable ledger --accept missing-keys").waitFor();
+  const { page, dialog, enable, close } = await enabling("ledger", () => broker.run(["topic", "create", "ledger-store-changelog"]));
+  await dialog.getByLabel("Accept compacted").check();
+  await dialog.getByText("anabranch group enable ledger --accept compacted").waitFor();
   await broker.run(["topic", "alter", "orders", "--set", "elastic.mode=off"]);
   await enable.click();
   await dialog.getByText("Nothing was changed").waitFor();
   await broker.run(["topic", "alter", "orders", "--unset", "elastic.mode"]);
   assert.equal((await broker.api("groups/ledger/health")).enabled, false);
   assert.equal(await enable.isDisabled(), true);
-  await dialog.getByLabel("Accept missing-keys").check();
+  await dialog.getByLabel("Accept compacted").check();
   await dialog.getByLabel("Accept topic-off").check();
   await enable.click();
   await page.getByText(/^Enabled splitting/).waitFor();
-  assert.match(await broker.run(["group", "config", "ledger"]), /elastic\.accept\s+missing-keys,topic-off/);
+  assert.match(await broker.run(["group", "config", "ledger"]), /elastic\.accept\s+compacted,topic-off/);
   await close();
 });
 

@@ -132,7 +132,6 @@ test("a group's page says who coordinates it, and can enable and release it", as
   assert.deepEqual(releases, [{ force: true }]);
 
   await page.getByRole("button", { name: "Enable…" }).click();
-  await dialog.getByLabel("Accept missing-keys").check();
   await dialog.getByLabel("The application passes the checklist").check();
   await dialog.getByRole("button", { name: "Enable" }).click();
   await page.getByText(/^Enabled splitting/).waitFor();

@@ -12,6 +12,7 @@ import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/pa
  * @typedef {object} Signs The response of the route `signs`.
  * @property {string} order
  * @property {string} order_by
+ * @property {string} first_item
  * @property {string | null} rejection
  * @property {string[]} signs
  * @property {Sign[]} lasting_signs
@@ -23,9 +24,6 @@ import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/pa
 
 /** An ordering key is tried once the typing has paused for so long. */
 const TYPING_MS = 600;
-
-/** Replaces the first item of the checklist in a group without order. */
-const NO_ORDER = "needs no order at all, and may process records of one key at the same time";
 
 const CANCELS_DEFERRAL = "Another ordering key cancels this group's deferral: its new records then wait behind the backlog again.";
 
@@ -100,8 +98,8 @@ function trial(group) {
   const input = h("input", { placeholder: "the record's key", autocomplete: "off", spellcheck: "false" });
   const result = h("div", { class: "evidence", role: "status", "aria-label": "Signs in the records" });
   const signs = signList();
-  /** @type {{ isShown: boolean, order: string, signs: Sign[] }} */
-  const state = { isShown: false, order: "key", signs: [] };
+  /** @type {{ isShown: boolean, order: string, first: string, signs: Sign[] }} */
+  const state = { isShown: false, order: "key", first: "", signs: [] };
   let asked = 0;
   let timer = 0;
 
@@ -131,6 +129,7 @@ function trial(group) {
       signs.show(state.signs = found.rejection ? [] : found.lasting_signs);
       state.isShown = !found.rejection && !found.connector_problem;
       state.order = found.order;
+      state.first = found.first_item;
     } catch (error) {
       if (!isLatest()) return;
       const { message, status } = /** @type {Error & { status: number }} */ (error);
@@ -169,7 +168,7 @@ export async function checklistDialog(group) {
   const ordering = h("div", { class: "evidence" }, field("Ordering key (--order-by)", input), warning, result);
   ordering.addEventListener("input", () => {
     warning.hidden = !(health.deferral && isChanged(input));
-    items[0].textContent = state.order === "none" ? NO_ORDER : requirements[0];
+    items[0].textContent = state.first || requirements[0];
   });
   const choice = () => ({
     order_by: isChanged(input) ? input.value.trim() : undefined,

@@ -52,8 +52,14 @@ pub fn labelled(sign: &Sign) -> String {
 
 /// Returns whether a kind of sign is found in the keys of records, and so does not apply where they need no order.
 pub fn is_about_keys(kind: SignKind) -> bool {
-    use SignKind::{KeySchemas, MissingKeys, OrderingKey, UniqueKeys};
-    matches!(kind, KeySchemas | MissingKeys | OrderingKey | UniqueKeys)
+    use SignKind::{KeySchemas, OrderingKey, UniqueKeys};
+    matches!(kind, KeySchemas | OrderingKey | UniqueKeys)
+}
+
+/// Returns whether accepting a kind of sign gives up order that the group has. Only an operator may do that, so no
+/// command that `advise` or `group explain` proposes accepts it.
+pub fn gives_up_order(kind: SignKind) -> bool {
+    matches!(kind, SignKind::MissingKeys | SignKind::OrderingKey)
 }
 
 /// Returns kinds as a value of `--accept` or `elastic.accept`.
@@ -133,15 +139,13 @@ impl GroupFacts<'_> {
 
     fn programs(&self) -> Vec<String> {
         let programs = self.client_ids.iter().flat_map(|id| Program::with_client_id(id));
-        let lossy = programs
-            .filter(|program| program.loses_at_revocation)
-            .map(|program| {
-                format!(
-                    "a member has the client id of {}, and {} ({})",
-                    program.name, program.reason, program.settings
-                )
-            });
-        let mut texts = Vec::from_iter(BTreeSet::from_iter(lossy));
+        let harmed = programs.filter(|program| program.is_harmed).map(|program| {
+            format!(
+                "a member has the client id of {}, and {} ({})",
+                program.name, program.reason, program.settings
+            )
+        });
+        let mut texts = Vec::from_iter(BTreeSet::from_iter(harmed));
         let is_known_sink = self.has_connector || self.client_ids.iter().any(|id| is_connect_task(id));
         if self.id.starts_with(CONNECT_PREFIX) && !is_known_sink {
             texts.push(

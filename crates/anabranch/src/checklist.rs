@@ -1,17 +1,14 @@
 //! The safety checklist as `advise` and `group enable` print it.
 
-use anabranch_server::admin::checklist::ITEMS;
+use anabranch_ordering::OrderBy;
+use anabranch_server::admin::checklist::{ITEMS, first_item};
 use anabranch_server::admin::outlook::CheckedItem;
 
-/// Replaces the first item, which is about order, under `elastic.order=none`.
-const NO_ORDER: &str = "needs no order at all, and may process records of one key at the same time";
-
-/// Returns what an application must fulfil under a value of `elastic.order`. Each completes "the application ...".
-pub(crate) fn requirements(order: &str) -> Vec<&'static str> {
+/// Returns what an application must fulfil under a value of `elastic.order` and its ordering keys. Each completes "the
+/// application ...".
+pub(crate) fn requirements(order: &str, order_by: &OrderBy) -> Vec<&'static str> {
     let mut requirements = Vec::from_iter(ITEMS.iter().map(|item| item.requirement));
-    if order == "none" {
-        requirements[0] = NO_ORDER;
-    }
+    requirements[0] = first_item(order == "none", order_by);
     requirements
 }
 

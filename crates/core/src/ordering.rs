@@ -7,7 +7,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use anabranch_ordering::EXTRACTOR_VERSION;
-pub use anabranch_ordering::{MessageType, OrderBy, OrderingKey, Part, SETTING, Source, slot_of};
+pub use anabranch_ordering::{
+    ApprovedMessages, MessageType, OrderBy, OrderSettings, OrderingKey, Part, SETTING, Source, TrialResult,
+    Trials, slot_of,
+};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};
 
@@ -17,6 +20,17 @@ pub use deferral::{Deferral, FREED_SLOTS, RecordsLeft};
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
+
+/// Whether a group may split a topic by its ordering key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialState {
+    /// The ordering key has passed its trial there, or needs none.
+    Holds,
+    /// The topic has no entry of its own, and the server has yet to sample its present records.
+    Awaited,
+    /// The topic has no entry of its own, and a sample has shown a sign.
+    Rejected,
+}
 
 /// All that decides the slot of a record. A split cursor changes its scheme only to begin or end a deferral.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -170,6 +184,14 @@ pub(crate) fn get_key(d: &mut Decoder<'_>) -> Result<OrderingKey, CodecError> {
         .ok()
         .filter(|key| key.as_str() == text);
     key.ok_or_else(|| d.invalid("the text before is no ordering key"))
+}
+
+/// Says what follows from [`TrialState::Rejected`], and what ends it, in words that follow the topic's name.
+pub fn rejection_text(topic: &str, key: &OrderingKey) -> String {
+    format!(
+        "is not split until it has an entry of its own in {SETTING}, since its records show a sign against the ordering \
+         key {key}. The entry {topic}=key keeps the order of its record keys"
+    )
 }
 
 /// Returns why a compacted topic cannot have an ordering key, as a clause about the topic; `None` if it can.

@@ -7,7 +7,7 @@ use anabranch_core::group::{Brakes, Caller, Connection, Coordinator, Effects, No
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{LogEffect, Node};
-use anabranch_core::ordering::{MessageType, OrderingKey};
+use anabranch_core::ordering::OrderingKey;
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::security::SecurityChange;
 use anabranch_core::txn::Ending;
@@ -126,11 +126,6 @@ impl<J: Appender> Engine<J> {
         offsets: &[Offset],
     ) {
         self.split_topics.add_missing(group, key, by, offsets);
-    }
-
-    /// Lets a group's slices pass the records of a Protobuf message.
-    pub fn approve_message(&mut self, group: &str, topic: TopicId, message: &MessageType) {
-        self.node.groups_mut().0.approve_message(group, topic, message);
     }
 
     /// Drops from [`Self::split_topics`] the deleted topics, and the groups of which not even a history is left.

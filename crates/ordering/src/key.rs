@@ -58,6 +58,12 @@ impl OrderingKey {
         self.sources().iter().all(Source::reads_key)
     }
 
+    /// Returns whether an alternative is a Protobuf field, whose numbers mean something only within one message.
+    pub fn reads_protobuf(&self) -> bool {
+        let mut sources = self.sources().iter();
+        sources.any(|source| matches!(source, Source::Protobuf(..)))
+    }
+
     /// Returns the value of the first alternative that a record has; `None` if it has none.
     pub fn extract<'a>(&self, record: &Record<'a>) -> Option<Cow<'a, [u8]>> {
         self.find(record).map(|(_, value)| value)

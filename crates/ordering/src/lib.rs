@@ -1,6 +1,7 @@
 //! Ordering keys: a header or field that a group keeps in order, in place of the record's key. Pure.
 //!
 //! [`OrderBy`] is a group's setting. It gives a topic an [`OrderingKey`], which tries its [`Source`]s in turn.
+//! [`OrderSettings`] adds the topics and the Protobuf messages on which those were tried.
 //!
 //! # The results are a stored format
 //! A cursor stores how far each slot is done. A record that a later release put into another slot would be
@@ -8,21 +9,27 @@
 //! and this version stays. `vectors.txt` freezes them. For the same reason the two scanners use no library,
 //! whose next release might accept more.
 
+mod approved;
 mod json;
 mod key;
 mod message_type;
+mod order_settings;
 mod protobuf;
 mod setting;
 mod source;
 #[cfg(test)]
 mod tests;
+mod trials;
 
+pub use approved::ApprovedMessages;
 pub use json::{JsonField, visit_json_fields};
 pub use key::{OrderingKey, slot_of};
 pub use message_type::MessageType;
+pub use order_settings::OrderSettings;
 pub use protobuf::has_several_protobuf_values;
 pub use setting::OrderBy;
 pub use source::{Missing, Part, Source, without_prefix};
+pub use trials::{TrialResult, Trials};
 
 /// The name of the group setting.
 pub const SETTING: &str = "elastic.order.by";

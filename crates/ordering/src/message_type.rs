@@ -38,6 +38,27 @@ impl MessageType {
         &self.frame
     }
 
+    /// Returns the word under which it is stored: its alternative, a colon, and its frame in hexadecimal.
+    pub(crate) fn code(&self) -> String {
+        let digits = self.frame.iter().map(|byte| format!("{byte:02x}"));
+        format!("{}:{}", self.alternative, String::from_iter(digits))
+    }
+
+    /// Returns the type that a [`Self::code`] names; `None` for any other text.
+    pub(crate) fn from_code(code: &str) -> Option<Self> {
+        let (alternative, digits) = code.split_once(':')?;
+        let bytes = (0..digits.len()).step_by(2);
+        let bytes = bytes.map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
+        let frame: Vec<u8> = bytes.collect::<Option<_>>()?;
+        frame_in(Some(&frame), None).filter(|found| *found == frame)?;
+        Some(Self::new(alternative.parse().ok()?, &frame))
+    }
+
+    /// Returns the message that a record names in the schema's header, or else in the prefix of its key or value.
+    pub fn named_in(alternative: usize, header: Option<&[u8]>, part: Option<&[u8]>) -> Option<Self> {
+        Some(Self::new(alternative, frame_in(header, part)?))
+    }
+
     /// Returns whether both are different messages of one schema, so that neither is a version of the other.
     pub fn is_sibling_of(&self, other: &Self) -> bool {
         let schema = |one| parse(one).map(|(schema, _)| schema);
@@ -72,11 +93,15 @@ impl OrderingKey {
             Source::Protobuf(Part::Value, _) => ("__value_schema_id", record.value),
             _ => return None,
         };
-        let in_header = last_header(record, header).ok().flatten();
-        let bytes = in_header.or(prefixed.filter(|bytes| bytes.first() == Some(&ID_MAGIC)))?;
-        let (schema, indexes) = parse(bytes)?;
-        bytes.get(..schema.len() + indexes.len())
+        frame_in(last_header(record, header).ok().flatten(), prefixed)
     }
+}
+
+/// Returns the frame in the schema's header, or else in the prefix of a key or value.
+fn frame_in<'a>(header: Option<&'a [u8]>, part: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    let bytes = header.or(part.filter(|bytes| bytes.first() == Some(&ID_MAGIC)))?;
+    let (schema, indexes) = parse(bytes)?;
+    bytes.get(..schema.len() + indexes.len())
 }
 
 /// Returns the schema and the message indexes that `bytes` begin with.

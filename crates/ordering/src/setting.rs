@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::{OrderingKey, SyntaxError};
+use crate::{OrderingKey, Source, SyntaxError};
 
 /// The ordering keys of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,16 +22,49 @@ fn split_entry(entry: &str) -> (Option<&str>, &str) {
     }
 }
 
+pub(crate) fn check_topic(topic: &str) -> Result<(), SyntaxError> {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if topic.is_empty() || !topic.bytes().all(is_legal) {
+        return Err(SyntaxError(format!("{topic:?} is not a topic name")));
+    }
+    Ok(())
+}
+
+/// Returns the text of the ordering key in the entry of a topic, or in the entry without a topic.
+fn entry_text<'a>(setting: &'a str, topic: Option<&str>) -> Option<&'a str> {
+    let mut entries = setting.split(';').map(split_entry);
+    entries.find(|(named, _)| *named == topic).map(|(_, key)| key)
+}
+
+/// Returns whether an ordering key is not the record's key, and so can mean something else in each topic.
+fn needs_trial(key: &OrderingKey) -> bool {
+    key.sources() != [Source::Key]
+}
+
 impl OrderBy {
     /// Returns [`Self::of_topic`] of a valid setting, and parses only that entry.
     pub fn find(setting: &str, topic: &str) -> Option<OrderingKey> {
-        let entry = |wanted| {
-            setting
-                .split(';')
-                .map(split_entry)
-                .find(|(named, _)| *named == wanted)
-        };
-        entry(Some(topic)).or_else(|| entry(None))?.1.parse().ok()
+        let text = entry_text(setting, Some(topic)).or_else(|| entry_text(setting, None));
+        text?.parse().ok()
+    }
+
+    /// Returns [`Self::inherited_by`] of a valid setting, and parses only that entry.
+    pub fn find_inherited(setting: &str, topic: &str) -> Option<OrderingKey> {
+        if entry_text(setting, Some(topic)).is_some() {
+            return None;
+        }
+        entry_text(setting, None)?.parse().ok().filter(needs_trial)
+    }
+
+    /// Returns the ordering key that a topic has without an entry of its own, and that has to be tried on it.
+    pub fn inherited_by(&self, topic: &str) -> Option<&OrderingKey> {
+        self.of_other_topics()
+            .filter(|key| needs_trial(key) && !self.by_topic.contains_key(topic))
+    }
+
+    /// Returns the ordering key of the entry without a topic.
+    pub fn of_other_topics(&self) -> Option<&OrderingKey> {
+        self.of_other_topics.as_ref()
     }
 
     /// Returns the ordering key of a topic; `None` if `elastic.order` alone applies.
@@ -56,10 +89,7 @@ impl OrderBy {
     fn add(&mut self, entry: &str) -> Result<(), SyntaxError> {
         let (earlier, subject) = match split_entry(entry) {
             (Some(topic), key) => {
-                let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-                if topic.is_empty() || !topic.bytes().all(is_legal) {
-                    return Err(SyntaxError(format!("{topic:?} is not a topic name")));
-                }
+                check_topic(topic)?;
                 (self.by_topic.insert(topic.to_owned(), key.parse()?), topic)
             }
             (None, key) => (self.of_other_topics.replace(key.parse()?), "all topics"),

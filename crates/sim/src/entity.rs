@@ -3,12 +3,14 @@
 //! The oracles take the entity from the record's number, and compute its slot here. They use nothing of the
 //! crate `anabranch-ordering`.
 
+use std::collections::BTreeSet;
+
 use anabranch_wire::batch::{BatchBuilder, HeaderField};
 use anabranch_wire::slot::{Slot, slot_of_key};
 
 use crate::oracle::Oracles;
-use crate::plan::{Plan, tenants};
-use crate::record::{ENTITY_IDS, has_barriers};
+use crate::plan::{Keys, Plan, tenants};
+use crate::record::{ENTITY_IDS, often_lacks_key};
 
 /// The runs of this seed and all above have an ordering key, but for every second one with tenants.
 pub const FIRST_SEED: u64 = 1_000_000_000_000;
@@ -20,7 +22,17 @@ pub(crate) const ORDER_BY: &str = "header:entity,key:/of/entity,key:#2.1";
 pub(crate) fn arrange(seed: u64, plan: &mut Plan, oracle: &mut Oracles) {
     if seed >= FIRST_SEED && (seed < tenants::FIRST_SEED || seed.is_multiple_of(2)) {
         oracle.ledger.base = ENTITY_IDS;
-        plan.configure_groups(SETTING, ORDER_BY);
+        // No server samples the records here, so the operator names each topic and the one Protobuf message. The
+        // settings are stored in reverse, and the broker keeps messages only beside their ordering key.
+        let topics = BTreeSet::from_iter(plan.groups.iter().flat_map(|group| group.topics.clone()));
+        let entries = |rest: &str| {
+            let all = topics.iter().map(|topic| format!("{topic}={ORDER_BY}{rest}"));
+            Vec::from_iter(all).join(";")
+        };
+        if plan.keys != Keys::OftenMissing {
+            plan.configure_groups("elastic.order.messages", &entries(" 2:000000010000"));
+        }
+        plan.configure_groups(SETTING, &format!("{};{ORDER_BY}", entries("")));
     }
 }
 
@@ -58,8 +70,8 @@ impl<'a> Envelope<'a> {
             };
             return Self { key, header: None };
         };
-        // A second Protobuf message would be a barrier too.
-        let schema = if has_barriers(number) { 0 } else { number as u8 };
+        // A second Protobuf message is a barrier, unless the groups accept records without a key.
+        let schema = if often_lacks_key(number) { number as u8 } else { 0 };
         let prefix = [0, 0, 0, 1, schema];
         let length = entity.len() as u8;
         let key = match form {

@@ -7,11 +7,14 @@
 //!                       '-> fields: headers and JSON fields that could be ordering keys ------------------'
 //! ```
 //!
-//! `tenants` looks among those fields for one whose one value has most of a backlog.
+//! `tenants` looks among those fields for one whose one value has most of a backlog. `messages` finds the Protobuf
+//! messages that an ordering key reads, and `recording` decides what `group enable` stores about its trial.
 
 mod fields;
 mod keys;
+mod messages;
 mod reading;
+mod recording;
 mod report;
 mod rows;
 mod schemas;
@@ -27,7 +30,9 @@ use std::collections::BTreeMap;
 use anabranch_ordering::{Missing, Part, Source};
 
 pub use keys::Spread;
+pub use messages::SampledMessages;
 pub use reading::{FETCH_BYTES, Log, Survey};
+pub use recording::{Approval, TopicTrial};
 pub use report::{Evidence, KeyFigures, RecordReport, SAMPLE_BYTES, SAMPLE_TIME};
 pub use schemas::KeySchemas;
 pub use signs::{RecordSign, RecordSignKind};
@@ -41,6 +46,8 @@ pub struct SurveyedRecord {
     offset: u64,
     /// The end of the offsets that its run stands for.
     run_end: u64,
+    /// In wall milliseconds.
+    timestamp_ms: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -81,5 +88,7 @@ pub struct TopicSample {
     pub error: Option<String>,
     /// The lag of each sampled partition.
     lags: BTreeMap<i32, u64>,
+    /// The committed offset of each sampled partition, or else its start.
+    positions: BTreeMap<i32, u64>,
     topic: String,
 }

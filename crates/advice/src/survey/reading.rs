@@ -41,10 +41,14 @@ pub struct Log {
 }
 
 impl Log {
-    fn lag(&self) -> u64 {
-        self.offsets
-            .end
-            .saturating_sub(self.committed.unwrap_or(0).max(self.offsets.start))
+    /// Returns the offset that the groups read next.
+    pub fn position(&self) -> u64 {
+        self.committed.unwrap_or(0).max(self.offsets.start)
+    }
+
+    /// Returns the number of offsets from there on.
+    pub fn lag(&self) -> u64 {
+        self.offsets.end.saturating_sub(self.position())
     }
 
     /// Returns up to `count` runs, which must be at least two. The first has the newest records, and the second
@@ -154,6 +158,7 @@ impl Survey {
             }
             let sample = self.topics.entry(topic.clone()).or_default();
             sample.lags = logs.iter().map(|log| (log.index, log.lag())).collect();
+            sample.positions = logs.iter().map(|log| (log.index, log.position())).collect();
             sample.topic = topic;
         }
         ranked.sort_by_key(|(priority, _)| *priority);
@@ -189,9 +194,11 @@ impl Survey {
                     }
                     run.records += 1;
                     run.bytes += bytes;
+                    let rest_of_run = offset..run.unread.end;
+                    let timestamp_ms = set.timestamp_of(&record);
                     sample
                         .records
-                        .push(copy(pending.at.index, offset..run.unread.end, &record));
+                        .push(copy(pending.at.index, rest_of_run, timestamp_ms, &record));
                 }
             }
             for run in runs {
@@ -212,12 +219,13 @@ impl Survey {
 }
 
 /// Copies a record. `rest_of_run` begins at its offset.
-fn copy(partition: i32, rest_of_run: Range<u64>, record: &Record<'_>) -> SurveyedRecord {
+fn copy(partition: i32, rest_of_run: Range<u64>, timestamp_ms: i64, record: &Record<'_>) -> SurveyedRecord {
     let headers = record.headers.into_iter().flatten();
     SurveyedRecord {
         partition,
         offset: rest_of_run.start,
         run_end: rest_of_run.end,
+        timestamp_ms,
         key: record.key.map(<[u8]>::to_vec),
         value: record.value.map(<[u8]>::to_vec),
         headers: headers

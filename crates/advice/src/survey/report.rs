@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anabranch_core::elastic::Sign;
+use anabranch_core::elastic::{Sign, SignKind};
 use anabranch_ordering::{OrderBy, OrderingKey, Source};
 use serde::Serialize;
 
 use super::signs::{grouped, plural};
-use super::{RecordSignKind, Spread, Survey};
+use super::{Spread, Survey, TopicSample, TopicTrial};
 use crate::enabling::{Signs, TopicFacts};
 
 /// The most bytes that are fetched for a sample.
@@ -42,6 +42,8 @@ pub struct KeyFigures {
     distinct_values: usize,
     values_in_several_partitions: usize,
     hottest_fraction: f64,
+    /// The record keys whose records differ in it, and so lose their order under it.
+    separated_keys: usize,
     /// The speed-up over no split with today's members; `None` if there are none.
     gain: Option<f64>,
     /// The speed-up with enough members.
@@ -49,15 +51,16 @@ pub struct KeyFigures {
 }
 
 impl KeyFigures {
-    fn new(topic: &str, key: &OrderingKey, spread: &Spread, members: u64) -> Self {
+    fn new(sample: &TopicSample, key: &OrderingKey, spread: &Spread, members: u64) -> Self {
         Self {
-            topic: topic.to_owned(),
+            topic: sample.topic.clone(),
             order_by: key.to_string(),
             sampled_records: spread.present + spread.missing,
             missing_records: spread.missing,
             distinct_values: spread.values,
             values_in_several_partitions: spread.scattered,
             hottest_fraction: spread.hottest,
+            separated_keys: sample.separated(&sample.hashes(&[Source::Key]), &sample.hashes(key.sources())),
             gain: (members > 0).then(|| spread.gain(Some(members))),
             gain_max: spread.gain(None),
         }
@@ -77,6 +80,12 @@ impl KeyFigures {
             text += &format!(
                 ", the hottest has {:.0} % of its partition",
                 self.hottest_fraction * 100.0
+            );
+        }
+        if self.separated_keys > 0 {
+            text += &format!(
+                ", gives up the order of {}",
+                plural(self.separated_keys, "record key")
             );
         }
         let today = self
@@ -104,22 +113,29 @@ pub struct RecordReport {
     /// Those of the reasons that `group enable --strict` fails for: records that may exist, and were not read.
     #[serde(skip)]
     pub unread: Vec<String>,
-    /// Those of the signs that are about a topic in which no record has the ordering key.
+    /// What the sample shows about the ordering key of each topic that has one, and has records.
     #[serde(skip)]
-    absent_keys: Vec<Sign>,
+    pub trials: BTreeMap<String, TopicTrial>,
 }
 
 impl RecordReport {
     /// Stands before the proposals.
     pub const PROPOSING: &str = "repeat and stay within one partition. Only the application's code shows whether one is the order that it needs";
 
-    /// Makes it a mere remark that no record of a topic has its ordering key, since later records will.
-    pub fn allow_absent_keys(&mut self) {
-        let absent = std::mem::take(&mut self.absent_keys);
-        self.signs.lasting.retain(|sign| !absent.contains(sign));
-        self.signs
-            .remarks
-            .extend(absent.into_iter().map(|sign| sign.text));
+    /// Returns the reasons for which only `group enable --strict` fails: records that were not read, and an ordering key
+    /// that could be tried on only a part of the sample.
+    pub fn strict_reasons(&self, accepted: &BTreeSet<SignKind>) -> Vec<String> {
+        let mut reasons = self.unread.clone();
+        for (topic, trial) in &self.trials {
+            if trial.missing > 0 && trial.present > 0 && !accepted.contains(&SignKind::MissingKeys) {
+                reasons.push(format!(
+                    "the ordering key {} is missing in {} of {topic}, at each of which slices would merge",
+                    trial.key,
+                    plural(trial.missing, "sampled record")
+                ));
+            }
+        }
+        reasons
     }
 }
 
@@ -158,19 +174,30 @@ impl Evidence {
             let is_compacted = self.compacted.contains(topic);
             let key = order_by.of_topic(topic);
             let spread = sample.spread(key.map_or(&[Source::Key], OrderingKey::sources));
+            let mut signs = Vec::new();
             for found in sample.signs(key, is_compacted) {
-                let sign = Sign {
-                    kind: found.kind.accepted_as(),
-                    text: found.text,
-                };
-                if found.kind == RecordSignKind::Missing && spread.present == 0 {
-                    report.absent_keys.push(sign.clone());
+                match found.kind.accepted_as() {
+                    Some(kind) => signs.push(Sign {
+                        kind,
+                        text: found.text,
+                    }),
+                    None => report.signs.remarks.push(found.text),
                 }
-                report.signs.lasting.push(sign);
+            }
+            report.signs.lasting.extend_from_slice(&signs);
+            if let Some(key) = key {
+                let trial = TopicTrial {
+                    key: key.clone(),
+                    present: spread.present,
+                    missing: spread.missing,
+                    signs,
+                    messages: sample.messages(key),
+                };
+                report.trials.insert(topic.clone(), trial);
             }
             report
                 .ordering_keys
-                .extend(key.map(|key| KeyFigures::new(topic, key, &spread, members)));
+                .extend(key.map(|key| KeyFigures::new(sample, key, &spread, members)));
             let proposals = sample.proposals(&spread, is_compacted);
             let is_set = |source: &Source| key.is_some_and(|key| key.sources().contains(source));
             let others = proposals
@@ -178,7 +205,7 @@ impl Evidence {
                 .filter(|(other, _)| !other.sources().iter().all(is_set));
             report
                 .proposals
-                .extend(others.map(|(other, spread)| KeyFigures::new(topic, other, spread, members)));
+                .extend(others.map(|(other, spread)| KeyFigures::new(sample, other, spread, members)));
         }
         report.signs.remarks.extend(self.single_partition_sign(topics));
         report

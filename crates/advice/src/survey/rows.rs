@@ -6,7 +6,6 @@ use anabranch_ordering::{Part, Source, has_several_protobuf_values, visit_json_f
 
 use super::keys::hash;
 use super::{SurveyedRecord, TopicSample};
-use crate::partition_sample::{HOT_FRACTION, REPEATS_MIN};
 
 /// The names under which change events have a row after and before the change: those of Debezium, of DynamoDB's
 /// streams, and of several tools for PostgreSQL. An insert has only the first, and a delete only the second.
@@ -212,33 +211,16 @@ impl Column {
 impl TopicSample {
     /// Counts the entities whose records in one partition have several values of an ordering key. Both slices have
     /// a hash for each record.
-    ///
-    /// A hot entity does not count if the ordering key spreads it or is finer, since that is its purpose. If it
-    /// does so with values that no two entities share, as with the accounts of tenants, no entity counts.
     pub(super) fn separated(&self, entities: &[Option<u64>], values: &[Option<u64>]) -> usize {
-        let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
-        let mut by_entity: BTreeMap<(i32, u64), BTreeMap<u64, usize>> = BTreeMap::new();
-        let mut holders: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+        let mut first_values = BTreeMap::new();
+        let mut separated = BTreeSet::new();
         for ((record, entity), value) in self.records.iter().zip(entities).zip(values) {
-            *sizes.entry(record.partition).or_default() += 1;
-            if let (Some(entity), Some(value)) = (*entity, *value) {
-                let counts = by_entity.entry((record.partition, entity)).or_default();
-                *counts.entry(value).or_default() += 1;
-                holders.entry(value).or_default().insert(entity);
+            if let (Some(entity), Some(value)) = (*entity, *value)
+                && *first_values.entry((record.partition, entity)).or_insert(value) != value
+            {
+                separated.insert((record.partition, entity));
             }
         }
-        let is_finer = holders.values().all(|entities| entities.len() == 1);
-        let mut separated = 0;
-        for ((partition, _), counts) in by_entity.iter().filter(|(_, counts)| counts.len() > 1) {
-            let records: usize = counts.values().sum();
-            let is_hot = records >= REPEATS_MIN && records as f64 >= HOT_FRACTION * sizes[partition] as f64;
-            let is_spread = counts.values().all(|count| 2 * count <= records);
-            if is_hot && is_spread && is_finer {
-                return 0;
-            }
-            let has_own_values = counts.keys().all(|value| holders[value].len() == 1);
-            separated += usize::from(!(is_hot && (is_spread || has_own_values)));
-        }
-        separated
+        separated.len()
     }
 }

@@ -42,13 +42,15 @@ pub enum RecordSignKind {
 }
 
 impl RecordSignKind {
-    /// Returns the kind by which an operator accepts it.
-    pub(super) fn accepted_as(self) -> SignKind {
+    /// Returns the kind by which an operator accepts it; `None` if it is only a remark, since slices merge at such records.
+    pub(super) fn accepted_as(self) -> Option<SignKind> {
         match self {
-            Self::NoKey | Self::Missing => SignKind::MissingKeys,
-            Self::NoRepeats => SignKind::UniqueKeys,
-            Self::Schemas => SignKind::KeySchemas,
-            Self::Scattered | Self::Separated | Self::Changed | Self::SeveralRows => SignKind::OrderingKey,
+            Self::NoKey | Self::Missing => None,
+            Self::NoRepeats => Some(SignKind::UniqueKeys),
+            Self::Schemas => Some(SignKind::KeySchemas),
+            Self::Scattered | Self::Separated | Self::Changed | Self::SeveralRows => {
+                Some(SignKind::OrderingKey)
+            }
         }
     }
 }
@@ -100,8 +102,8 @@ impl TopicSample {
     fn keyless_sign(&self, spread: &Spread) -> Option<String> {
         (spread.missing > 0).then(|| {
             format!(
-                "{} has records without a key ({} of {} sampled). Slices have to merge at each, or else an older \
-                 change can overwrite a newer one; name their entity's id with --order-by",
+                "{} has records without a key ({} of {} sampled). By default slices merge at each to keep its \
+                 order, so a topic with many is not split; if they have an entity's id, name that with --order-by",
                 self.topic,
                 grouped(spread.missing),
                 grouped(self.records.len())
@@ -174,8 +176,8 @@ impl TopicSample {
         let columns = Columns::read(self, nested.iter().chain(row_sources));
         let missing = (spread.missing > 0).then(|| {
             format!(
-                "the ordering key {key} is missing in {} ({}). Slices have to merge at each, or else it keeps no order \
-                 with the others; --order-by takes alternatives after a comma",
+                "the ordering key {key} is missing in {} ({}). By default slices merge at each to keep its order, so a \
+                 topic with many is not split; --order-by takes alternatives after a comma",
                 self.part_of_sample(spread.missing),
                 self.why_missing(key)
             )
@@ -259,7 +261,8 @@ impl TopicSample {
         (count > 0).then(|| {
             format!(
                 "the ordering key {key} separates the records of {} in the sample of {}, so a split lets them overtake \
-                 each other. Order by something that all records of a {noun} share. {REPLICA_IDENTITY}",
+                 each other. Accepting this gives up the order of each {noun}, and only that of the ordering key holds. \
+                 To keep both, order by something that all records of a {noun} share. {REPLICA_IDENTITY}",
                 plural(count, noun),
                 self.topic
             )

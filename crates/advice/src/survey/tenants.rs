@@ -14,7 +14,7 @@ use super::fields::{TIME_WORDS, path_of};
 use super::rows::{Columns, alternatives};
 use super::signs::grouped;
 use super::{Evidence, RecordSignKind, TopicSample};
-use crate::enabling::labelled;
+use crate::enabling::{gives_up_order, labelled};
 use crate::history::Partition;
 
 /// A shorter backlog is not searched for a tenant.
@@ -83,7 +83,7 @@ pub struct LoudTenant {
     pub topic: String,
     /// The value of `--order-by`. It keeps the group's ordering keys for other topics.
     pub order_by: String,
-    /// The kinds of signs for `--accept`.
+    /// The kinds of signs for `--accept`, without those that give up order.
     pub accept: Vec<String>,
     /// Sentences that name the value, and say what the operator vouches for. The command follows the last.
     pub sentences: Vec<String>,
@@ -271,6 +271,10 @@ impl TopicSample {
         candidates.truncate(CANDIDATES_MAX);
         let columns = Columns::read(self, candidates.iter().flat_map(|(_, key, _)| key.sources()));
         let keys = self.hashes(own.map_or(&[Source::Key], OrderingKey::sources));
+        // A record without a key among others, such as a truncation, keeps its order with all tenants today.
+        if keys.contains(&None) && keys.iter().any(Option::is_some) {
+            return None;
+        }
         candidates.into_iter().find_map(|(_, key, threshold)| {
             let loud = self.loud_value(&keys, &columns.hashes(key.sources()), weights, threshold)?;
             // Without record keys, a tenant is in all partitions, and Kafka keeps no order among them either.
@@ -341,16 +345,23 @@ impl Evidence {
             "If that is a tenant, the others need not wait for it. Each tenant then has at most one member for a partition."
                 .to_owned(),
         ];
-        sentences.extend(
-            signs
-                .refusing(question.accepted)
-                .map(|sign| format!("The command accepts this sign: {}.", labelled(sign))),
-        );
+        sentences.extend(signs.refusing(question.accepted).map(|sign| {
+            let effect = if gives_up_order(sign.kind) {
+                "is refused until you decide to accept"
+            } else {
+                "accepts"
+            };
+            format!("The command {effect} this sign: {}.", labelled(sign))
+        }));
+        sentences.push(format!(
+            "Only the order of {key} holds from then on, also if a key changes its tenant later."
+        ));
         sentences.push(format!(
             "You vouch that records which need order always have the same {key}, and that the application passes the \
              safety checklist:"
         ));
-        let accept = signs.to_accept(question.accepted);
+        let mut accept = signs.to_accept(question.accepted);
+        accept.retain(|kind| !gives_up_order(*kind));
         Some(LoudTenant {
             topic: topic.clone(),
             order_by: order_by.to_string(),

@@ -153,7 +153,7 @@ fn blank_deletes_are_a_sign_without_the_other_records_of_their_rows() {
 }
 
 #[test]
-fn an_ordering_key_may_spread_a_hot_key_and_be_finer_than_all() {
+fn an_ordering_key_that_separates_a_hot_key_is_a_sign() {
     let tenant = |number: u64| {
         if number % 200 < 160 {
             number % 2
@@ -161,19 +161,21 @@ fn an_ordering_key_may_spread_a_hot_key_and_be_finer_than_all() {
             number % 20
         }
     };
-    let by_account = |account: fn(u64) -> u64| {
-        let sample = sample(
-            |number| text(tenant(number)),
-            |number| json!({"account": account(number)}),
-        );
-        kinds(&sample, "value:/account")
-    };
-    assert_eq!(by_account(|number| number % 200), []);
-    // The hot key excuses only itself if the keys share values.
-    assert_eq!(
-        by_account(|number| number / 200 * 2 + number % 2),
-        [RecordSignKind::Separated]
+    let finer = sample(
+        |number| text(tenant(number)),
+        |number| json!({"account": number % 200}),
     );
+    assert_eq!(kinds(&finer, "value:/account"), [RecordSignKind::Separated]);
+
+    let is_shared = |number: u64| number.is_multiple_of(5);
+    let of_all_tenants = sample(
+        |number| text(if is_shared(number) { 1_000 } else { number % 60 }),
+        |number| json!({"tenant": number % 30}),
+    );
+    let signs = of_all_tenants.signs(Some(&"value:/tenant".parse().unwrap()), false);
+    let separated = signs.iter().find(|sign| sign.kind == RecordSignKind::Separated);
+    let text = &separated.unwrap().text;
+    assert!(text.contains("gives up the order of each record key"), "{text}");
 }
 
 #[test]

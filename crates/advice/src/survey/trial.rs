@@ -14,6 +14,14 @@ const NAMED_MAX: usize = 12;
 /// The record header that may name a value's schema.
 const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
 
+/// Returns the name of the record header that may name the schema of a key or value.
+pub(super) fn schema_header(part: Part) -> &'static str {
+    match part {
+        Part::Key => KEY_SCHEMA_HEADER,
+        Part::Value => VALUE_SCHEMA_HEADER,
+    }
+}
+
 /// What helps if the entity's id is only in an Avro value.
 pub const AVRO_REMEDY: &str = "make the field the record's key, in Kafka Connect with the transformation ValueToKey, or have \
     the producer copy it into a header, and use --order-by header:NAME. Let the group consume the older records first";
@@ -67,11 +75,7 @@ fn is_binary(record: &SurveyedRecord, source: &Source) -> bool {
     let has_prefix = record
         .part(*part)
         .is_some_and(|bytes| without_prefix(bytes).len() < bytes.len());
-    let header = match part {
-        Part::Key => KEY_SCHEMA_HEADER,
-        Part::Value => VALUE_SCHEMA_HEADER,
-    };
-    (has_prefix || record.header(header).is_some())
+    (has_prefix || record.header(schema_header(*part)).is_some())
         && record.extract(source).err() == Some(Missing::Malformed)
 }
 

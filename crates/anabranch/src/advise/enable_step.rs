@@ -1,13 +1,13 @@
-//! The step that enables a group. It succeeds as printed, and the comments before it say what to decide.
+//! The step that enables a group. It succeeds as printed and keeps the order that the group has, and the comments before
+//! it say what to decide. Where only the operator can choose the order, it is a dry run.
 
 use std::collections::BTreeSet;
 
-use anabranch_advice::enabling::{accept_value, is_about_keys, labelled};
+use anabranch_advice::enabling::{accept_value, gives_up_order, is_about_keys, labelled};
 use anabranch_core::elastic::{Sign, SignKind};
 use anabranch_ordering::OrderBy;
 
 use super::advice::Advice;
-use crate::evidence::Evidence;
 use crate::output::{argument, word};
 
 /// Where a group that gains is to be enabled.
@@ -51,22 +51,8 @@ pub(super) fn order_by_flag(setting: &OrderBy) -> String {
     }
 }
 
-/// Returns the group's ordering keys with the first proposal for each topic that has none; `None` without a proposal.
-fn with_proposals(advice: &Advice, own: &OrderBy) -> Option<OrderBy> {
-    let mut proposals = Vec::from_iter(&advice.records.proposals);
-    proposals.retain(|proposal| own.of_topic(&proposal.topic).is_none());
-    proposals.dedup_by_key(|proposal| proposal.topic.clone());
-    proposals.first()?;
-    // The flag replaces all ordering keys, so it repeats the group's own.
-    let entries = proposals
-        .iter()
-        .map(|proposal| format!("{}={}", proposal.topic, proposal.order_by))
-        .chain((!own.is_empty()).then(|| own.to_string()));
-    Vec::from_iter(entries).join(";").parse().ok()
-}
-
 /// Adds the step to the next ones, if the advice has one.
-pub(super) fn add(advice: &mut Advice, evidence: &Evidence, known: &Known) {
+pub(super) fn add(advice: &mut Advice, known: &Known) {
     let Some(step) = advice.enable_step.take() else {
         return;
     };
@@ -75,23 +61,35 @@ pub(super) fn add(advice: &mut Advice, evidence: &Evidence, known: &Known) {
     if known.is_unordered {
         flags = " --order none".to_owned();
         signs.lasting.clear();
-    } else if let Some(proposed) = with_proposals(advice, &known.own) {
-        let check = "# check in the code that this --order-by is the order that the application needs";
-        advice.next.push(check.to_owned());
-        flags = order_by_flag(&proposed);
-        signs = evidence.report(&known.topics, &proposed, advice.members).signs;
     }
     signs.lasting.extend(known.signs.iter().cloned());
     let to_accept = signs.to_accept(&known.accepted);
+    let has_fields = !known.is_unordered && !advice.records.proposals.is_empty();
+    if has_fields {
+        let choice =
+            "# if the code shows that one of the fields is the order that it needs, add its --order-by";
+        advice.next.push(choice.to_owned());
+    }
+    // Keys that never repeat, beside a field that does, may be the ids of events.
+    let is_choice = |kind: &SignKind| gives_up_order(*kind) || (has_fields && *kind == SignKind::UniqueKeys);
     if !to_accept.is_empty() {
-        advice.next.push(
-            "# decide from the code whether these signs are harmless, since --accept says so:".to_owned(),
-        );
+        let (comment, flag) = if to_accept.iter().any(is_choice) {
+            (
+                "# these signs are about the order, which only you can choose, so the command is a dry run:",
+                "--dry-run".to_owned(),
+            )
+        } else {
+            (
+                "# decide from the code whether these signs are harmless, since --accept says so:",
+                format!("--accept {}", accept_value(&to_accept)),
+            )
+        };
+        advice.next.push(comment.to_owned());
         let refusing = signs.refusing(&known.accepted);
         advice
             .next
             .extend(refusing.map(|sign| format!("#   {}", labelled(sign))));
-        flags = format!("{flags} --accept {}", accept_value(&to_accept));
+        flags = format!("{flags} {flag}");
     }
     if to_accept.iter().any(|kind| is_about_keys(*kind)) {
         advice

@@ -110,6 +110,9 @@ struct Report {
     groups: Vec<Advice>,
     /// Each completes "a split gives wrong results in an application that ...".
     check_in_code: Vec<&'static str>,
+    /// The ordering keys that the times go by.
+    #[serde(skip)]
+    order_by: OrderBy,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
@@ -328,7 +331,7 @@ fn advise(
             let is_sink = crate::programs::is_connect_sink(&group.description);
             advice.tenant = Some(TenantAdvice::new(found, &advisor, &advice.group, is_sink));
         }
-        enable_step::add(advice, &evidence, &known);
+        enable_step::add(advice, &known);
     }
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();
@@ -339,6 +342,7 @@ fn advise(
         sample_budget_bytes: options.sample_bytes,
         groups,
         check_in_code: ITEMS.iter().map(|item| item.violation).collect(),
+        order_by: order_by.clone(),
     };
     match format {
         Format::Json => output::print_json(&report)?,

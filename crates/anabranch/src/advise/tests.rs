@@ -178,7 +178,7 @@ fn the_step_that_enables_accepts_each_sign_after_a_comment_that_names_it() {
         signs: vec![sign(SignKind::Client), sign(SignKind::Compacted)],
         ..Known::default()
     };
-    enable_step::add(&mut advice, &Evidence::default(), &known);
+    enable_step::add(&mut advice, &known);
     assert_eq!(
         advice.next[3..],
         [
@@ -188,13 +188,14 @@ fn the_step_that_enables_accepts_each_sign_after_a_comment_that_names_it() {
     );
 }
 
-#[test]
-fn the_step_that_enables_has_the_first_proposal_and_accepts_no_sign_that_this_mends() {
+/// Returns the last step for 200 records with these keys, whose field `id` has 20 values.
+fn last_step(key: fn(u32) -> Option<u32>, order_by: &str) -> String {
     let mut advice = uniform(group(4, 1), &[100]);
     let mut batch = BatchBuilder::new();
     for number in 0..200 {
-        let value = format!(r#"{{"buyer_id":{0},"id":{0}}}"#, number % 20);
-        batch.append(0, None, Some(value.as_bytes()), &[]);
+        let value = format!(r#"{{"id":{}}}"#, number % 20);
+        let key = key(number).map(|key| key.to_string());
+        batch.append(0, key.as_deref().map(str::as_bytes), Some(value.as_bytes()), &[]);
     }
     let fetched = Fetched {
         batches: batch.finish().unwrap().to_vec(),
@@ -210,16 +211,25 @@ fn the_step_that_enables_has_the_first_proposal_and_accepts_no_sign_that_this_me
         survey: Survey::take(logs, SAMPLE_BYTES, |_| Some(vec![Ok(fetched.clone())])),
         ..Evidence::default()
     };
-    let known = Known {
-        topics: ["orders".to_owned()].into(),
-        own: "refunds=header:id".parse().unwrap(),
-        ..Known::default()
-    };
+    let known = known(["orders".to_owned()].into(), &order_by.parse().unwrap(), &[]);
     advice.records = evidence.report(&known.topics, &known.own, 4);
-    enable_step::add(&mut advice, &evidence, &known);
+    enable_step::add(&mut advice, &known);
+    advice
+        .next
+        .pop()
+        .unwrap()
+        .replace("anabranch group enable -b 127.0.0.1:9192 ", "")
+}
+
+#[test]
+fn the_step_that_enables_keeps_the_order_that_the_group_has() {
+    assert_eq!(last_step(|_| None, ""), "billing");
+    assert_eq!(last_step(|_| Some(7), ""), "billing");
+    assert_eq!(last_step(Some, ""), "--dry-run billing");
+    assert_eq!(last_step(Some, "value:/id"), "--order-by value:/id billing");
     assert_eq!(
-        advice.next[3],
-        "anabranch group enable -b 127.0.0.1:9192 --order-by 'orders=value:/id;refunds=header:id' billing"
+        last_step(|_| Some(7), "value:/id"),
+        "--order-by value:/id --dry-run billing"
     );
 }
 
@@ -327,7 +337,7 @@ fn a_ready_made_program_is_named_with_its_settings() {
         let mut group = group(4, 1);
         group.members[0].client_id = client_id.to_owned();
         let mut advice = uniform(group, &[100]);
-        enable_step::add(&mut advice, &Evidence::default(), &Known::default());
+        enable_step::add(&mut advice, &Known::default());
         assert_eq!(advice.programs.len(), 1, "{:?}", advice.programs);
         assert!(advice.programs[0].contains(words), "{:?}", advice.programs);
         assert_eq!(advice.estimates[0].split_ms, DrainTime::Ms(104_000));

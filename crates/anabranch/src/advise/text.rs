@@ -41,7 +41,7 @@ pub(super) fn report(report: &Report, are_named: bool) -> String {
         ));
     }
     if groups[0].verdict <= Verdict::GainsWithMoreMembers {
-        let items = checklist::numbered(&checklist::requirements("key"), &[]).join("\n");
+        let items = checklist::numbered(&checklist::requirements("key", &report.order_by), &[]).join("\n");
         parts.push(format!(
             "Check the code first. `group enable` is safe only if the application\n{items}\n\
              Kafka does not show a group's client library, or whether it commits in transactions; either can prevent a split.\n\

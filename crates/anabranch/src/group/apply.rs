@@ -343,6 +343,14 @@ fn check_enabling(
         group.plan = group.present.listed(&settings);
         let refusal = refusal_text(&result, &wanted.accept).filter(|_| group.plan.needs_check());
         problems.extend(refusal.map(|text| group.problem(&text)));
+        if group.plan.needs_check() {
+            let recorded = result.recorded.into_iter().map(|change| Change {
+                from: group.present.own.get(&change.name).cloned(),
+                name: change.name,
+                to: change.value,
+            });
+            group.plan.changes.extend(recorded);
+        }
     }
     Ok(problems)
 }

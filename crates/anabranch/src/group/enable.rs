@@ -47,10 +47,13 @@ pub(super) struct Args {
     /// Go on although no sampled record has the ordering key.
     #[arg(long, requires = "order_by")]
     force: bool,
+    /// Confirm that the ordering key's field numbers mean the same in every Protobuf message of the sample, as in the versions of one schema.
+    #[arg(long)]
+    approve_messages: bool,
     /// Enable the group in spite of this kind of sign, which a refusal names. Repeat it, or use commas. It is stored in elastic.accept, beside what was accepted before.
     #[arg(long, value_name = "SIGN", value_delimiter = ',', value_parser = PossibleValuesParser::new(SignKind::NAMES).try_map(|name| SignKind::named(&name).ok_or("there is no such sign")))]
     accept: Vec<SignKind>,
-    /// Also fail if the records cannot be read, or the group does not exist. A dry run then fails whenever the command would.
+    /// Also fail if the records cannot be read, some lack the ordering key, or the group does not exist. A dry run then fails whenever the command would.
     #[arg(long)]
     strict: bool,
     /// If a partition is split by another order, wait so long for the new one to hold.
@@ -96,6 +99,9 @@ struct Declaration<'a> {
     /// The kinds of signs that are accepted.
     accept: Vec<&'static str>,
     vouched_for: Vec<&'static str>,
+    /// The Protobuf messages that `--approve-messages` approves, each after its topic.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    approved_messages: Vec<String>,
     dry_run: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     connector: Option<&'a str>,
@@ -130,6 +136,7 @@ pub(super) fn run(
         vouch: args.vouch,
         force: args.force,
         strict: args.strict,
+        approves_messages: args.approve_messages,
         keeps_stored: true,
     };
     let mut checker = Checker::new(admin, connection, url, std::slice::from_ref(group))?;
@@ -176,7 +183,8 @@ pub(super) fn run(
         slices_max: args.slices_max,
         keepers: args.keepers,
         accept: checked.accepted.iter().map(|kind| kind.name()).collect(),
-        vouched_for: checklist::requirements(&args.order),
+        vouched_for: checklist::requirements(&args.order, &checked.order_by),
+        approved_messages: approved_messages(args, &checked),
         dry_run: args.dry_run,
         connector: args.connector.as_deref(),
         programs: program_sentences(&checked, found, args.dry_run),
@@ -213,6 +221,14 @@ pub(super) fn run(
     Ok(())
 }
 
+fn approved_messages(args: &Args, checked: &Checked) -> Vec<String> {
+    let trials = checked.report.trials.iter().filter(|_| args.approve_messages);
+    Vec::from_iter(trials.flat_map(|(topic, trial)| {
+        let messages = trial.messages.all.iter();
+        messages.map(move |message| format!("{topic}: {message}"))
+    }))
+}
+
 /// Returns what is known of the connector, or else of the programs that the client ids suggest.
 fn program_sentences(checked: &Checked, found: Option<&GroupDescription>, is_dry_run: bool) -> Vec<String> {
     match (&checked.connector, found) {
@@ -238,7 +254,7 @@ fn store(admin: &Admin, args: &Args, checked: &Checked) -> Outcome {
         name: name.to_owned(),
         value: Some(value),
     };
-    let mut changes = checked.changes.clone();
+    let mut changes = [&checked.changes[..], &checked.recorded].concat();
     changes.extend(
         args.slices_max
             .map(|most| set("elastic.slices.max", most.to_string())),
@@ -291,6 +307,9 @@ impl Declaration<'_> {
     fn common_lines(&self, url: &AdminUrl) -> Vec<String> {
         let mut lines = checklist::numbered(&self.vouched_for, self.checked_items);
         lines.extend(self.order_by_line());
+        let approved = self.approved_messages.iter();
+        lines.extend(approved.map(|message| format!("You approve the ordering key for {message}.")));
+        lines.extend(self.missing_keys_line());
         lines.extend(self.programs.iter().map(|sentence| format!("{sentence}.")));
         lines.extend(self.standing_line(url));
         lines.extend(self.slices_line());
@@ -319,6 +338,16 @@ impl Declaration<'_> {
         Some(format!(
             "With {SETTING}={order_by}, \"key\" means that ordering key: records that differ in it keep no order, even if their own keys are equal."
         ))
+    }
+
+    fn missing_keys_line(&self) -> Option<String> {
+        let name = SignKind::MissingKeys.name();
+        (self.order != "none" && self.accept.contains(&name)).then(|| {
+            format!(
+                "Since {} has {name}, slices do not merge at a record without its key, and such a record keeps no order.",
+                SignKind::SETTING
+            )
+        })
     }
 
     fn standing_line(&self, url: &AdminUrl) -> Option<String> {

@@ -153,7 +153,7 @@ impl Drop for Staging {
 fn a_safe_application_passes_and_sees_keys_overtake_each_other() {
     let staging = Staging::start(&["one", "two"], |_| true);
     let report = staging.drill("60s", 0);
-    assert_eq!(report["items_not_exercised"], json!([9, 11]), "{report}");
+    assert_eq!(report["items_not_exercised"], json!([9, 11, 13]), "{report}");
     staging.assert_as_before();
     let processed = staging.processed.lock().unwrap();
     assert!(

@@ -112,7 +112,6 @@ impl Site {
     /// Gives a new group the sign of one kind. Returns the connections of its members.
     fn arrange(&self, kind: &str, group: &str) -> Vec<Connection> {
         let (settings, record): (_, fn(u8) -> Value) = match kind {
-            "missing-keys" => ("", keyless),
             "unique-keys" => (
                 "",
                 |number| json!({"key": format!("event-{number}"), "value": "x"}),
@@ -217,12 +216,11 @@ fn quoted_command(text: &str) -> &str {
 }
 
 /// The sign `marked` is tested with the stored marks of an earlier release.
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 8] = [
     "client",
     "co-partitioned",
     "compacted",
     "key-schemas",
-    "missing-keys",
     "ordering-key",
     "seeks",
     "topic-off",
@@ -327,19 +325,14 @@ fn a_refusal_lists_all_reasons_and_its_command_is_safe_in_a_shell() {
         .run_with(&[&["group", "enable"], &flags[..], &["--", group]].concat(), "")
         .expect(1)
         .err;
-    for words in [
-        "[missing-keys] ",
-        "[compacted] ",
-        "[topic-off] ",
-        "known connector",
-    ] {
+    for words in ["[compacted] ", "[topic-off] ", "known connector"] {
         assert!(refused.contains(words), "{words}: {refused}");
     }
     assert_eq!(site.setting(group, "elastic.accept"), "");
     paste(last_line(&refused)).expect(0);
     assert_eq!(
         site.setting(group, "elastic.accept"),
-        "client,compacted,missing-keys,topic-off"
+        "client,compacted,topic-off"
     );
     assert_eq!(site.setting(group, "elastic.split.standing"), "true");
 }
@@ -395,12 +388,30 @@ fn at_a_node_the_command_checks_a_group_that_only_kafka_has() {
     let refused = node.run("group enable g --timeout 60s").expect(1).err;
     assert!(last_line(&refused).ends_with(" --accept compacted"), "{refused}");
     paste(last_line(&refused)).expect(0);
-    assert!(
-        node.run("group enable rows")
-            .expect(1)
-            .err
-            .contains("[missing-keys] ")
-    );
+    let stored = node.run("group enable rows").expect(0).text();
+    assert!(stored.contains("has records without a key"), "{stored}");
+}
+
+#[test]
+fn the_route_takes_records_without_a_key_and_an_ordering_key_that_none_has_only_by_force() {
+    let site = Site::start(&[]);
+    site.create("g", "", keyless);
+    assert_eq!(site.post_enable("g", &json!({})).0, 200);
+    assert_eq!(site.setting("g", "elastic.accept"), "");
+    let (status, refused) = site.post_enable("g", &json!({"order_by": "header:typo"}));
+    assert_eq!(status, 409);
+    assert!(!refused.to_string().contains("missing-keys"), "{refused}");
+    let forced = json!({"order_by": "header:typo", "force": true});
+    assert_eq!(site.post_enable("g", &forced).0, 200);
+}
+
+#[test]
+fn explain_leaves_the_sign_of_an_ordering_key_to_the_dry_run() {
+    let site = Site::start(&[]);
+    site.arrange("ordering-key", "g");
+    let text = site.run("group explain g").expect(0).text();
+    assert!(text.contains("  - [ordering-key] "), "{text}");
+    assert!(!text.contains("--accept"), "{text}");
 }
 
 #[test]
@@ -408,12 +419,12 @@ fn the_commands_of_explain_succeed_as_printed() {
     let site = Site::start(&[]);
     site.create("plain", "", keyed);
     site.create("rows", "", keyless);
-    for (group, flags) in [("plain", ""), ("rows", " --accept missing-keys")] {
+    for group in ["plain", "rows"] {
         let text = site.run(&format!("group explain {group}")).expect(0).text();
         assert!(text.contains("It is not enabled"), "{text}");
         let command = quoted_command(&text);
         assert!(
-            command.starts_with(&format!("anabranch group enable {group}{flags} -b ")),
+            command.starts_with(&format!("anabranch group enable {group} -b ")),
             "{text}"
         );
         paste(command).expect(0);

@@ -81,7 +81,7 @@ fn three_commands_show_the_same_signs_and_no_value() {
     );
     assert_eq!(dry["proposals"][0]["order_by"], "value:/account/id");
     assert_eq!(dry["proposals"][0]["gain_max"], 10.0);
-    for other in [advise("--rate 1"), enable(&broker, "--accept missing-keys")] {
+    for other in [advise("--rate 1"), enable(&broker, "--order key")] {
         assert_eq!(
             [&other["signs"], &other["proposals"]],
             [&dry["signs"], &dry["proposals"]]
@@ -117,15 +117,10 @@ fn a_refusal_proposes_fields_and_strict_also_refuses_records_that_are_unknown() 
     let broker = broker_with(keyless);
     let settings = || run(&broker, "group config g").expect(0).text();
     let before = settings();
-    for flags in ["", " --strict --dry-run", " --order-by value:/n"] {
-        let failed = run(&broker, &format!("group enable g{flags}")).expect(1);
-        let sign = if flags.contains("value") {
-            "repeats"
-        } else {
-            "without a key"
-        };
+    for flags in ["", " --strict --dry-run"] {
+        let failed = run(&broker, &format!("group enable g --order-by value:/n{flags}")).expect(1);
         assert!(
-            failed.err.contains(sign) && failed.err.contains("rows=value:/account/id"),
+            failed.err.contains("repeats") && failed.err.contains("rows=value:/account/id"),
             "{}",
             failed.err
         );
@@ -146,7 +141,7 @@ fn a_refusal_proposes_fields_and_strict_also_refuses_records_that_are_unknown() 
 #[test]
 fn a_first_enable_does_not_speak_of_another_order() {
     let broker = broker_with(keyless);
-    let first = run(&broker, "group enable g --accept missing-keys,unique-keys")
+    let first = run(&broker, "group enable g --accept unique-keys")
         .expect(0)
         .text();
     assert!(!first.contains("This order holds now"), "{first}");
@@ -238,4 +233,100 @@ fn advise_goes_by_a_stored_ordering_key() {
             "{said}"
         );
     }
+}
+
+/// Returns a setting of the group `g`.
+fn setting(broker: &Broker, name: &str) -> Value {
+    let rows = run(broker, "group config g --format json").expect(0).json();
+    let mut rows = rows.as_array().unwrap().iter();
+    rows.find(|row| row["name"] == name).unwrap()["value"].clone()
+}
+
+/// Returns a record of one of ten keys, whose field `desk` does not follow from the key.
+fn posting(number: u8) -> Value {
+    let account = if number % 5 < 3 { 0 } else { number % 10 };
+    let desk = if account == 0 { number % 20 } else { account };
+    json!({"key": account.to_string(), "value": json!({"desk": desk, "account": account}).to_string()})
+}
+
+fn produce(broker: &Broker, topic: &str, record: impl Fn(u8) -> Value) {
+    let lines: String = (0..200).map(|number| format!("{}\n", record(number))).collect();
+    broker
+        .run_with(&["produce", topic, "--input", "json"], lines.as_bytes())
+        .expect(0);
+}
+
+#[test]
+fn only_the_operator_gives_up_the_order_of_a_record_key() {
+    let broker = broker_with(posting);
+    assert_fails(&broker, "value:/desk", 1, "gives up the order of each record key");
+    let accepted = enable(&broker, "--order-by value:/desk --accept ordering-key");
+    let first_item = accepted["vouched_for"][0].as_str().unwrap();
+    assert!(
+        first_item.contains("only the order of its ordering key") && first_item.contains("tenant"),
+        "{first_item}"
+    );
+}
+
+#[test]
+fn the_command_stores_where_it_has_tried_the_ordering_key_and_accepts_nothing_for_a_later_topic() {
+    let broker = broker_with(posting);
+    let read = |topic: &str| {
+        run(&broker, &format!("topic create {topic} -p 1")).expect(0);
+        let reset = format!("group reset g --topic {topic} --to-earliest --execute");
+        run(&broker, &reset).expect(0);
+    };
+    read("empty");
+    enable(&broker, "--order-by value:/account");
+    let tried = "value:/account;rows=passed";
+    assert_eq!(setting(&broker, "elastic.order.trials"), tried);
+
+    read("later");
+    produce(
+        &broker,
+        "later",
+        |number| json!({"key": (number % 10).to_string(), "value": json!({"account": number % 7}).to_string()}),
+    );
+    for flags in ["--keepers 1", "--order-by value:/account --accept ordering-key"] {
+        let again = enable(&broker, flags);
+        let signs = again["signs"].to_string();
+        assert!(signs.contains("until it has an entry of its own"), "{again}");
+        assert_eq!(setting(&broker, "elastic.order.trials"), tried);
+    }
+    enable(&broker, "--order none");
+    assert_eq!(setting(&broker, "elastic.order.trials"), "");
+}
+
+#[test]
+fn the_command_approves_the_next_protobuf_message_and_a_further_one_only_on_request() {
+    let message = |schema: u8| move |number: u8| json!({"value_base64": STANDARD.encode([0, 0, 0, 0, schema, 0, 8, number % 10 + 1])});
+    let broker = broker_with(message(1));
+    enable(&broker, "--order-by value:#1");
+    let first = "rows=value:#1 0:000000000100";
+    assert_eq!(setting(&broker, "elastic.order.messages"), first);
+
+    run(&broker, "group reset g --topic rows --to-latest --execute").expect(0);
+    produce(&broker, "rows", message(2));
+    enable(&broker, "--order-by value:#1");
+    assert_eq!(setting(&broker, "elastic.order.messages"), first);
+    enable(&broker, "--approve-messages");
+    assert_eq!(
+        setting(&broker, "elastic.order.messages"),
+        format!("{first} 0:000000000200")
+    );
+}
+
+#[test]
+fn records_that_lack_the_ordering_key_fail_only_strict_whose_command_keeps_their_order() {
+    let broker = broker_with(|number| match number {
+        7 => json!({"value": "{}"}),
+        _ => keyless(number),
+    });
+    let failed = run(&broker, "group enable g --strict --order-by value:/account/id").expect(1);
+    assert!(
+        failed.err.contains("missing in 1 sampled record") && !failed.err.contains("--accept"),
+        "{}",
+        failed.err
+    );
+    enable(&broker, "--order-by value:/account/id");
 }

@@ -232,7 +232,7 @@ fn the_gain_is_shown_until_the_group_is_enabled() {
     for part in [
         "1 idle member beside 1",
         " instead of ",
-        "`anabranch group enable billing --accept missing-keys`",
+        "`anabranch group enable billing`",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }

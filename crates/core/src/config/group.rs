@@ -4,6 +4,7 @@ use super::ConfigType::{Boolean, Int, List, Password, String};
 use super::{Check, ConfigKey, Values, elastic, share};
 use crate::elastic::SignKind;
 use crate::group::Brakes;
+use crate::ordering::{ApprovedMessages, Trials};
 
 /// The setting by which `group release` marks a group.
 pub const RELEASED: &str = "elastic.released";
@@ -61,6 +62,12 @@ pub const KEYS: &[ConfigKey] = &[
          header:NAME, a JSON field such as value:/account/id or key:/id, a Protobuf field such as value:#1.3, \
          key:payload, or key. Commas separate alternatives. Semicolons separate entries, and TOPIC= limits one to a \
          topic. An entry applies under key and none, and enables no group."),
+    ConfigKey::new(ApprovedMessages::SETTING, String, Some(""), Check::ApprovedMessages,
+        "The Protobuf messages that the field numbers of each topic's ordering key are meant for. `anabranch group enable` \
+         and the broker write it, and an entry is removed with its ordering key. Slices merge at any other message."),
+    ConfigKey::new(Trials::SETTING, String, Some(""), Check::Trials,
+        "The topics on which the entry without a topic of elastic.order.by was tried, with the results. `anabranch group \
+         enable` and the broker write it, and it is removed with that ordering key."),
     elastic::QUIET_WAIT.group,
     ConfigKey::new(Brakes::AHEAD, Int, Some(Brakes::AHEAD_DEFAULT), Check::Between(1_000, 86_400_000),
         "With elastic.rate.records.per.second: the members may have the records of so many milliseconds delivered and \

@@ -1,7 +1,7 @@
 //! What a value may be: by type, and by a check of its key.
 
 use super::ConfigType;
-use crate::ordering::OrderBy;
+use crate::ordering::{ApprovedMessages, OrderBy, Trials};
 
 /// What a value must satisfy beyond its type.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,10 @@ pub enum Check {
     OffsetReset,
     /// Entries of ordering keys.
     OrderBy,
+    /// An ordering key, and the results of its trials.
+    Trials,
+    /// Entries of approved Protobuf messages.
+    ApprovedMessages,
     /// A regular expression for group ids, in Go's syntax.
     Pattern,
     /// The entries of the setting with this name, which has brakes on parts of a group.
@@ -51,6 +55,11 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
         Check::Pattern => super::GroupPattern::parse(value).map(drop),
         Check::BrakedParts(setting) => crate::group::model::braked_parts::parse(setting, value).map(drop),
         Check::OrderBy => value.parse::<OrderBy>().map(drop).map_err(|why| why.to_string()),
+        Check::Trials => value.parse::<Trials>().map(drop).map_err(|why| why.to_string()),
+        Check::ApprovedMessages => value
+            .parse::<ApprovedMessages>()
+            .map(drop)
+            .map_err(|why| why.to_string()),
         Check::AtLeast(min) => match number {
             Some(number) if number >= min => Ok(()),
             _ => Err(format!("it must be at least {min}")),

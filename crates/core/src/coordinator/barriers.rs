@@ -6,13 +6,13 @@ use crate::cursor::{Cursor, SliceId};
 use crate::elastic::Snapshot;
 use crate::elastic::delivery::TopicMessages;
 use crate::elastic::enabled::is_enabled;
-use crate::elastic::slot_schemes::slot_scheme;
+use crate::elastic::slot_schemes::{key_check, slot_scheme};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::step::Step;
 use crate::group::{CountWanted, Topics};
 use crate::ids::{Now, TopicId};
-use crate::ordering::{Barrier, KeyCheck, MessageType, SlotScheme};
+use crate::ordering::{Barrier, KeyCheck, MessageType, OrderingKey, SlotScheme};
 
 impl Coordinator {
     /// Returns which records are barriers to a group's slices of a topic, if they have this scheme.
@@ -23,9 +23,7 @@ impl Coordinator {
         topic: TopicId,
         scheme: &SlotScheme,
     ) -> KeyCheck {
-        let elastic = self.elastic();
-        let barriers = &elastic.delivery.barriers;
-        barriers.check(group, topics, &elastic.ownership, topic, scheme)
+        key_check(group, topics, &self.elastic().ownership, topic, scheme)
     }
 
     /// Notes that a read for a chain has found no record before a barrier.
@@ -85,10 +83,9 @@ impl Coordinator {
         self.elastic().delivery.barriers.messages.iter()
     }
 
-    /// Lets a group's slices pass the records of one of [`Self::message_types`].
-    pub fn approve_message(&mut self, group: &str, topic: TopicId, message: &MessageType) {
-        let barriers = &mut self.inner.parts_mut().1.delivery.barriers;
-        barriers.messages.approve(group, topic, message);
+    /// Returns the Protobuf messages that a group has met in a topic under an ordering key.
+    pub(crate) fn messages_met(&self, group: &str, topic: TopicId, key: &OrderingKey) -> &[MessageType] {
+        self.elastic().delivery.barriers.messages.met(group, topic, key)
     }
 
     /// Merges the slices that have done their work before a barrier. Returns whether any merge has begun.

@@ -14,7 +14,8 @@ use crate::elastic::withheld::{self, Withheld};
 use crate::group::model::braked_parts::too_many_parts;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, Part, Topics};
-use crate::ordering::SETTING;
+use crate::meta::order_by;
+use crate::ordering::{OrderSettings, SETTING};
 
 impl Coordinator {
     /// Returns the partitions that a suspension of a part keeps from all members of a group.
@@ -185,9 +186,16 @@ pub(super) fn check_keys_hold(
         (SETTING, None),
     ];
     let has_keys = brakes.has_keys() && former.is_some_and(|former| former.contains_key(Brakes::KEYS));
+    // A rejected topic is withheld during a suspension, until it has an entry of its own.
+    let is_extension = || {
+        let stored = OrderSettings::read(|name| former?.get(name).map(String::as_str));
+        stored.is_only_extended_by(&order_by(Some(settings)))
+    };
     for (name, harmless) in harmless.into_iter().filter(|_| has_keys) {
         let value = settings.get(name).map(String::as_str);
-        let is_harmless = (value.is_some() && value == harmless) || (name == RELEASED && value.is_none());
+        let is_harmless = (value.is_some() && value == harmless)
+            || (name == RELEASED && value.is_none())
+            || (name == SETTING && is_extension());
         if !is_harmless && settings.get(name) != former.and_then(|former| former.get(name)) {
             return Err(format!(
                 "`{name}` of group {group:?} cannot change while a key is suspended or limited; lift that first with \

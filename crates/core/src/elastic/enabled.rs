@@ -12,7 +12,7 @@ use super::{Mode, RecordOrder};
 use crate::group::model::{GroupEdit, GroupView};
 use crate::group::{GroupChange, Topics};
 use crate::ids::TopicId;
-use crate::ordering::unfit_for_compaction;
+use crate::ordering::{SETTING, TrialState, rejection_text, unfit_for_compaction};
 
 /// The words by which the stored marks for stalls at gaps are known. Releases 0.2.0 to 0.8.0 have written those.
 const GAP_MARKS: [&str; 2] = [
@@ -130,15 +130,54 @@ pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicI
             "a topic with a partition without a commit is on its way to the node of the group".to_owned(),
         );
     }
-    lasting_exclusion(group, topics, topic)
+    lasting_exclusion(group, topics, topic).or_else(|| {
+        awaited_trial(group, topics, topic).filter(|_| !is_split_by_its_key(group, topics, topic))
+    })
+}
+
+/// Returns why no slots of a topic may move until the server has sampled it.
+pub(super) fn awaited_trial(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+    if topics.trial_state(group.id, topic) != TrialState::Awaited || !is_enabled(group, topics) {
+        return None;
+    }
+    let key = topics.ordering_key(group.id, topic)?;
+    Some(format!(
+        "the broker has yet to try the ordering key {key} on enough of its records, since it has no entry of its own \
+         in {SETTING}"
+    ))
+}
+
+/// Returns why a topic that has records and no split must not get one yet.
+pub(super) fn untried_records(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+    let why = awaited_trial(group, topics, topic)?;
+    let mut partitions = 0..topics.by_id(topic)?.partitions;
+    let has_records = partitions.any(|index| topics.log_start(topic, index) < topics.log_end(topic, index));
+    (has_records && !is_split_by_its_key(group, topics, topic)).then_some(why)
+}
+
+/// Returns whether a topic has a split by its present ordering key. Such a split ends at a sign, and not for lack of a
+/// sample: a release before 0.10.0 has made it, or the topic has outgrown a small sample.
+pub(super) fn is_split_by_its_key(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> bool {
+    let key = topics.ordering_key(group.id, topic);
+    let mut splits = group.split_cursors();
+    splits.any(|(tp, split)| tp.0 == topic && split.slot_scheme().ordering_key() == key.as_ref())
 }
 
 /// Returns why a topic is not split for a group at any node, whatever the operator accepts.
 pub(crate) fn lasting_exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
-    topics.excluded_from_division(topic).or_else(|| {
-        let key = topics
-            .is_compacted(topic)
-            .then(|| topics.ordering_key(group.id, topic));
-        unfit_for_compaction(&key??)
-    })
+    let key = || topics.ordering_key(group.id, topic);
+    let unfit = || unfit_for_compaction(&topics.is_compacted(topic).then(key)??);
+    let rejected = || {
+        let key = (topics.trial_state(group.id, topic) == TrialState::Rejected).then(key)??;
+        // A deferral that an earlier release has stored goes on. No new one begins in an untried topic.
+        let mut splits = group.split_cursors();
+        if splits.any(|(tp, split)| tp.0 == topic && split.slot_scheme().deferral().is_some()) {
+            return None;
+        }
+        Some(format!("it {}", rejection_text(topics.by_id(topic)?.name, &key)))
+    };
+    topics
+        .excluded_from_division(topic)
+        .or_else(unfit)
+        .or_else(rejected)
 }

@@ -52,8 +52,8 @@ pub struct Program {
     pub client_id: Option<&'static str>,
     /// Its classes, if it is a sink connector.
     pub classes: &'static [&'static str],
-    /// Whether a revocation loses records with its default settings. That is a sign against a split.
-    pub loses_at_revocation: bool,
+    /// Whether a split can lose or misorder records with its usual settings. That is a sign against a split.
+    pub is_harmed: bool,
 }
 
 const fn row(name: &'static str, safety: Safety, reason: &'static str) -> Program {
@@ -65,7 +65,7 @@ const fn row(name: &'static str, safety: Safety, reason: &'static str) -> Progra
         run_version: None,
         client_id: None,
         classes: &[],
-        loses_at_revocation: false,
+        is_harmed: false,
     }
 }
 
@@ -143,7 +143,7 @@ pub const PROGRAMS: &[Program] = &[
         settings: "set `message_marking.after: true`, and turn the exporter's `sending_queue` off",
         run_version: Some("0.165"),
         client_id: Some("otel-collector"),
-        loses_at_revocation: true,
+        is_harmed: true,
         ..row(
             "OpenTelemetry Collector",
             Safety::Conditional,
@@ -154,6 +154,7 @@ pub const PROGRAMS: &[Program] = &[
         settings: "store `_offset % 70368744177664` in place of `_offset`",
         run_version: Some("26.11"),
         client_id: Some("ClickHouse-"),
+        is_harmed: true,
         ..row(
             "ClickHouse's Kafka engine",
             Safety::Conditional,
@@ -211,6 +212,7 @@ pub const PROGRAMS: &[Program] = &[
     Program {
         settings: "split it only if it needs no key order",
         client_id: Some("logstash-"),
+        is_harmed: true,
         ..row(
             "Logstash",
             Safety::Conditional,

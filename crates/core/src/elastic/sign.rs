@@ -16,7 +16,8 @@ pub enum SignKind {
     KeySchemas,
     /// The broker has marked the group as not to be split, for what a member has done.
     Marked,
-    /// Records lack their key or ordering key. Slices also merge at each such record.
+    /// Records lack their key or ordering key. That refuses nothing, since slices merge at each such record. Accepting
+    /// it ends those merges, and with them the order of such records.
     MissingKeys,
     /// The ordering key separates records that belong together.
     OrderingKey,

@@ -1,12 +1,13 @@
-//! Which [`SlotScheme`] a group's settings ask for, and what becomes of splits that have another.
+//! Which [`SlotScheme`] a group's settings ask for, at which records its slices stop, and what becomes of splits that have another.
 
-use super::enabled::is_enabled;
+use super::enabled::{awaited_trial, is_enabled, is_split_by_its_key};
 use super::ownership::Ownership;
-use super::{RecordOrder, Snapshot};
+use super::{RecordOrder, SignKind, Snapshot};
+use crate::cursor::Fault;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
-use crate::ordering::{SETTING, SlotScheme};
+use crate::ordering::{KeyCheck, SETTING, SlotScheme};
 
 /// Returns the scheme of a new split.
 pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotScheme {
@@ -25,6 +26,30 @@ pub(crate) fn slot_scheme(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPa
         Some(split) => split.slot_scheme().clone(),
         None => declared_scheme(group, topics, tp.0),
     }
+}
+
+/// Returns which records are barriers to a group's slices of a topic, if they have this scheme.
+pub(crate) fn key_check(
+    group: &str,
+    topics: &dyn Topics,
+    ownership: &Ownership,
+    topic: TopicId,
+    scheme: &SlotScheme,
+) -> KeyCheck {
+    // A split by key goes on when the operator declares that no order is needed.
+    let needs_no_order =
+        || topics.record_order(group, topic) == RecordOrder::None && scheme.ordering_key().is_none();
+    if scheme.deferral().is_some()
+        || *scheme == SlotScheme::UNORDERED
+        || topics.accepts(group, SignKind::MissingKeys)
+        || needs_no_order()
+        || ownership.is_planted(Fault::MissingKeyPassed)
+    {
+        return KeyCheck::Off;
+    }
+    let key = scheme.ordering_key().filter(|key| key.reads_protobuf());
+    let approved = key.map(|key| topics.approved_messages(group, topic, key).into());
+    KeyCheck::On(approved.unwrap_or_default())
 }
 
 /// Returns whether the settings ask for another order than they did when a partition was split.
@@ -57,6 +82,19 @@ pub(super) fn describe(
             && (!is_right() || view.remaining() == 0)
         {
             snapshot.ending.insert(tp);
+        }
+    }
+    for (id, topic) in &mut snapshot.topics {
+        let Some(why) = awaited_trial(group, topics, *id) else {
+            continue;
+        };
+        if is_split_by_its_key(group, topics, *id) {
+            for partition in topic.partitions.values_mut() {
+                partition.excluded.get_or_insert_with(|| why.clone());
+            }
+        } else {
+            // A topic that joins co-partitioned ones with splits is not excluded yet, and would be split with them.
+            topic.excluded.get_or_insert(why);
         }
     }
     for topic in siblings_without_key(group, topics, ownership) {

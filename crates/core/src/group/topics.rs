@@ -4,7 +4,7 @@ use crate::elastic::{
     CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder, SignKind,
 };
 use crate::ids::{Offset, TopicId};
-use crate::ordering::OrderingKey;
+use crate::ordering::{MessageType, OrderingKey, TrialState};
 use crate::security::Operation;
 
 /// One topic, as the coordinator needs to know it.
@@ -110,6 +110,14 @@ pub trait Topics {
         None
     }
 
+    /// Returns whether the ordering key of a topic in a group was tried on it.
+    fn trial_state(&self, _group: &str, _topic: TopicId) -> TrialState {
+        TrialState::Holds
+    }
+    /// Returns the Protobuf messages that are approved for an ordering key in a topic of a group.
+    fn approved_messages(&self, _group: &str, _topic: TopicId, _key: &OrderingKey) -> Vec<MessageType> {
+        Vec::new()
+    }
     /// Returns `elastic.order` of a topic in a group.
     fn record_order(&self, _group: &str, _topic: TopicId) -> RecordOrder {
         RecordOrder::Partition

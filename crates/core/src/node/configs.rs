@@ -11,6 +11,7 @@ use crate::group::{Brakes, Part, PartBrake};
 use crate::limits::{self, reached};
 use crate::meta::Command;
 use crate::meta::Resource;
+use crate::ordering::OrderSettings;
 use anabranch_wire::ErrorCode;
 
 /// What IncrementalAlterConfigs does to a key, with the numbers of the protocol.
@@ -113,7 +114,11 @@ impl Node {
         let mut values = Values::new();
         for (name, value) in all {
             let key = alterable(resource.scope(), name)?;
-            set(&mut values, key, value.as_deref())?;
+            if OrderSettings::RECORDED.contains(&key.name) {
+                values.insert(key.name.to_owned(), String::new());
+            } else {
+                set(&mut values, key, value.as_deref())?;
+            }
         }
         if values.len() != all.len() {
             return Err(Refused::new(
@@ -126,6 +131,11 @@ impl Node {
             values
                 .entry(Brakes::KEYS.to_owned())
                 .or_insert_with(|| keys.clone());
+        }
+        // The broker may have added to these since the tool has read them.
+        for name in OrderSettings::RECORDED {
+            let stored = before.and_then(|before| before.get(name));
+            values.extend(stored.map(|value| (name.to_owned(), value.clone())));
         }
         self.changed(resource, values)
     }
@@ -314,6 +324,7 @@ impl Node {
             if let Some(before) = self.state.group_configs(id) {
                 crate::config::group::end_release(before, &mut configs);
             }
+            super::order_trials::drop_outdated(&mut configs);
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
             self.check_ordering_keys(id, &configs)?;
@@ -388,16 +399,10 @@ impl Node {
     }
 }
 
-/// Checks the settings that a broker is started with, and adds its id. A simulator may accept signs for all its groups.
+/// Checks the settings that a broker is started with, and adds its id.
 pub(super) fn complete_fixed(options: &mut super::Options) -> Result<(), Refused> {
     for (name, value) in &options.configs {
-        let is_for_groups = cfg!(feature = "planted-faults") && name == crate::elastic::SignKind::SETTING;
-        let scope = if is_for_groups {
-            Scope::Group
-        } else {
-            Scope::Broker
-        };
-        find(scope, name)?.check(value)?;
+        find(Scope::Broker, name)?.check(value)?;
     }
     for name in ["node.id", "broker.id"] {
         options

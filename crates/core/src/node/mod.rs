@@ -37,6 +37,7 @@ mod drill;
 mod logs;
 mod observed;
 mod offsets_topic;
+mod order_trials;
 mod ordering_keys;
 mod parcel;
 mod partitions;
@@ -54,6 +55,7 @@ mod transactions;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
 pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
+pub use order_trials::DueTrial;
 pub use parcel::{Parcel, ParcelTopic};
 pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};

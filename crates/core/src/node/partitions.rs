@@ -10,7 +10,9 @@ use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
 use crate::log::Log;
 use crate::meta::{State, Topic};
-use crate::ordering::{self, OrderBy, OrderingKey};
+use crate::ordering::{
+    self, ApprovedMessages, MessageType, OrderBy, OrderingKey, TrialResult, TrialState, Trials,
+};
 use crate::security::{Operation, ResourceType, Subject};
 
 /// What is set of a topic or a group of which nothing is set.
@@ -42,6 +44,37 @@ impl Partitions<'_> {
             .get(group)
             .filter(|lease| lease.stored.as_ref() == own);
         lease.map(|lease| &lease.configs).or(own).unwrap_or(&NONE)
+    }
+
+    /// Returns the sum of the end offsets of a topic's partitions.
+    pub(super) fn sum_of_ends(&self, topic: &Topic) -> u64 {
+        let ends = (0..topic.partitions()).map(|partition| self.log_end(topic.id, partition));
+        ends.map(Offset::unsigned_abs).fold(0, u64::saturating_add)
+    }
+
+    /// Returns [`Topics::trial_state`]; `None` if the topic needs no trial.
+    fn state_of_trial(&self, group: &str, topic: TopicId) -> Option<TrialState> {
+        let own = self.state.group_configs(group)?;
+        let setting = own.get(ordering::SETTING)?;
+        let topic = self.state.topic_by_id(topic)?;
+        // A drill is how an operator finds out whether the signs matter.
+        let is_drilled = self
+            .drills
+            .get(group)
+            .is_some_and(|lease| lease.stored.as_ref() == Some(own));
+        let key = OrderBy::find_inherited(setting, &topic.name).filter(|_| !is_drilled)?;
+        let trials = own.get(Trials::SETTING).map_or("", String::as_str);
+        Some(match Trials::find(trials, &topic.name, &key) {
+            Some(TrialResult::Passed) => TrialState::Holds,
+            Some(TrialResult::Rejected) => TrialState::Rejected,
+            // A standing split is for records that have yet to come, of which a few earlier ones say too little.
+            Some(TrialResult::PassedUpTo(ends))
+                if self.sum_of_ends(topic) <= ends && !self.elastic_group(group).is_standing =>
+            {
+                TrialState::Holds
+            }
+            Some(TrialResult::PassedUpTo(_)) | None => TrialState::Awaited,
+        })
     }
 
     /// The keys of a topic in a group, if either has one of its own. Most have none, and every commit asks.
@@ -108,9 +141,7 @@ impl Topics for Partitions<'_> {
 
     fn accepts(&self, group: &str, kind: SignKind) -> bool {
         let names = self.elastic_configs(group).get(SignKind::SETTING);
-        // Only a simulator can give the broker this setting.
-        let mut all = names.into_iter().chain(self.layers.fixed.get(SignKind::SETTING));
-        all.any(|names| SignKind::listed_in(names).any(|listed| listed == kind))
+        names.is_some_and(|names| SignKind::listed_in(names).any(|listed| listed == kind))
     }
 
     fn is_share_group(&self, group: &str) -> bool {
@@ -183,6 +214,18 @@ impl Topics for Partitions<'_> {
     fn ordering_key(&self, group: &str, topic: TopicId) -> Option<OrderingKey> {
         let setting = self.elastic_configs(group).get(ordering::SETTING)?;
         OrderBy::find(setting, &self.state.topic_by_id(topic)?.name)
+    }
+
+    fn trial_state(&self, group: &str, topic: TopicId) -> TrialState {
+        self.state_of_trial(group, topic).unwrap_or(TrialState::Holds)
+    }
+
+    fn approved_messages(&self, group: &str, topic: TopicId, key: &OrderingKey) -> Vec<MessageType> {
+        let find = || {
+            let setting = self.state.group_configs(group)?.get(ApprovedMessages::SETTING)?;
+            ApprovedMessages::find(setting, &self.state.topic_by_id(topic)?.name, key)
+        };
+        find().unwrap_or_default()
     }
 
     fn record_order(&self, group: &str, topic: TopicId) -> RecordOrder {

@@ -3,6 +3,8 @@
 //! `advise`, `group enable` and the console show this list, and a test keeps `docs/safety.md` in step with it. It covers
 //! what the broker cannot detect, and every guess that an enabled group goes without.
 
+use anabranch_core::ordering::OrderBy;
+
 /// One item of the checklist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChecklistItem {
@@ -62,7 +64,23 @@ pub const ITEMS: &[ChecklistItem] = &[
         requirement: "tolerates several members working at once, and so does everything that it calls",
         violation: "loses updates, deadlocks or exceeds a limit of what it calls when several members work at once",
     },
+    ChecklistItem {
+        requirement: "does not need the records of aborted or open transactions, which a slice lacks even under read_uncommitted",
+        violation: "needs the records of aborted or open transactions, which it reads with read_uncommitted",
+    },
 ];
+
+/// Returns the requirement of the first item, which is about order, for a group with these ordering keys.
+pub fn first_item(is_unordered: bool, order_by: &OrderBy) -> &'static str {
+    if !order_by.is_empty() {
+        "needs only the order of its ordering key, and none across its values. The order of the record key no longer \
+         holds, also if a key gets another value later, as when it changes its tenant"
+    } else if is_unordered {
+        "needs no order at all, and may process records of one key at the same time"
+    } else {
+        ITEMS[0].requirement
+    }
+}
 
 #[cfg(test)]
 mod tests {

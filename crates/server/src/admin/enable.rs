@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anabranch_advice::enabling::{accept_value, labelled};
+use anabranch_advice::survey::Approval;
 use anabranch_core::elastic::SignKind;
 use anabranch_core::group::Brakes;
 use anabranch_core::ordering::{OrderBy, SETTING};
@@ -52,7 +53,7 @@ pub(super) async fn enable(
     let inquiry = Inquiry {
         group: group.clone(),
         is_unordered,
-        order_by: given,
+        order_by: given.clone(),
         visible,
         sees_records,
         samples_all: true,
@@ -62,6 +63,12 @@ pub(super) async fn enable(
         return Err(refused(StatusCode::NOT_FOUND, "not-found", text).into());
     }
     let accepted = &found.accepted | &newly_accepted;
+    let is_absent = found.report.trials.values().any(|trial| trial.present == 0);
+    if has_ordering_key && is_absent && !request.force && !accepted.contains(&SignKind::MissingKeys) {
+        let text = "no sampled record of a topic has its ordering key, so nothing was changed. `anabranch group enable \
+                    --dry-run` names the fields that they have; if later records will have it, add \"force\": true";
+        return Err(refused(StatusCode::CONFLICT, "ordering-key-absent", text).into());
+    }
     if let Some(response) = refusal(&group, &found, &newly_accepted) {
         return Err(response.into());
     }
@@ -84,6 +91,13 @@ pub(super) async fn enable(
     settings.extend(keepers.as_deref().map(|count| ("elastic.keepers", count)));
     let accept = accept_value(&accepted);
     settings.extend((!newly_accepted.is_empty()).then_some((SignKind::SETTING, accept.as_str())));
+    let approval = Approval {
+        accepted: &newly_accepted,
+        has_all_messages: false,
+    };
+    let ordering_keys = given.as_ref().unwrap_or(found.stored.order_by());
+    let recorded = found.report.recorded(&found.stored, ordering_keys, approval);
+    settings.extend(recorded.iter().map(|(name, value)| (*name, value.as_str())));
     configure(&broker, &group, &settings).await?;
     request.records_unchecked = found.report.records_unchecked;
     Ok(Json(request))

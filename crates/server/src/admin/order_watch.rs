@@ -1,14 +1,16 @@
 //! Watches for what the sample of `group enable` could not show, and reports it in the log, in the group's history
-//! and in `group explain`. It changes nothing in a group but its approved messages, and its state is volatile.
+//! and in `group explain`. It changes nothing in a group but the settings that say where its ordering keys hold.
 //!
+//! - Topics on which an ordering key was not tried. The group does not split them before that (`trials`).
 //! - Records that slices have delivered without their ordering key, if the operator accepts that. The engine counts them.
 //! - Records of a second Protobuf message, in which the ordering key's field number means something else (`approvals`,
 //!   `message_types`).
-//! - Topics that a group subscribes to after its ordering keys were set.
-//! - The signs in the next records of such a topic, and of each topic at its first split in this process.
+//! - The signs in the next records of any other topic that comes later, and of each topic at its first split in this
+//!   process. Those are only reported.
 
 mod approvals;
 mod message_types;
+mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -34,6 +36,7 @@ use crate::broker::backend::KafkaOffsets;
 use crate::support::on_thread;
 use approvals::Approvals;
 use message_types::{Discovery, MessageTypes};
+use trials::Attempts;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -98,8 +101,8 @@ struct WatchedTopic {
     was_split: bool,
     /// Sentences without the last full stop.
     findings: Vec<String>,
-    /// The same of the first unrelated Protobuf message, which no later sample takes back.
-    second_message: Option<String>,
+    /// The same of its trial and of unrelated Protobuf messages, which no later sample takes back.
+    discoveries: Vec<String>,
 }
 
 /// A topic of which a sample is due.
@@ -120,6 +123,7 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     let mut reported = Reported::new();
     let mut message_types = MessageTypes::default();
     let mut approvals = Approvals::default();
+    let mut attempts = Attempts::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let is_idle = broker.with(|core| {
@@ -129,11 +133,20 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
             admin.order_watch().groups().clear();
             continue;
         }
+        let review = {
+            let admin = admin.clone();
+            let broker = Arc::clone(&broker);
+            move || admin.order_watch().review(&broker)
+        };
+        let (samples, trials) = on_thread(review).await.unwrap_or_default();
+        let mut discoveries = attempts.run(&broker, trials).await;
         let admin = admin.clone();
         let broker = Arc::clone(&broker);
         let round = move || {
-            let mut discoveries = approvals.review(&broker, admin.registry());
-            admin.order_watch().review(&broker);
+            discoveries.extend(approvals.review(&broker, admin.registry()));
+            for due in &samples {
+                admin.order_watch().sample(&broker, due);
+            }
             discoveries.extend(message_types.review(&broker, admin.registry()));
             for discovery in discoveries {
                 report(&broker, &discovery.group, &discovery.topic, &discovery.text);
@@ -188,7 +201,7 @@ impl OrderWatch {
         let topics = groups.get(group).into_iter().flat_map(|group| &group.topics);
         let findings = topics
             .filter(|(name, topic)| topic.is_read && visible.topic(name))
-            .flat_map(|(_, topic)| topic.second_message.iter().chain(&topic.findings));
+            .flat_map(|(_, topic)| topic.discoveries.iter().chain(&topic.findings));
         let mut sentences = findings.map(|text| {
             let (first, rest) = text.split_at(text.ceil_char_boundary(1));
             format!("{}{rest}.", first.to_uppercase())
@@ -208,13 +221,16 @@ impl OrderWatch {
         if let Some(group) = self.groups().get_mut(&discovery.group)
             && group.order_by.of_topic(&discovery.topic) == Some(&discovery.key)
             && let Some(topic) = group.topics.get_mut(&discovery.topic)
+            && topic.discoveries.len() < SENTENCES_MAX
+            && !topic.discoveries.contains(&discovery.text)
+            && !discovery.is_in_settings
         {
-            topic.second_message.get_or_insert(discovery.text);
+            topic.discoveries.push(discovery.text);
         }
     }
 
-    /// Runs one round. May block.
-    fn review(&self, broker: &Broker) {
+    /// Follows the topics of all groups. Returns the samples for reports and the trials that are due. May block.
+    fn review(&self, broker: &Broker) -> (Vec<Due>, Vec<trials::Due>) {
         let mut split: BTreeMap<String, BTreeSet<TopicId>> = BTreeMap::new();
         let mut ids = BTreeSet::new();
         broker.with(|core| {
@@ -226,6 +242,7 @@ impl OrderWatch {
         ids.extend(split.keys().cloned());
         self.groups().retain(|id, _| ids.contains(id));
         let mut due = Vec::new();
+        let mut trials = Vec::new();
         let mut after = Unbounded;
         broker.in_paced_portions(|core| {
             let mut groups = self.groups();
@@ -236,6 +253,9 @@ impl OrderWatch {
                     group.update(core.node(), id);
                     if !state.is_empty() {
                         due.extend(group.due(core.node(), id, split.get(id)));
+                    }
+                    if !group.order_by.is_empty() {
+                        trials.extend(due_trials(core.node(), id));
                     }
                     done += state.cursors.len();
                 }
@@ -248,9 +268,8 @@ impl OrderWatch {
             ControlFlow::Break(())
         });
         due.retain(|due: &Due| !broker.backend.is_elsewhere(&due.topic));
-        for due in due.into_iter().take(SAMPLES_MAX) {
-            self.sample(broker, &due);
-        }
+        due.truncate(SAMPLES_MAX);
+        (due, trials)
     }
 
     /// Samples a topic, and reports its findings if they are the first, or if it is split for the first time.
@@ -269,30 +288,15 @@ impl OrderWatch {
         let Some(watched) = groups.get_mut(group) else {
             return;
         };
-        let is_named = watched
-            .order_by
-            .entries()
-            .any(|(name, _)| name == Some(topic.as_str()));
         let Some(state) = watched.topics.get_mut(topic) else {
             return;
         };
-        let untried = key.as_ref().filter(|_| state.is_later && !is_named).map(|key| {
-            format!(
-                "topic {topic} was subscribed after {SETTING} was set, and gets the ordering key {key}, which was never \
-                 tried on it. Try it with `anabranch group enable --dry-run`, and give the topic an entry of its own, \
-                 such as {topic}={key}"
-            )
-        });
         // The engine counts missing keys exactly. And many entities look like unique keys in so few records, which
         // the operator has seen and accepted unless the topic came later.
         let signs = signs.into_iter().filter(|sign| {
             state.is_later || !matches!(sign.kind, RecordSignKind::Missing | RecordSignKind::NoRepeats)
         });
-        let findings = Vec::from_iter(
-            untried
-                .into_iter()
-                .chain(signs.map(|sign| format!("a sign against a split: {}", sign.text))),
-        );
+        let findings = Vec::from_iter(signs.map(|sign| format!("a sign against a split: {}", sign.text)));
         let is_news = findings.len() > state.findings.len() || due.is_split != state.was_split;
         state.findings.clone_from(&findings);
         state.sampled = offsets;
@@ -355,7 +359,8 @@ impl WatchedGroup {
         self.topics.iter().filter_map(move |(name, state)| {
             let topic = node.topic_by_name(name).filter(|_| state.is_read)?.id;
             let is_split = split.is_some_and(|split| split.contains(&topic));
-            if !is_split && !state.is_later {
+            // Its trial reports the signs of a later topic without an entry.
+            if !is_split && (!state.is_later || self.order_by.inherited_by(name).is_some()) {
                 return None;
             }
             let topics = node.partitions();
@@ -383,14 +388,25 @@ impl WatchedGroup {
     }
 }
 
+fn due_trials(node: &Node, group: &str) -> impl Iterator<Item = trials::Due> {
+    node.due_trials(group).into_iter().map(move |trial| {
+        let logs = logs_of(node, group, &trial.topic, &KafkaOffsets::new());
+        trials::Due {
+            group: group.to_owned(),
+            lag: logs.iter().flatten().map(Log::lag).fold(0, u64::saturating_add),
+            trial,
+        }
+    })
+}
+
 /// Returns the offsets that the group reads next in the partition with the most lag, or else that partition's last ones.
 fn next_records(logs: Vec<Log>) -> Option<Log> {
-    let position = |log: &Log| log.committed.unwrap_or(0).max(log.offsets.start);
     let mut log = logs
         .into_iter()
         .filter(|log| !log.offsets.is_empty())
-        .max_by_key(|log| log.offsets.end.saturating_sub(position(log)))?;
-    let start = position(&log)
+        .max_by_key(Log::lag)?;
+    let start = log
+        .position()
         .min(log.offsets.end.saturating_sub(SAMPLE_OFFSETS))
         .max(log.offsets.start);
     log.offsets = start..log.offsets.end.min(start + SAMPLE_OFFSETS);

@@ -18,11 +18,12 @@ use anabranch_core::group::Topics;
 use anabranch_core::ids::Offset;
 use anabranch_core::meta::Resource;
 use anabranch_core::node::{ConfigEntry, Node};
-use anabranch_core::ordering::{OrderBy, unfit_for_compaction};
+use anabranch_core::ordering::{OrderBy, OrderSettings, unfit_for_compaction};
 use axum::extract::{Path, Query};
 use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 
+use super::checklist::first_item;
 use super::durably::unavailable;
 use super::groups::no_group;
 use super::messages::read_off_worker;
@@ -51,6 +52,8 @@ pub(super) struct Signs {
     order: &'static str,
     /// The ordering keys that were tried, as in `elastic.order.by`; empty without any.
     order_by: String,
+    /// The first item of the safety checklist under that order. It completes "the application ...".
+    first_item: &'static str,
     /// Why `group enable` would reject them; `None` if it would not.
     rejection: Option<String>,
     /// What speaks against a split: first the texts of `lasting_signs`, then remarks that refuse nothing.
@@ -192,6 +195,8 @@ pub(super) struct Examined {
     pub(super) accepted: BTreeSet<SignKind>,
     /// Why the group cannot be enabled with its present `elastic.connector`.
     pub(super) connector_problem: Option<String>,
+    /// The group's own ordering keys, and where they were tried.
+    pub(super) stored: OrderSettings,
     /// The ordering keys, as far as the user may see them.
     order_by: String,
     /// Why the ordering keys that were given cannot be used. If all topics are sampled, only that one does not exist.
@@ -210,6 +215,7 @@ pub(super) async fn signs(
     let order_by = given.map_err(|error| bad_request(&error.to_string()))?;
     let is_unordered = order_by.as_ref().is_none_or(OrderBy::is_empty)
         && broker.with(|core| is_unordered(core.node(), &group));
+    let given = order_by.clone();
     let inquiry = Inquiry {
         group,
         is_unordered,
@@ -224,16 +230,18 @@ pub(super) async fn signs(
     let is_refused = report.signs.refusing(&found.accepted).next().is_some()
         || found.rejection.is_some()
         || found.connector_problem.is_some();
+    let passes_strict = !is_refused && report.strict_reasons(&found.accepted).is_empty();
     Ok(Json(Signs {
         order: if is_unordered { "none" } else { "key" },
         order_by: found.order_by,
+        first_item: first_item(is_unordered, given.as_ref().unwrap_or(found.stored.order_by())),
         rejection: found.rejection,
         signs: report.signs.sentences().cloned().collect(),
         lasting_signs: lasting
             .map(|sign| GroupSign::new(sign, &found.accepted))
             .collect(),
         connector_problem: found.connector_problem,
-        passes_strict: !is_refused && report.unread.is_empty(),
+        passes_strict,
         ordering_keys: report.ordering_keys.into_iter().map(Into::into).collect(),
         proposals: report.proposals.into_iter().map(Into::into).collect(),
         records_unchecked: report.records_unchecked,
@@ -265,7 +273,7 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
         let members = node.groups().members(core.group_clock.now(now), group).len();
         Some((
             topics_of(node, group, &in_kafka),
-            node.order_by(group),
+            node.order_settings(group),
             members as u64,
         ))
     });
@@ -273,7 +281,7 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
     let order_by = match &inquiry.order_by {
         _ if inquiry.is_unordered => OrderBy::default(),
         Some(given) => given.clone(),
-        None => stored,
+        None => stored.order_by().clone(),
     };
     let named = order_by.entries().filter_map(|(topic, _)| topic);
     // A request must not learn of a hidden topic by naming it.
@@ -305,7 +313,11 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
         if !inquiry.is_unordered {
             let worded = if inquiry.samples_all { &open } else { &shown };
             report = evidence.report(worded, &order_by, members);
-            let closed = evidence.report(&(&topics - worded), &order_by, members);
+            let mut closed = evidence.report(&(&topics - worded), &order_by, members);
+            let settings = stored.clone().with_order_by(order_by.clone());
+            report.leave_later_topics(&settings);
+            closed.leave_later_topics(&settings);
+            report.trials.append(&mut closed.trials);
             if inquiry.samples_all && !closed.unread.is_empty() {
                 report.records_unchecked.push("a topic that you may not read here was not sampled".to_owned());
             }
@@ -357,6 +369,7 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
             report,
             accepted,
             connector_problem,
+            stored,
             order_by: without_hidden(&order_by, &shown, is_given),
             rejection,
             tenant: tenant.flatten().map(Tenant::from),

@@ -20,7 +20,7 @@ pub(super) struct Tenant {
     topic: String,
     /// The `order_by` for the route `enable`, which together with `keepers` lets the other tenants pass.
     order_by: String,
-    /// The kinds of signs that this request must accept.
+    /// The kinds of signs that this request must accept, but never `ordering-key`, which only an operator adds.
     accept: Vec<String>,
     /// Sentences that name the value, and say what the operator vouches for. The command follows the last.
     sentences: Vec<String>,
@@ -52,10 +52,7 @@ pub(super) fn backlogs(
                 topic: topic.clone(),
                 index: log.index,
             };
-            backlogs.insert(
-                at,
-                log.committed.unwrap_or(0).max(log.offsets.start)..log.offsets.end,
-            );
+            backlogs.insert(at, log.position()..log.offsets.end);
         }
     }
     backlogs

@@ -35,6 +35,7 @@ mod like_kafka;
 mod losses;
 mod metrics;
 mod not_enabled;
+mod order_trials;
 mod ordering_keys;
 mod other_codec;
 mod peer;

@@ -58,6 +58,11 @@ async fn check(server: &impl Endpoint, http: SocketAddr) {
         first.contains("missing in 200 of 1,100") && signs["passes_strict"] == false,
         "{signs}"
     );
+    assert!(
+        signs["first_item"]
+            .to_string()
+            .contains("only the order of its ordering key")
+    );
     let rejected = get(http, "signs?order_by=header:id").await;
     assert!(
         rejected["rejection"].to_string().contains("They have value:/id"),
@@ -103,7 +108,7 @@ async fn check_later(server: &impl Endpoint, http: SocketAddr) {
             0
         );
     }
-    order_by(&mut client, "value:/id;keyless=key").await;
+    order_by(&mut client, "t=value:/id;keyless=key;value:/id").await;
     accept_missing_keys(&mut client).await;
     let mut members = divided::split_backlog(server, LIBRDKAFKA).await;
     let metric = "anabranch_group_missing_ordering_key_records_total{consumergroup=\"g\",topic=\"t\"} ";
@@ -132,18 +137,14 @@ async fn check_later(server: &impl Endpoint, http: SocketAddr) {
         members[0].0.commit_in(topic, 0).await;
     }
     let parts = [
-        "opic events was subscribed after elastic.order.by was set",
+        "opic events is not split until it has an entry of its own",
         "separates the records of 50 record keys in the sample of events",
         "the ordering key key is missing in 600 of 600 sampled records of keyless",
     ];
-    until(async || order_entries(http).await.concat().contains(parts[2])).await;
-    let explained = get(http, "health").await["ordering"].to_string();
-    let entries = order_entries(http).await.concat();
     for part in parts {
-        assert!(
-            explained.contains(part) && entries.contains(part),
-            "{part}: {explained}"
-        );
+        until(async || order_entries(http).await.concat().contains(part)).await;
+        let explained = get(http, "health").await["ordering"].to_string();
+        assert!(explained.contains(part), "{part}: {explained}");
     }
 }
 

@@ -35,6 +35,11 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "the coordinator, when it admits members to slices",
     ),
     ("elastic.order", "the coordinator, before it splits a group"),
+    ("elastic.order.messages", "the coordinator, at a Fetch of a slice"),
+    (
+        "elastic.order.trials",
+        "the coordinator, before it splits a topic",
+    ),
     (
         "elastic.rate.ahead.ms",
         "the coordinator, at a Fetch of a limited group",

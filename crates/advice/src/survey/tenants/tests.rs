@@ -48,6 +48,7 @@ impl Case {
                 partition: 0,
                 offset: number,
                 run_end: RECORDS,
+                timestamp_ms: 0,
                 key: key(number).map(String::into_bytes),
                 value: Some(json!({"ts": number / 3_900}).to_string().into_bytes()),
                 headers: headers
@@ -145,6 +146,8 @@ fn nothing_is_named_unless_one_value_among_several_is_loud_and_keeps_each_key_wh
     lacking.records()[7].headers.pop();
     let mut separating = Case::new("tenant", tenant, entity);
     separating.records()[0].key = entity(1).map(String::into_bytes);
+    let mut truncated = Case::new("tenant", tenant, entity);
+    truncated.records()[7].key = None;
     let mut compacted = Case::new("tenant", tenant, entity);
     compacted.evidence.compacted.insert("jobs".to_owned());
     let mut ordered = Case::new("tenant", tenant, entity);
@@ -158,6 +161,7 @@ fn nothing_is_named_unless_one_value_among_several_is_loud_and_keeps_each_key_wh
         ),
         ("lacking", lacking),
         ("separating", separating),
+        ("a record without a key", truncated),
         ("compacted", compacted),
         ("the ordering key", ordered),
     ] {
@@ -231,6 +235,20 @@ fn the_command_keeps_other_ordering_keys_and_accepts_the_signs_that_it_names() {
     assert_eq!(
         found.sentences[2],
         "The command accepts this sign: [co-partitioned] observed."
+    );
+}
+
+#[test]
+fn the_command_never_accepts_the_sign_of_an_ordering_key() {
+    let mut case = Case::new("tenant", tenant, |_| None);
+    let mut other = case.records()[1].clone();
+    other.partition = 1;
+    case.records().push(other);
+    let found = case.found().unwrap();
+    assert_eq!(found.accept, [""; 0]);
+    assert!(
+        found.sentences[2].starts_with("The command is refused"),
+        "{found:?}"
     );
 }
 

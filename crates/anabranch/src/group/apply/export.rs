@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::group::Brakes;
+use anabranch_ordering::OrderSettings;
 use serde_json::{Value, json};
 
 use super::file::{GROUPS, VOUCH, quoted, typed};
@@ -70,6 +71,7 @@ impl Exported {
         }
         settings.remove(Brakes::SUSPENDED);
         settings.remove(RELEASED);
+        settings.retain(|name, _| !OrderSettings::RECORDED.contains(&name.as_str()));
         // The order implies it.
         if enables(&settings) && has(&settings, MODE, SLICES) {
             settings.remove(MODE);

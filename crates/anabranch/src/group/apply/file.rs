@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::config::{self, ConfigKey, ConfigType, Scope, Values};
 use anabranch_core::group::Brakes;
+use anabranch_ordering::OrderSettings;
 use toml::de::{DeTable, DeValue};
 
 use super::{Problem, part_limits};
@@ -181,6 +182,11 @@ impl Entry {
             (Brakes::SUSPENDED, _) => {
                 return Err(format!(
                     "`{name}` is not for a file; use `anabranch group suspend` and `anabranch group continue`"
+                ));
+            }
+            (recorded, _) if OrderSettings::RECORDED.contains(&recorded) => {
+                return Err(format!(
+                    "`{name}` is not for a file, since the broker writes it; remove it"
                 ));
             }
             (RELEASED, _) => {

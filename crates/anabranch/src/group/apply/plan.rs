@@ -6,7 +6,7 @@ use anabranch_core::config::Values;
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::elastic::SignKind;
 use anabranch_core::group::Brakes;
-use anabranch_ordering::{OrderBy, SETTING as ORDER_BY};
+use anabranch_ordering::{OrderBy, OrderSettings, SETTING as ORDER_BY};
 use anabranch_server::discovery::GroupStatus;
 use serde::Serialize;
 
@@ -128,7 +128,7 @@ impl Present {
             }
             kept.push(Kept::RateLimit);
         }
-        for name in part_limits::SETTINGS {
+        for name in part_limits::SETTINGS.into_iter().chain(OrderSettings::RECORDED) {
             self.keep(&mut after, name);
         }
         if self.has_other_brakes(settings) {

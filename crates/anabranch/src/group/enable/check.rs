@@ -4,9 +4,10 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::enabling::{GroupFacts, accept_value, labelled};
+use anabranch_advice::survey::Approval;
 use anabranch_core::elastic::SignKind;
 use anabranch_core::elastic::names::is_changelog;
-use anabranch_ordering::{OrderBy, SETTING};
+use anabranch_ordering::{OrderBy, OrderSettings, SETTING};
 use anabranch_server::admin::outlook::CheckedItem;
 
 use super::records::{Question, Samples};
@@ -36,6 +37,7 @@ pub(in crate::group) struct Wanted {
     pub(in crate::group) vouch: bool,
     pub(in crate::group) force: bool,
     pub(in crate::group) strict: bool,
+    pub(in crate::group) approves_messages: bool,
     /// Whether the stored ordering keys, connector and accepted signs stay where none are given.
     pub(in crate::group) keeps_stored: bool,
 }
@@ -45,6 +47,8 @@ pub(in crate::group) struct Wanted {
 pub(in crate::group) struct Checked {
     /// The mode, the order, and the ordering keys, accepted signs and connector as far as they have or had a value.
     pub(in crate::group) changes: Vec<ConfigChange>,
+    /// The settings that say where the ordering keys were tried, as far as they change.
+    pub(in crate::group) recorded: Vec<ConfigChange>,
     /// The group's present settings.
     pub(in crate::group) before: Vec<ConfigEntry>,
     /// Why the changes must not be stored.
@@ -147,15 +151,17 @@ impl<'a> Checker<'a> {
                 );
                 return Err(Failure::from(trial.clone()).hint(hint));
             }
-            report.allow_absent_keys();
             if !wanted.force {
                 refusal.needs_force = true;
                 refusal.reasons.push(format!("{}; {}", trial.message, trial.hint));
             }
         }
+        let stored = OrderSettings::read(|name| value_of(&before, name));
+        report.leave_later_topics(&stored.clone().with_order_by(sampled.order_by.clone()));
+        let recorded = recorded(wanted, &before, &report, &sampled.order_by)?;
         self.note_unknown_topics(wanted, &sampled.order_by, &mut report);
         if !wanted.is_unordered {
-            let dropped = dropped_entries(&stored_order_by(&before), &sampled.order_by);
+            let dropped = dropped_entries(stored.order_by(), &sampled.order_by);
             report.signs.remarks.extend(dropped);
         }
 
@@ -183,15 +189,16 @@ impl<'a> Checker<'a> {
         refusal
             .reasons
             .extend(report.signs.refusing(&accepted).map(labelled));
-        if wanted.strict && !report.unread.is_empty() {
-            refusal.fails_strict = true;
-            let unread = report.unread.iter();
+        if wanted.strict {
+            let reasons = report.strict_reasons(&accepted);
+            refusal.fails_strict = !reasons.is_empty();
             refusal
                 .reasons
-                .extend(unread.map(|why| format!("--strict: {why}")));
+                .extend(reasons.iter().map(|why| format!("--strict: {why}")));
         }
         Ok(Checked {
             changes: changes(wanted, &before, &sampled.order_by, &accepted, class),
+            recorded,
             refusal: (!refusal.reasons.is_empty()).then_some(refusal),
             exists: !matches!(self.groups.get(group), Some(Ok(None))),
             order_by: sampled.order_by.clone(),
@@ -321,6 +328,40 @@ fn changes(
         name: name.to_owned(),
         value: (!value.is_empty()).then_some(value),
     }))
+}
+
+/// Returns the changes that record the trial of the ordering keys.
+fn recorded(
+    wanted: &Wanted,
+    before: &[ConfigEntry],
+    report: &RecordReport,
+    order_by: &OrderBy,
+) -> Outcome<Vec<ConfigChange>> {
+    let is_known = |name: &str| before.iter().any(|entry| entry.name == name);
+    if wanted.approves_messages {
+        if !OrderSettings::RECORDED.into_iter().all(is_known) {
+            let failure = Failure::failed("--approve-messages needs a broker of 0.10.0 or later");
+            return Err(failure.hint("upgrade it first"));
+        }
+        if report.trials.values().all(|trial| trial.messages.all.is_empty()) {
+            let text = "--approve-messages: no sampled record has its ordering key in a Protobuf message that it names";
+            return Err(Failure::failed(text).hint("nothing was changed; leave out the flag"));
+        }
+    }
+    let approval = Approval {
+        accepted: &wanted.accept,
+        has_all_messages: wanted.approves_messages,
+    };
+    let stored = OrderSettings::read(|name| value_of(before, name));
+    let mut settings = report.recorded(&stored, order_by, approval);
+    // An older broker would reject them.
+    settings.retain(|(name, _)| is_known(name));
+    Ok(Vec::from_iter(settings.into_iter().map(|(name, value)| {
+        ConfigChange {
+            name: name.to_owned(),
+            value: Some(value),
+        }
+    })))
 }
 
 /// Returns a remark for each stored ordering key that the new setting leaves without a successor.

@@ -2,7 +2,7 @@
 
 use std::cell::OnceCell;
 
-use anabranch_advice::enabling::{Signs, accept_value, is_about_keys, labelled};
+use anabranch_advice::enabling::{Signs, accept_value, gives_up_order, is_about_keys, labelled};
 use anabranch_advice::survey::{LoudTenant, TENANT_BACKLOG_MIN};
 use anabranch_server::admin::model::{Form, Group, GroupSign, Health};
 use serde::Deserialize;
@@ -135,6 +135,12 @@ pub(in crate::group) fn command_lines(sample: &Sample<'_>, url: &AdminUrl) -> Ve
             "The dry run may propose ordering keys. If the records need no order at all, use --order none."
                 .to_owned(),
         );
+    }
+    if kinds.iter().any(|kind| gives_up_order(*kind)) {
+        lines.push(format!(
+            "Only you can give up that order. Begin with `{dry_run}`."
+        ));
+        return lines;
     }
     lines.push(format!(
         "{condition}, and its code shows that each sign is harmless, run `{}`.",

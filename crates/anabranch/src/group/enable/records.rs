@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use anabranch_advice::survey::{FailedTrial, Survey};
-use anabranch_ordering::{OrderBy, Source};
+use anabranch_ordering::OrderBy;
 
 use crate::client::{Admin, Connection, TopicPartition};
 use crate::evidence::{self, Evidence, RecordReport, SAMPLE_BYTES, Scope};
@@ -13,7 +13,7 @@ use crate::failure::Outcome;
 /// What no sample can show of an ordering key with Protobuf field numbers.
 const LATER_MESSAGES: &str = "the ordering key has Protobuf field numbers, and a message type that comes later may use them \
     for other fields. No slice passes a record of such a type unless the broker has schema.registry.url and finds the same \
-    fields in it, so its partition may stay whole. Order by a header if a topic may get another type";
+    fields in it, or --approve-messages approves it, so its partition may stay whole. Order by a header if a topic may get another type";
 
 /// What a sample is taken for.
 #[derive(Clone, PartialEq, Eq)]
@@ -96,12 +96,7 @@ impl<'a> Samples<'a> {
             failed_trial = evidence.try_out(&order_by).err();
         }
         let mut report = evidence.report(&scope.topics, &order_by, question.members);
-        let is_protobuf = |source: &Source| matches!(source, Source::Protobuf(..));
-        if order_by
-            .entries()
-            .flat_map(|(_, key)| key.sources())
-            .any(is_protobuf)
-        {
+        if order_by.entries().any(|(_, key)| key.reads_protobuf()) {
             report.records_unchecked.insert(0, LATER_MESSAGES.to_owned());
         }
         evidence.survey = Survey::default();

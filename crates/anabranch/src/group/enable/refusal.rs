@@ -71,6 +71,10 @@ impl Refusal {
                 !self.accept.is_empty(),
                 "the application's code shows that each sign is harmless",
             ),
+            (
+                self.accept.contains(&SignKind::OrderingKey),
+                "it needs no order but that of the ordering key",
+            ),
             (self.needs_vouch, "you have checked the connector"),
             (self.needs_force, "later records will have the ordering key"),
             (self.fails_strict, "you can do without a check of those records"),
@@ -152,7 +156,7 @@ mod tests {
     #[test]
     fn the_command_keeps_what_was_typed_and_adds_its_flags_before_the_end_of_flags() {
         let refusal = Refusal {
-            accept: [SignKind::MissingKeys, SignKind::Compacted].into(),
+            accept: [SignKind::UniqueKeys, SignKind::Compacted].into(),
             fails_strict: true,
             needs_vouch: true,
             ..Refusal::default()
@@ -171,7 +175,7 @@ mod tests {
         ];
         assert_eq!(
             last_step(&refusal, &typed),
-            r"  anabranch -b h:1 group enable --order-by 't=value:#1' --vouch --accept compacted,missing-keys -- '-it'\''s $x'"
+            r"  anabranch -b h:1 group enable --order-by 't=value:#1' --vouch --accept compacted,unique-keys -- '-it'\''s $x'"
         );
     }
 

@@ -52,14 +52,14 @@ impl Member {
     pub(in crate::elastic) fn doubt(&self) -> Option<Ineligible> {
         match self.check_client() {
             Err(why) if !self.is_only_untested(why.reason) => None,
-            checked => self.revocation_loss().or(checked.err()),
+            checked => self.harmed_program().or(checked.err()),
         }
     }
 
-    /// Returns the sign that a member may lose records at a revocation: the default client id of a program
-    /// that does. No request shows such a loss.
-    fn revocation_loss(&self) -> Option<Ineligible> {
-        let program = Program::with_client_id(&self.client_id).find(|program| program.loses_at_revocation)?;
+    /// Returns the sign that a split may lose or misorder a member's records: the default client id of a program
+    /// in which it does. No request shows such harm.
+    fn harmed_program(&self) -> Option<Ineligible> {
+        let program = Program::with_client_id(&self.client_id).find(|program| program.is_harmed)?;
         let text = format!(
             "it has the client id of {}, and {} ({})",
             program.name, program.reason, program.settings

@@ -7,7 +7,7 @@ use super::limits::PlannedRoles;
 use super::report::{DeferralRequest, NotDeferred};
 use crate::cursor::Divided;
 use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
-use crate::elastic::enabled::{SplitModes, lasting_exclusion};
+use crate::elastic::enabled::{SplitModes, lasting_exclusion, untried_records};
 use crate::elastic::names::CONNECT_PREFIX;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::programs::is_connect_task;
@@ -225,9 +225,9 @@ impl Sources<'_> {
                 ));
             }
             let denied = check_rights(topics, group, topic.id).err();
-            if let Some(why) =
-                lasting_exclusion(group, topics, topic.id).or(denied.map(|why| why.to_string()))
-            {
+            let excluded = lasting_exclusion(group, topics, topic.id)
+                .or_else(|| untried_records(group, topics, topic.id));
+            if let Some(why) = excluded.or(denied.map(|why| why.to_string())) {
                 return unfit(format!("topic {name:?} is not split: {why}"));
             }
         }

@@ -1,26 +1,19 @@
-//! The Protobuf messages in which the field numbers of a group's ordering key are known to name the entity.
+//! The Protobuf messages that a group has met, and that were not approved for its ordering key at that time.
 //!
-//! The setting has only the numbers, so the message that the group reads first is taken as the one that they were meant
-//! for. Any other is a barrier until the server approves it, which takes a schema registry.
+//! Each is a barrier until the server approves it in the group's settings. The server learns of them here.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use crate::ids::TopicId;
-use crate::ordering::{MessageType, OrderingKey};
-
-/// The most messages that are told apart in one topic. Producers choose them, and further ones stay barriers.
-const TYPES_MAX: usize = 256;
+use crate::ordering::{ApprovedMessages, MessageType, OrderingKey};
 
 /// The messages that a group has met in one topic.
 #[derive(Clone, Debug)]
 pub struct TopicMessages {
     /// The ordering key under which it has met them.
     pub key: OrderingKey,
-    /// Those that slices may pass, oldest first.
-    pub approved: Arc<[MessageType]>,
-    /// The others.
-    pub unapproved: Vec<MessageType>,
+    /// Oldest first. Some may be approved by now.
+    pub met: Vec<MessageType>,
 }
 
 /// By group and topic.
@@ -28,49 +21,27 @@ pub struct TopicMessages {
 pub(crate) struct MessageTypes(BTreeMap<String, BTreeMap<TopicId, TopicMessages>>);
 
 impl MessageTypes {
-    pub(super) fn approved(
-        &self,
-        group: &str,
-        topic: TopicId,
-        key: Option<&OrderingKey>,
-    ) -> Arc<[MessageType]> {
-        let messages = self.0.get(group).and_then(|topics| topics.get(&topic));
-        let current = messages.filter(|messages| Some(&messages.key) == key);
-        current.map_or_else(Arc::default, |messages| Arc::clone(&messages.approved))
-    }
-
-    /// Notes a message. Returns whether its alternative of the ordering key has no approved message yet.
-    pub(super) fn met(
-        &mut self,
-        group: &str,
-        topic: TopicId,
-        key: &OrderingKey,
-        message: &MessageType,
-    ) -> bool {
+    /// Notes a message, unless the topic has too many. Further ones stay barriers.
+    pub(super) fn note(&mut self, group: &str, topic: TopicId, key: &OrderingKey, message: &MessageType) {
         let new = || TopicMessages {
             key: key.clone(),
-            approved: Arc::default(),
-            unapproved: Vec::new(),
+            met: Vec::new(),
         };
         let topics = self.0.entry(group.to_owned()).or_default();
         let messages = topics.entry(topic).or_insert_with(new);
         if messages.key != *key {
             *messages = new();
         }
-        let is_new = !messages.approved.contains(message) && !messages.unapproved.contains(message);
-        if is_new && messages.approved.len() + messages.unapproved.len() < TYPES_MAX {
-            messages.unapproved.push(message.clone());
+        if !messages.met.contains(message) && messages.met.len() < ApprovedMessages::MAX {
+            messages.met.push(message.clone());
         }
-        let mut alternatives = messages.approved.iter().map(MessageType::alternative);
-        alternatives.all(|alternative| alternative != message.alternative())
     }
 
-    /// Lets slices pass a message that was met.
-    pub(crate) fn approve(&mut self, group: &str, topic: TopicId, message: &MessageType) {
-        if let Some(messages) = self.0.get_mut(group).and_then(|topics| topics.get_mut(&topic)) {
-            let newly = messages.unapproved.extract_if(.., |met| met == message);
-            messages.approved = messages.approved.iter().cloned().chain(newly).collect();
-        }
+    /// Returns the messages that a group has met in a topic under an ordering key.
+    pub(crate) fn met(&self, group: &str, topic: TopicId, key: &OrderingKey) -> &[MessageType] {
+        let messages = self.0.get(group).and_then(|topics| topics.get(&topic));
+        let current = messages.filter(|messages| messages.key == *key);
+        current.map_or(&[], |messages| &messages.met)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, TopicId, &TopicMessages)> {

@@ -1,7 +1,5 @@
 //! Slices wait at a record whose key is unknown, merge, and are split again after it.
 
-use std::collections::BTreeSet;
-
 use super::moves::{World, moved, slot};
 use super::planning::{Log, slot_of};
 use super::sharers::half;
@@ -306,7 +304,7 @@ fn after_a_restart_no_slice_goes_on_beyond_a_barrier() {
 }
 
 #[test]
-fn the_first_protobuf_message_is_approved_and_no_other() {
+fn no_protobuf_message_is_split_until_the_settings_approve_it() {
     let [first, second] = [0, 1].map(|index| MessageType::new(0, &[0, 0, 0, 0, 1, 2, 2 * index]));
     let at = |offset, message: &MessageType| Barrier {
         cause: BarrierCause::Message(message.clone()),
@@ -319,11 +317,13 @@ fn the_first_protobuf_message_is_approved_and_no_other() {
     let log = LogWith(vec![at(100, &first), at(AT, &second)]);
     world.live_on(&log, 8);
     assert!(world.is_plain());
-    assert_eq!(world.key_check(&scheme), KeyCheck::On([first].into()));
-    let met = world.bench.coordinator.message_types();
-    let unapproved = BTreeSet::from_iter(met.flat_map(|(_, _, messages)| &messages.unapproved));
-    assert_eq!(unapproved, [&second].into());
-    world.bench.coordinator.approve_message("g", key.0, &second);
-    world.live_on(&log, 8);
-    assert!(!world.is_plain());
+    assert_eq!(world.key_check(&scheme), KeyCheck::On([].into()));
+    let ordering_key = scheme.ordering_key().unwrap();
+    let met = world.bench.coordinator.messages_met("g", key.0, ordering_key);
+    assert_eq!(met, [first.clone(), second.clone()]);
+    for (message, is_split) in [(first, false), (second, true)] {
+        world.bench.topics.approved.push(message);
+        world.live_on(&log, 8);
+        assert_eq!(!world.is_plain(), is_split);
+    }
 }

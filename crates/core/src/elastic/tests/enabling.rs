@@ -8,6 +8,7 @@ use super::steering::{at_work, log_offset};
 use crate::elastic::{Mode, SignKind};
 use crate::group::api::JoinGroup;
 use crate::group::{GroupChange, Order};
+use crate::ordering::TrialState;
 
 impl World {
     pub(super) fn enable(&mut self) {
@@ -100,6 +101,32 @@ fn the_split_of_a_group_that_is_not_enabled_merges_and_no_offset_falls() {
 }
 
 #[test]
+fn a_split_waits_for_the_trial_of_its_ordering_key() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.bench.topics.order_by = "value:/id";
+    for state in [TrialState::Awaited, TrialState::Rejected] {
+        world.bench.topics.trial_state = Some(state);
+        world.live(5);
+        assert!(world.is_plain(), "{state:?}");
+    }
+    world.bench.topics.trial_state = Some(TrialState::Holds);
+    world.live(5);
+    assert_eq!(world.kinds(), ["split"]);
+}
+
+#[test]
+fn a_split_by_an_untried_ordering_key_ends_only_at_a_sign_and_no_offset_falls() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.bench.topics.order_by = "value:/id";
+    world.live(5);
+    world.bench.topics.trial_state = Some(TrialState::Awaited);
+    world.live(2);
+    assert_eq!(world.kinds(), ["split"]);
+    world.bench.topics.trial_state = Some(TrialState::Rejected);
+    world.assert_merges_and_keeps_offsets();
+}
+
+#[test]
 fn the_split_of_a_queue_ends_when_its_group_is_not_enabled_any_more() {
     let mut world = World::revoking(&["a", "b"], 20_000);
     use_queues(&mut world);
@@ -170,6 +197,8 @@ fn an_operator_may_accept_every_client_that_is_not_known_to_break() {
         ("my-client 1.0", "rdkafka", true),
         ("apache-kafka-java 2.6.0", "c", true),
         ("apache-kafka-java 4.3.1", "otel-collector", true),
+        ("apache-kafka-java 4.3.1", "logstash-0", true),
+        ("apache-kafka-java 4.3.1", "ClickHouse-db1-default-events", true),
         ("sarama v1.45.2", "otel-collector", false),
         ("", "sarama", false),
         ("", "watermill", false),

@@ -36,6 +36,10 @@ pub(crate) struct TestTopics {
     pub(crate) needs_no_order: bool,
     /// `elastic.order.by` of all groups.
     pub(crate) order_by: &'static str,
+    /// The state of every trial; by default each ordering key holds.
+    pub(crate) trial_state: Option<crate::ordering::TrialState>,
+    /// The approved Protobuf messages of all groups and topics.
+    pub(crate) approved: Vec<crate::ordering::MessageType>,
     /// `elastic.removed.wait.ms` of all groups.
     pub(crate) removed_wait_ms: Option<u64>,
     /// `elastic.keepers` of all groups.
@@ -145,6 +149,17 @@ impl Topics for TestTopics {
     }
     fn ordering_key(&self, _: &str, topic: TopicId) -> Option<crate::ordering::OrderingKey> {
         crate::ordering::OrderBy::find(self.order_by, self.by_id(topic)?.name)
+    }
+    fn trial_state(&self, _: &str, _: TopicId) -> crate::ordering::TrialState {
+        self.trial_state.unwrap_or(crate::ordering::TrialState::Holds)
+    }
+    fn approved_messages(
+        &self,
+        _: &str,
+        _: TopicId,
+        _: &crate::ordering::OrderingKey,
+    ) -> Vec<crate::ordering::MessageType> {
+        self.approved.clone()
     }
     fn removed_wait_ms(&self, _: &str, _: TopicId) -> Option<u64> {
         self.removed_wait_ms

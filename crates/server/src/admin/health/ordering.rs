@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anabranch_core::elastic::SignKind;
 use anabranch_core::group::{CountWanted, Topics};
 use anabranch_core::node::Node;
-use anabranch_core::ordering::{SETTING, slot_of, unfit_for_compaction};
+use anabranch_core::ordering::{SETTING, TrialState, rejection_text, slot_of, unfit_for_compaction};
 
 use super::diagnosis::{key_words, plural};
 use crate::admin::model::{Health, HotKey, Ordering};
@@ -56,13 +56,19 @@ fn add_warnings(health: &mut Health, node: &Node, visible: &Visibility, state: &
         .iter()
         .filter_map(|entry| node.topic_by_name(&entry.topic))
     {
-        let key = topics
-            .ordering_key(group, topic.id)
-            .filter(|_| topics.is_compacted(topic.id));
-        if let Some(why) = key.as_ref().and_then(unfit_for_compaction) {
+        let name = &topic.name;
+        let Some(key) = topics.ordering_key(group, topic.id) else {
+            continue;
+        };
+        if let Some(why) = unfit_for_compaction(&key).filter(|_| topics.is_compacted(topic.id)) {
             health
                 .ordering
-                .push(format!("{SETTING} does not suit topic {}: {why}.", topic.name));
+                .push(format!("{SETTING} does not suit topic {name}: {why}."));
+        }
+        if topics.trial_state(group, topic.id) == TrialState::Rejected {
+            health
+                .ordering
+                .push(format!("Topic {name} {}.", rejection_text(name, &key)));
         }
     }
     let setting = node.order_by(group);

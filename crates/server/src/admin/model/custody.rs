@@ -25,6 +25,10 @@ pub struct Enable {
     /// gets status 409 with the code `signs`, and nothing is changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<String>,
+    /// Whether to go on although no sampled record of a topic has its ordering key in `order_by`. Otherwise that gets
+    /// status 409 with the code `ordering-key-absent`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Only in the response: why records were not searched for signs. Absent if all were.
     #[serde(default, skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     pub records_unchecked: Vec<String>,

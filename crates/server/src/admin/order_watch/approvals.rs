@@ -1,13 +1,13 @@
 //! Decides whether slices may pass a further Protobuf message of a topic, before they deliver any record of it.
 //!
-//! The core approves the first message, and stops slices at all others. This approves those that a schema registry shows
+//! The trial of an ordering key approves one message, and slices stop at all others. This approves those that a schema registry shows
 //! to be related to an approved one. Without a registry it approves none: a new schema may be a new version or
 //! another message.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anabranch_core::group::elastic::TopicMessages;
+use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
 use anabranch_core::ordering::{MessageType, OrderingKey};
 use anabranch_registry::Registry;
@@ -20,6 +20,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A message of a group's topic, with the ordering key and the first approved message that it was compared with.
 type Comparison = (String, TopicId, OrderingKey, MessageType, MessageType);
+
+/// The messages of a group's topic.
+struct TopicMessages {
+    key: OrderingKey,
+    /// Oldest first.
+    approved: Vec<MessageType>,
+    unapproved: Vec<MessageType>,
+}
 
 /// The messages that were not approved.
 #[derive(Default)]
@@ -46,10 +54,18 @@ impl Approvals {
     pub(super) fn review(&mut self, broker: &Broker, registry: Option<&Registry>) -> Vec<Discovery> {
         let topics = broker.with(|core| {
             let all = core.node().groups().message_types();
-            let open = all.filter(|(_, _, messages)| !messages.unapproved.is_empty());
-            Vec::from_iter(open.filter_map(|(group, id, messages)| {
+            Vec::from_iter(all.filter_map(|(group, id, messages)| {
                 let name = core.node().topic_by_id(id)?.name.clone();
-                Some((group.to_owned(), id, name, messages.clone()))
+                let key = messages.key.clone();
+                let approved = core.node().partitions().approved_messages(group, id, &key);
+                let mut unapproved = messages.met.clone();
+                unapproved.retain(|message| !approved.contains(message));
+                let messages = TopicMessages {
+                    key,
+                    approved,
+                    unapproved,
+                };
+                Some((group.to_owned(), id, name, messages))
             }))
         });
         let before = std::mem::take(&mut self.0);
@@ -75,7 +91,7 @@ impl Approvals {
                     });
                 let rejection = earlier.or_else(|| match judge(registry, &topic, &messages, message) {
                     Verdict::Approved => {
-                        broker.with(|core| core.engine.approve_message(&group, id, message));
+                        approve(broker, &group, &topic, &messages.key, message);
                         None
                     }
                     Verdict::Unrelated(why) => {
@@ -83,6 +99,7 @@ impl Approvals {
                             group: group.clone(),
                             topic: topic.clone(),
                             key: messages.key.clone(),
+                            is_in_settings: false,
                             text: format!(
                                 "topic {topic} has a second Protobuf message type for the ordering key {}, and slices \
                                  merge at its records: {why}",
@@ -103,6 +120,16 @@ impl Approvals {
     }
 }
 
+/// Stores an approval. A node publishes it to the others by itself, and judges the message again if it was lost.
+fn approve(broker: &Broker, group: &str, topic: &str, key: &OrderingKey, message: &MessageType) {
+    broker.update(|update| {
+        let commands = update.node().record_trial(group, |settings| {
+            settings.approve(topic, key, std::slice::from_ref(message));
+        });
+        update.run(commands);
+    });
+}
+
 /// Iterates over the approved messages in the same alternative of the ordering key, oldest first.
 fn approved_beside<'a>(
     messages: &'a TopicMessages,
@@ -120,8 +147,9 @@ fn judge(
 ) -> Verdict {
     let Some(registry) = registry else {
         return Verdict::Unrelated(format!(
-            "the broker cannot tell what the field is in {message}. With schema.registry.url it compares the names; or \
-             have the producers copy the id into a header, and order by that"
+            "the broker cannot tell what the field is in {message}. With schema.registry.url it compares the names, and \
+             --approve-messages of `anabranch group enable` vouches that they agree; or have the producers copy the id \
+             into a header, and order by that"
         ));
     };
     let name = |message| named_field(registry, topic, &messages.key, message);

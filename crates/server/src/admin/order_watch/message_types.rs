@@ -62,13 +62,15 @@ enum Relation {
     Unknown(Instant),
 }
 
-/// The first record of an unrelated message.
+/// Something that was found against the ordering key of a topic.
 pub(super) struct Discovery {
     pub(super) group: String,
     pub(super) topic: String,
     pub(super) key: OrderingKey,
     /// Sentences without the last full stop.
     pub(super) text: String,
+    /// Whether `group explain` says the same from the group's settings.
+    pub(super) is_in_settings: bool,
 }
 
 /// One read of a partition.
@@ -183,6 +185,7 @@ impl OrderedTopic {
             topic: name.clone(),
             key: self.key.clone(),
             text,
+            is_in_settings: false,
         });
         Some(discoveries.collect())
     }

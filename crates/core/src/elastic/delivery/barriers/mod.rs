@@ -15,18 +15,17 @@ mod merge;
 use std::collections::BTreeMap;
 
 use super::message_types::MessageTypes;
-use crate::cursor::{ChainState, Fault, SliceId};
+use crate::cursor::{ChainState, SliceId};
 use crate::elastic::caveats::keyless_hint;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
-use crate::elastic::slot_schemes::slot_scheme;
-use crate::elastic::{Mode, Reading, RecordOrder, SignKind, Snapshot};
-use crate::group::Topics;
+use crate::elastic::slot_schemes::{key_check, slot_scheme};
+use crate::elastic::{Mode, Reading, Snapshot};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
-use crate::ids::{Offset, TopicId};
+use crate::ids::TopicId;
 use crate::limits::BARRIER_WORK_MS;
-use crate::ordering::{Barrier, BarrierCause, KeyCheck, MessageType, SlotScheme};
+use crate::ordering::{Barrier, BarrierCause, KeyCheck, SlotScheme};
 
 /// The barriers of all groups. Moments are monotonic milliseconds.
 #[derive(Debug, Default)]
@@ -48,8 +47,6 @@ struct PartitionBarriers {
     has_merged: bool,
     /// Whether the latest snapshot has kept it with one member.
     is_kept_whole: bool,
-    /// The earliest message in each alternative of the ordering key that has no approved one.
-    first_messages: BTreeMap<usize, (Offset, MessageType)>,
 }
 
 #[derive(Debug)]
@@ -69,29 +66,6 @@ struct Hold {
 }
 
 impl Barriers {
-    /// Returns which records are barriers to a group's slices of a topic, if they have this scheme.
-    pub(crate) fn check(
-        &self,
-        group: &str,
-        topics: &dyn Topics,
-        ownership: &Ownership,
-        topic: TopicId,
-        scheme: &SlotScheme,
-    ) -> KeyCheck {
-        // A split by key goes on when the operator declares that no order is needed.
-        let needs_no_order =
-            || topics.record_order(group, topic) == RecordOrder::None && scheme.ordering_key().is_none();
-        if scheme.deferral().is_some()
-            || *scheme == SlotScheme::UNORDERED
-            || topics.accepts(group, SignKind::MissingKeys)
-            || needs_no_order()
-            || ownership.is_planted(Fault::MissingKeyPassed)
-        {
-            return KeyCheck::Off;
-        }
-        KeyCheck::On(self.messages.approved(group, topic, scheme.ordering_key()))
-    }
-
     /// Notes that a read for a chain has ended at a barrier.
     pub(crate) fn reached(
         &mut self,
@@ -143,13 +117,8 @@ impl Barriers {
     }
 
     fn note_message(&mut self, group: &str, tp: TopicPartition, scheme: &SlotScheme, barrier: &Barrier) {
-        if let (BarrierCause::Message(message), Some(key)) = (&barrier.cause, scheme.ordering_key())
-            && self.messages.met(group, tp.0, key, message)
-        {
-            let met = (barrier.offsets.start, message.clone());
-            let firsts = &mut self.partitions.get_or_default(group, tp).first_messages;
-            let first = firsts.entry(message.alternative()).or_insert_with(|| met.clone());
-            *first = met.min(first.clone());
+        if let (BarrierCause::Message(message), Some(key)) = (&barrier.cause, scheme.ordering_key()) {
+            self.messages.note(group, tp.0, key, message);
         }
     }
 
@@ -205,18 +174,16 @@ impl Barriers {
             let lowest = ownership.positions(view).lowest(tp);
             for barrier in counted(tp, &scheme) {
                 if Some(barrier.offsets.end) >= lowest
-                    && self.check_of(group, ownership, tp).stops_at(&barrier.cause)
+                    && check_of(group, ownership, tp).stops_at(&barrier.cause)
                 {
                     self.note_message(view.id, tp, &scheme, &barrier);
                     found.push((tp, barrier));
                 }
             }
         }
-        self.approve_first_messages(view, ownership);
-        found.retain(|(tp, barrier)| self.check_of(group, ownership, *tp).stops_at(&barrier.cause));
         let known = self.partitions.of_group(view.id).map(|(tp, _)| tp);
         let all = known.chain(found.iter().map(|(tp, _)| *tp));
-        let checks = BTreeMap::from_iter(all.map(|tp| (tp, self.check_of(group, ownership, tp))));
+        let checks = BTreeMap::from_iter(all.map(|tp| (tp, check_of(group, ownership, tp))));
         let now_ms = snapshot.now.mono_ms;
         for (&tp, check) in &checks {
             let state = self.partitions.get_or_default(view.id, tp);
@@ -260,43 +227,6 @@ impl Barriers {
         });
     }
 
-    fn check_of(&self, group: &GroupEdit<'_, '_>, ownership: &Ownership, tp: TopicPartition) -> KeyCheck {
-        let scheme = slot_scheme(group.view(), group.topics(), tp);
-        self.check(group.id, group.topics(), ownership, tp.0, &scheme)
-    }
-
-    /// Approves the message that a topic's unprocessed records begin with. After a restart its slices may wait at
-    /// another one, so all shared partitions have to be recalled and to agree. Otherwise they merge first.
-    fn approve_first_messages(&mut self, group: GroupView<'_>, ownership: &Ownership) {
-        let mut firsts = BTreeMap::<(TopicId, usize), Vec<(bool, MessageType)>>::new();
-        for (tp, state) in self.partitions.of_group(group.id) {
-            for (alternative, (_, message)) in &state.first_messages {
-                let of_topic = firsts.entry((tp.0, *alternative)).or_default();
-                of_topic.push((is_shared(group, tp), message.clone()));
-            }
-        }
-        for ((topic, alternative), mut messages) in firsts {
-            let mut splits = ownership.splits(group).filter(|(tp, ..)| tp.0 == topic);
-            if splits.any(|(_, split, live)| !split.recall_wanted(live).is_empty()) {
-                continue;
-            }
-            messages.sort_by_key(|(is_shared, _)| !is_shared);
-            if let Some((_, first)) = messages.first()
-                && messages
-                    .iter()
-                    .all(|(is_shared, other)| !is_shared || other == first)
-            {
-                self.messages.approve(group.id, topic, first);
-                self.partitions.retain(group.id, |tp, state| {
-                    state
-                        .first_messages
-                        .retain(|of, _| (tp.0, *of) != (topic, alternative));
-                    true
-                });
-            }
-        }
-    }
-
     pub(crate) fn forget_group(&mut self, group: &str) {
         self.partitions.remove_group(group);
         self.messages.retain(group, |_| false);
@@ -305,10 +235,7 @@ impl Barriers {
 
 impl PartitionBarriers {
     fn is_empty(&self) -> bool {
-        self.next.is_none()
-            && self.waiting.is_empty()
-            && self.hold.is_none()
-            && self.first_messages.is_empty()
+        self.next.is_none() && self.waiting.is_empty() && self.hold.is_none()
     }
 
     fn learn(&mut self, barrier: &Barrier) {
@@ -338,6 +265,11 @@ impl PartitionBarriers {
             .is_none_or(|until_ms| now_ms < until_ms)
             .then_some(&hold.cause)
     }
+}
+
+fn check_of(group: &GroupEdit<'_, '_>, ownership: &Ownership, tp: TopicPartition) -> KeyCheck {
+    let scheme = slot_scheme(group.view(), group.topics(), tp);
+    key_check(group.id, group.topics(), ownership, tp.0, &scheme)
 }
 
 fn is_shared(group: GroupView<'_>, tp: TopicPartition) -> bool {

@@ -8,11 +8,12 @@ use super::super::steering::poll;
 use super::fixture::{FIRST, Incident, LOUD};
 use crate::config::Values;
 use crate::elastic::{Mode, SlotCounts};
+use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
 use crate::group::model::braked_parts::write;
 use crate::group::{Brakes, CountWanted, Counts, Part, PartBrake, Topics, Withheld};
 use crate::ids::Offset;
-use crate::ordering::SlotScheme;
+use crate::ordering::{SlotScheme, TrialState};
 
 const SUSPENDED: PartBrake = PartBrake {
     is_suspended: true,
@@ -284,5 +285,23 @@ fn no_setting_of_the_group_lifts_the_brake_on_a_key() {
             .coordinator
             .check_brakes(&bench.topics, "g", Some(&former), &settings);
         assert_eq!(checked.is_ok(), is_allowed, "{name}={value}: {checked:?}");
+    }
+}
+
+#[test]
+fn a_deferral_waits_for_the_trial_of_its_ordering_key_and_outlasts_a_later_sign() {
+    let mut incident = Incident::new(&["t"], "uniform", &[9_000], &["a", "b", "c"]);
+    incident.bench.topics.order_by = "header:account";
+    incident.bench.topics.trial_state = Some(TrialState::Awaited);
+    let why = incident.defer(Some(1)).unwrap_err().to_string();
+    assert!(why.contains("has yet to try the ordering key"), "{why}");
+    incident.bench.topics.trial_state = Some(TrialState::Holds);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
+    for state in [TrialState::Awaited, TrialState::Rejected] {
+        incident.bench.topics.trial_state = Some(state);
+        incident.wait(2);
+        let phase = incident.phase();
+        assert_eq!(phase, Some(DeferralPhase::Running));
     }
 }
