@@ -1,5 +1,6 @@
 //! Commands on a group that Kafka coordinates, and whose members fail.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use anabranch_wire::msg::ConsumerGroupHeartbeatRequest;
@@ -99,15 +100,23 @@ async fn a_skip_names_the_crashed_owner_and_stops_no_other_member_until_that_is_
     enable(&node).await;
     let mut crashed = Consumer::enter(&node, "t").await.request;
     let mut healthy = Consumer::enter(&node, "u").await;
+    let has_response = Cell::new(false);
+    let skipping = async {
+        let response = post(&node, "skip", FIRST_RECORD).await;
+        has_response.set(true);
+        response
+    };
+    // The loop ends between heartbeats. A cancelled one would leave its response on the connection.
     let working = async {
-        while healthy.heartbeat().await {
+        while !has_response.get() {
+            assert!(
+                healthy.heartbeat().await,
+                "the healthy member has lost its partition"
+            );
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    let pending = tokio::select! {
-        response = post(&node, "skip", FIRST_RECORD) => response,
-        () = working => panic!("the healthy member has lost its partition"),
-    };
+    let (pending, ()) = tokio::join!(skipping, working);
     assert!(
         pending.contains("retry-after") && pending.contains("pod-t") && !pending.contains("pod-u"),
         "{pending}"
