@@ -35,7 +35,8 @@ class Stalls:
 class Scripted(Run):
     """A run whose scenarios end as the test says."""
 
-    def __init__(self, stall, *results):
+    def __init__(self, stall, *results, tries_again=True):
+        self._tries_again = tries_again
         self._stalls, self._left = Stalls(stall), list(results)
         self._table = self.table = Table([Named("client")], ["scenario"])
 
@@ -79,6 +80,10 @@ class Judge(unittest.TestCase):
                 written = text.read()
         self.assertIn("1 passed (1 of them at the second try), 0 failed", written)
         self.assertIn("passed at the second try; the first: not within 25 s", written)
+
+    def test_a_row_of_the_gate_gets_no_second_try(self):
+        result, _, code, left = Scripted(5.5, failed(Late("late")), passed(), tries_again=False).judged()
+        self.assertEqual((result.outcome, code, left), (FAILED, 1, 1))
 
     def test_a_second_failure_stays_one(self):
         late = failed(Late("late"))
