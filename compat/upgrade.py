@@ -204,7 +204,9 @@ def main() -> int:
     """Runs the upgrade, and prints the verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--old", required=True, help="the binary of release 0.7.0 or a later one")
-    parser.add_argument("--old-format", type=int, choices=(8, 9, 10), default=10, help="9 for 0.8.0, 8 for 0.7.0")
+    parser.add_argument(
+        "--old-format", type=int, choices=(8, 9, 10), default=10, help="9 for 0.8.0, 8 for 0.7.0"
+    )
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="the default is all of them")
     parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")
