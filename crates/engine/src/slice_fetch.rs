@@ -4,10 +4,11 @@
 //! records are noted as handed out ([`Engine::reserve`]). What was searched in vain is noted as well, so that the next look
 //! begins behind it ([`Engine::note_searches`]).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, SplitRevision};
+use anabranch_core::group::elastic::{BarrierSearch, DeletedRecords, SplitRevision};
 use anabranch_core::group::{Caller, Connection, SliceFetch, SliceRead};
 use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
@@ -22,6 +23,7 @@ use crate::journal::Appender;
 pub use crate::outside_reader::renumbered;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
+    search_unread,
 };
 use crate::{Engine, Outcome};
 
@@ -52,6 +54,11 @@ pub struct SliceSeen {
     records_max: usize,
     /// Where this answer ends at the latest, if not where the slice does.
     pub(crate) until: Option<Offset>,
+    search: Option<BarrierSearch>,
+    /// The offsets of that search which exist and have yet to be read. No record is delivered before that.
+    unread: Option<Range<Offset>>,
+    /// Where the records ended that could be read.
+    log_end: Offset,
     deleted: DeletedRecords,
     revision: SplitRevision,
 }
@@ -68,6 +75,8 @@ pub struct OfSlice {
     barrier: Option<Barrier>,
     passed: Option<Barrier>,
     log_bytes: usize,
+    /// The read has ended in [`SliceSeen::unread`], so it says nothing about the slice's own records.
+    is_search: bool,
 }
 
 impl OfSlice {
@@ -87,6 +96,7 @@ impl PartialEq for Part {
                 a.is_same(&b.plan)
                     && a.plan.scan_from == b.plan.scan_from
                     && a.plan.sieve.check() == b.plan.sieve.check()
+                    && a.unread == b.unread
                     && (a.until, a.deleted) == (b.until, b.deleted)
             }
             (Self::First(a), Self::First(b)) => a == b,
@@ -118,6 +128,9 @@ pub(crate) fn see_slice(
             .groups()
             .key_check(&node.partitions(), &read.group, key.0, sieve.scheme());
         read.plan.sieve = sieve.with_check(check);
+        let unread = read.search.as_ref().map(|search| {
+            search.unread.start.max(bounds.start)..search.unread.end.min(bounds.high_watermark)
+        });
         Arc::new(SliceSeen {
             deleted: node.groups().deleted_in_slice(key, at, &read, bounds.start),
             group: read.group,
@@ -125,6 +138,9 @@ pub(crate) fn see_slice(
             plan: read.plan,
             records_max: read.records_max,
             until: read.until,
+            search: read.search,
+            unread: unread.filter(|unread| !unread.is_empty()),
+            log_end: bounds.high_watermark,
             revision: read.revision,
         })
     };
@@ -178,6 +194,7 @@ impl SliceSeen {
     /// Whether nothing of the slice can be there to be read.
     pub(crate) fn is_at_end(&self, high_watermark: Offset) -> bool {
         self.deleted != DeletedRecords::Unread
+            && self.unread.is_none()
             && self.plan.next.is_none()
             && self.plan.scan_from >= high_watermark
     }
@@ -195,6 +212,30 @@ impl SliceSeen {
             return Some(Err(FetchError::Refused(ErrorCode::OffsetOutOfRange)));
         }
         let id = SliceOffset::new(Some(self.plan.slice), 0).map_or(0, SliceOffset::to_wire);
+        if let Some(unread) = &self.unread {
+            let query = SliceQuery {
+                log,
+                id_bits: id,
+                sieve: &self.plan.sieve.up_to(Some(unread.end)),
+                from: unread.start,
+                upto: bounds.high_watermark,
+            };
+            let search = with_source(from, seen, |source| search_unread(source, scans, &query));
+            if !search
+                .as_ref()
+                .is_ok_and(|search| search.scanned_to >= unread.end)
+            {
+                let mut read = into_read(search, from)?;
+                if let Ok(Read {
+                    of_slice: Some(of_slice),
+                    ..
+                }) = &mut read
+                {
+                    of_slice.is_search = true;
+                }
+                return Some(read);
+            }
+        }
         let shorter = self.until.map(|until| self.plan.sieve.up_to(Some(until)));
         let query = SliceQuery {
             log,
@@ -220,15 +261,16 @@ pub(crate) fn read_from(
     query: &SliceQuery<'_>,
     limits: &ReadLimits,
 ) -> Result<crate::slices::SliceRead, SourceError> {
+    with_source(from, seen, |source| read_slice(source, scans, query, limits))
+}
+
+/// Runs a read on the committed records of a partition.
+fn with_source<T>(from: Batches<'_>, seen: &Seen, read: impl FnOnce(&dyn crate::slices::Source) -> T) -> T {
     let aborted = &seen.stability.aborted;
     match from {
-        Batches::Stored(store, Source::Memory) => {
-            read_slice(&CommittedOnly(InMemory(store), aborted), scans, query, limits)
-        }
-        Batches::Stored(store, Source::Disk) => {
-            read_slice(&CommittedOnly(FromDisk(store), aborted), scans, query, limits)
-        }
-        Batches::Cached(cache) => read_slice(cache, scans, query, limits),
+        Batches::Stored(store, Source::Memory) => read(&CommittedOnly(InMemory(store), aborted)),
+        Batches::Stored(store, Source::Disk) => read(&CommittedOnly(FromDisk(store), aborted)),
+        Batches::Cached(cache) => read(cache),
     }
 }
 
@@ -254,6 +296,7 @@ pub(crate) fn into_read(
         barrier: read.barrier,
         passed: read.passed,
         log_bytes: read.log_bytes,
+        is_search: false,
     };
     Some(Ok(Read {
         batches: read.batches,
@@ -340,21 +383,33 @@ impl<J: Appender> Engine<J> {
             self.note_position(now, seen);
         }
         let mut is_open = false;
-        for (slice, read) in slices(look, reads).filter(|(_, read)| read.records.is_empty()) {
+        for (slice, read) in slices(look, reads) {
             let (groups, topics) = self.node.groups_mut();
-            groups.note_searched(
-                now,
-                &topics,
-                &slice.group,
-                slice.key,
-                &slice.plan,
-                read.scanned_to,
-            );
+            if let Some(search) = &slice.search {
+                let end = read
+                    .scanned_to
+                    .min(slice.plan.sieve.records_end())
+                    .min(slice.log_end);
+                groups.note_barrier_free(&slice.group, slice.key, search, end);
+            }
+            if !read.records.is_empty() {
+                continue;
+            }
+            if !read.is_search {
+                groups.note_searched(
+                    now,
+                    &topics,
+                    &slice.group,
+                    slice.key,
+                    &slice.plan,
+                    read.scanned_to,
+                );
+            }
             if let Some(barrier) = &read.barrier {
                 groups.barrier_reached(now, &slice.group, slice.key, slice.plan.chain, barrier);
             }
             let is_over = slice.plan.next.is_some() && read.scanned_to >= slice.plan.sieve.to();
-            let was_cut = slice.until.is_some_and(|until| read.scanned_to >= until);
+            let was_cut = !read.is_search && slice.until.is_some_and(|until| read.scanned_to >= until);
             is_open |= is_over || was_cut || matches!(read.stop, Stop::Budget | Stop::NeedsDisk);
         }
         is_open

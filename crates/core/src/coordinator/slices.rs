@@ -10,7 +10,8 @@ use crate::cursor::{ChainView, Cursor, ReadPlan, Record, Refusal, Reserved, Slic
 use crate::elastic::delivery;
 use crate::elastic::ownership::Positions;
 use crate::group::elastic::{
-    Asker, Ineligible, Numbering, Reason, SliceFetch, SliceIdShortage, SliceRecall, SplitRevision,
+    Asker, BarrierSearch, Ineligible, Numbering, Reason, SliceFetch, SliceIdShortage, SliceRecall,
+    SplitRevision,
 };
 use crate::group::model::TopicPartition;
 use crate::group::{Caller, Connection, Effects, QueueReader, Topics};
@@ -245,6 +246,20 @@ impl Coordinator {
             delivery::note_searched(group, &mut elastic.ownership, key, plan, to);
         });
         debug_assert!(effects.changes.is_empty(), "what was searched is volatile");
+    }
+
+    /// Remembers that there is no barrier from the first offset of a search up to `end`.
+    pub fn note_barrier_free(
+        &mut self,
+        group: &str,
+        key: TopicPartition,
+        search: &BarrierSearch,
+        end: Offset,
+    ) {
+        let (model, elastic) = self.inner.parts_mut();
+        if model.view(group).is_split(key) {
+            elastic.delivery.barrier_free.note(group, key, search, end);
+        }
     }
 
     /// Returns the ranges that must be read again after a restart, before slots can move.

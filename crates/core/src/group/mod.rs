@@ -104,8 +104,8 @@ pub mod elastic {
     };
     pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{
-        DeletedRecords, FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening, SliceFetch,
-        SliceRead, SliceRecall, SplitRevision, TopicMessages,
+        BarrierSearch, DeletedRecords, FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screening,
+        SliceFetch, SliceRead, SliceRecall, SplitRevision, TopicMessages,
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;

@@ -36,7 +36,7 @@
 //! # Barriers
 //! Such a batch may have records of any key, and so may a record that lacks its key. A slice delivers nothing from there on
 //! unless it has all slots (`barriers.rs`). The spill has only a reader's own records, so it serves no reader that has a
-//! barrier ahead in a chunk.
+//! barrier ahead in a chunk. What a slice has passed unread, as by a seek, is searched for one first (`unread.rs`).
 
 mod barriers;
 mod by_slot;
@@ -55,6 +55,7 @@ mod stretch;
 mod survey;
 mod tally;
 mod totals;
+mod unread;
 mod walk;
 
 pub(crate) use barriers::first_barriers;
@@ -66,6 +67,7 @@ pub use source::{CommittedOnly, FromDisk, InMemory, Source, SourceError};
 pub use spill::SpillUsage;
 pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
+pub(crate) use unread::search_unread;
 
 #[cfg(test)]
 #[path = "tests/barriers.rs"]

@@ -1,7 +1,7 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
 use super::slow_records::Portion;
-use super::{Delivery, Limiter};
+use super::{BarrierSearch, Delivery, Limiter};
 use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
@@ -33,6 +33,8 @@ pub struct SliceRead {
     pub records_max: usize,
     /// The response ends below this offset although the slice goes on, during a search for a slow record.
     pub until: Option<Offset>,
+    /// The earlier offsets that must have no barrier, unless the slice has all slots.
+    pub search: Option<BarrierSearch>,
     /// The state of the split from which all this follows.
     pub revision: SplitRevision,
 }
@@ -181,6 +183,7 @@ impl Delivery {
         };
         let read = Box::new(SliceRead {
             group: group.to_owned(),
+            search: self.barrier_free.search_before(group, tp, split, live, &plan),
             plan,
             records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
             until,

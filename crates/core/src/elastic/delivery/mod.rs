@@ -6,6 +6,7 @@
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `barriers`: records whose key is unknown, at which slices wait and merge; `message_types` has the Protobuf messages.
+//! - `barrier_free`: the search for one among the offsets that a slice has passed unread, as by a seek.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
@@ -19,8 +20,9 @@
 //! - `slow_records`: such records that take a member longer than its group waits.
 //!
 //! It reports assignments, fetches and commits to the members' [estimators](super::estimator).
-//! All its state is volatile. None of it bears on loss, and only `long_batches` on order.
+//! All its state is volatile. None of it bears on loss, and only `long_batches` and `barrier_free` on order.
 
+mod barrier_free;
 mod barriers;
 mod batch_cap;
 mod client_queue;
@@ -45,6 +47,7 @@ mod slow_start;
 pub(super) mod span;
 mod verdict;
 
+pub use barrier_free::BarrierSearch;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
 pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};
@@ -83,6 +86,7 @@ use search::{Departure, Search, Suspects};
 pub(crate) struct Delivery {
     pub(super) estimators: Estimators,
     pub(crate) barriers: barriers::Barriers,
+    pub(crate) barrier_free: barrier_free::BarrierFree,
     flows: FlowControl,
     batches: long_batches::LongBatches,
     queues: queue_limit::ClientQueues,
@@ -359,6 +363,7 @@ impl Delivery {
     }
 
     pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        self.barrier_free.forget_split(group, tp);
         self.flows.forget_split(group, tp);
         self.gaps.forget_split(group, tp);
         self.last_offsets.forget_split(group, tp);
@@ -370,6 +375,7 @@ impl Delivery {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.estimators.forget_group(group);
         self.barriers.forget_group(group);
+        self.barrier_free.forget_group(group);
         self.flows.forget_group(group);
         self.batches.forget_group(group);
         self.queues.forget_group(group);

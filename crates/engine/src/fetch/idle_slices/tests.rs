@@ -14,7 +14,7 @@ use crate::fetch::progress::{Conditions, Progress, Step};
 use crate::fetch::{Fetch, Place, Source, Want, WantTopic};
 use crate::slice_fetch::Part;
 use crate::slices::ScanCache;
-use crate::tests::{Tested, at, commit, create_partitions, open};
+use crate::tests::{Tested, append, at, commit, create_partitions, fetch, open};
 
 const PARTITIONS: i32 = 12;
 
@@ -58,23 +58,8 @@ impl SplitGroup {
         };
         group.rebalance();
         for member in 0..2 {
-            let offsets = group.committed_offsets(member);
-            let partitions = offsets.iter().map(|(partition, _)| CommitPartition {
-                partition: *partition,
-                ..CommitPartition::default()
-            });
-            let request = OffsetCommit {
-                version: 9,
-                group_id: "g".to_owned(),
-                member_id: group.members[member].member_id.clone(),
-                generation_or_epoch: group.members[member].member_epoch,
-                retention_ms: -1,
-                topics: vec![(TopicRef::Name("t".to_owned()), partitions.collect())],
-                ..OffsetCommit::default()
-            };
-            let _ = group.engine.group(at(2), |groups, topics, now| {
-                groups.commit(now, topics, &caller(member), &request)
-            });
+            let partitions = group.committed_offsets(member).into_iter();
+            group.commit_offsets(member, partitions.map(|(partition, _)| (partition, 0)).collect());
         }
         for partition in 0..PARTITIONS {
             let order = Order::Split((group.topic(), partition));
@@ -88,6 +73,45 @@ impl SplitGroup {
             group.rebalance();
         }
         group
+    }
+
+    fn commit_offsets(&mut self, member: usize, offsets: Vec<(i32, Offset)>) {
+        let partitions = offsets.into_iter().map(|(partition, offset)| CommitPartition {
+            partition,
+            offset,
+            ..CommitPartition::default()
+        });
+        let request = OffsetCommit {
+            version: 9,
+            group_id: "g".to_owned(),
+            member_id: self.members[member].member_id.clone(),
+            generation_or_epoch: self.members[member].member_epoch,
+            retention_ms: -1,
+            topics: vec![(TopicRef::Name("t".to_owned()), partitions.collect())],
+            ..OffsetCommit::default()
+        };
+        let _ = self.engine.group(at(2), |groups, topics, now| {
+            groups.commit(now, topics, &caller(member), &request)
+        });
+    }
+
+    /// Appends a batch with 100 keys to the first partition.
+    fn append_keys(&mut self) {
+        let mut batch = BatchBuilder::new();
+        for key in 0..100 {
+            batch.append(5, Some(&[key]), Some(b"x"), &[]);
+        }
+        let batch = batch.finish().unwrap();
+        let header = BatchHeader::parse(&batch).unwrap();
+        let _appended = self.engine.append(at(3), self.logs[0], &header, batch).unwrap();
+        commit(&mut self.engine);
+    }
+
+    /// Returns whether the first member gets records at an offset of the first partition.
+    fn gets_records(&mut self, offset: Offset) -> bool {
+        let request = Arc::new(fetch(0, offset, 1 << 20));
+        let mut progress = Progress::new(request, false, at(3).mono_ms, at(503).mono_ms);
+        matches!(self.wake(&mut progress), Step::Respond(reads, _) if !reads[0].as_ref().unwrap().batches.is_empty())
     }
 
     fn topic(&self) -> TopicId {
@@ -218,4 +242,34 @@ fn a_fetch_of_idle_slices_responds_when_they_are_lost() {
             .iter()
             .all(|seen| seen.as_ref().unwrap().part == Part::Nothing)
     );
+}
+
+#[test]
+fn a_forward_seek_gets_no_record_after_one_without_a_key_that_it_has_passed() {
+    for (has_barrier, commits) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut group = SplitGroup::new();
+        let (_, start) = group.committed_offsets(0)[0];
+        assert!(!group.gets_records(start));
+        group.append_keys();
+        if has_barrier {
+            append(&mut group.engine, group.logs[0], 1);
+        }
+        group.append_keys();
+        let end = start + 200 + i64::from(has_barrier);
+        if commits {
+            group.commit_offsets(0, vec![(0, end)]);
+        }
+        assert!(!group.gets_records(end));
+        let barrier = group
+            .engine
+            .node()
+            .groups()
+            .barrier_ahead("g", (group.topic(), 0));
+        assert_eq!(
+            barrier.map(|barrier| barrier.offsets.start),
+            has_barrier.then_some(100)
+        );
+        group.append_keys();
+        assert_eq!(group.gets_records(end), !has_barrier, "commits: {commits}");
+    }
 }
