@@ -101,6 +101,7 @@ impl Coordinator {
             elastic.forget_dead_letters(id);
         }
         let elastic = self.inner.parts_mut().1;
+        elastic.clients.forget_topics(topics);
         elastic.steering.forget_topics(topics);
         elastic.ownership.forget_topics(topics);
         self.model_mut().replace(topics, groups, part);

@@ -7,8 +7,9 @@ use super::Coordinator;
 use crate::Refused;
 use crate::group::{
     Caller, CommitAnswer, Connection, ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
-    Described, Effects, FetchAnswer, Heartbeat, InheritedOffsets, JoinGroup, LeaveAnswer, LeaveGroup, Listed,
-    MemberView, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
+    Described, Effects, FetchAnswer, Heartbeat, InheritedOffsets, JoinGroup, LeaveAnswer, LeaveGroup, Leaver,
+    Listed, MemberView, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token,
+    Topics,
 };
 use crate::ids::{Now, TopicId};
 
@@ -62,6 +63,18 @@ impl Coordinator {
         connection: Connection,
         request: &LeaveGroup,
     ) -> (LeaveAnswer, Effects) {
+        let (model, elastic) = self.inner.parts_mut();
+        for Leaver { member_id, .. } in &request.members {
+            // An operator's tool can name a member too.
+            if elastic
+                .clients
+                .is_used_by(connection, &request.group_id, member_id)
+            {
+                elastic
+                    .clients
+                    .leave_requested(model.view(&request.group_id), member_id);
+            }
+        }
         self.inner.leave(now, topics, connection, request)
     }
 
@@ -89,8 +102,15 @@ impl Coordinator {
         caller: &Caller,
         request: &ConsumerHeartbeat,
     ) -> (Result<ConsumerHeartbeatAnswer, Refused>, Effects) {
-        let drills = &mut self.inner.parts_mut().1.drills;
-        drills.heartbeat(now.mono_ms, &request.group_id, &request.member_id);
+        let (model, elastic) = self.inner.parts_mut();
+        elastic
+            .drills
+            .heartbeat(now.mono_ms, &request.group_id, &request.member_id);
+        if request.member_epoch < 0 {
+            elastic
+                .clients
+                .leave_requested(model.view(&request.group_id), &request.member_id);
+        }
         self.inner.consumer_heartbeat(now, topics, fresh, caller, request)
     }
 

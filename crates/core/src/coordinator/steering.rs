@@ -140,8 +140,11 @@ impl Coordinator {
         let stored = elastic.starts.start_for(caller, key, now.mono_ms);
         let start = reset.or(stored).filter(|_| numbering.is_plain());
         let end = start.map_or(end, |start| start.max(log_start).min(end));
+        let is_redirected = elastic
+            .steering
+            .is_redirect_unconfirmed(model, caller.connection, key);
         self.offset_listed(caller, key, OffsetLookup::End(end));
-        numbering.last(end)
+        if is_redirected { end } else { numbering.last(end) }
     }
 
     /// Returns a sentence without a full stop if a split could make the members of a group skip records: one may seek on

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use super::Elastic;
 use super::ownership::{start_at, start_if_empty};
 use super::starts::{StartLookups, record};
-use super::steering::ReadPosition;
 use super::withheld::{self, Withheld};
 use crate::cursor::{Fault, SliceOffset};
 use crate::group::assign::Topic;
@@ -97,7 +96,7 @@ impl Elastic {
         self.ownership.set_withheld(group.id, partitions)
     }
 
-    /// Gives a partition without a commit an offset to be split at, if it is known where the group has begun. Returns
+    /// Gives a partition without a commit an offset to be split at, if it is certain where the group has begun. Returns
     /// whether it has one now.
     fn commit_start(&self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> bool {
         let view = group.view();
@@ -112,8 +111,8 @@ impl Elastic {
         let for_latest = view
             .state
             .and_then(|state| state.starts.offsets.get(&tp).copied());
-        match (self.steering.position(view, &self.ownership, tp), for_latest) {
-            (ReadPosition::Started(offset), Some(end)) => start_at(group, tp, offset.min(end).max(log_start)),
+        match (self.steering.certain_start(view, &self.clients, tp), for_latest) {
+            (Some(offset), Some(end)) => start_at(group, tp, offset.min(end).max(log_start)),
             // Both reset policies begin there.
             (_, Some(end)) if end <= log_start => start_at(group, tp, log_start),
             _ => start_if_empty(group, tp),

@@ -10,6 +10,7 @@
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
 //! - `certain`: the proof that a request is a member's.
+//! - `former_holders`: the members that have lost a slice without revoking it.
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
 //! - `throttled`: the clients whose fetches a quota has delayed.
@@ -27,6 +28,7 @@ mod certain;
 mod client_profile;
 mod eligibility;
 mod fetchers;
+mod former_holders;
 mod framework;
 mod idle_connections;
 mod introductions;
@@ -50,6 +52,7 @@ pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};
 pub(super) use eligibility::Indistinct;
 pub use eligibility::{Ineligible, Reason};
 pub(super) use eligibility::{check_rights, member_eligibility};
+pub(super) use former_holders::FormerHolder;
 pub(super) use numbering::END_OF_ANY_SLICE;
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
@@ -82,6 +85,7 @@ pub(crate) struct Clients {
     /// To how many of these each member is bound.
     connection_counts: BTreeMap<MemberKey, usize>,
     absences: Absences,
+    former_holders: former_holders::FormerHolders,
     idle: idle_connections::IdleConnections,
     /// The members that have a position to fetch. One that has paused may never do so.
     unstarted: Absences,
@@ -210,6 +214,8 @@ impl Clients {
     pub(super) fn observe(&mut self, model: &Model, change: &GroupChange) {
         self.pending_fetches.observe(model, change);
         if let GroupChange::MemberGone { group, member_id } = change {
+            self.former_holders
+                .member_gone(model.view(group), member_id, self.planned_ms);
             self.absences.end(group, member_id);
             self.idle.forget(group, member_id);
         }
@@ -259,6 +265,7 @@ impl Clients {
     /// member id too, so what it has asked on this connection counts.
     pub(super) fn member_joined(&mut self, group: &mut GroupEdit<'_, '_>, caller: &Caller, member_id: &str) {
         self.bind(caller, group.id, member_id, true);
+        self.former_holders.member_joined(group.id, member_id);
         let Some(state) = group.view().member(member_id) else {
             return;
         };

@@ -144,10 +144,9 @@ impl Elastic {
             let signs = self
                 .steering
                 .signs(view, &self.ownership, owner, tp, group.now().mono_ms);
-            if let Some(offset) = signs
-                .fetched_at
-                .filter(|offset| signs.is_fetching && *offset > start)
-            {
+            let fetched = signs.fetched_at.filter(|_| signs.is_fetching);
+            let fetched = fetched.min(self.steering.fetched_below(view, &self.clients, owner, tp));
+            if let Some(offset) = fetched.filter(|offset| *offset > start) {
                 fetching
                     .entry(owner.member_id.clone())
                     .or_default()

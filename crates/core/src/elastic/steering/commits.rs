@@ -173,6 +173,7 @@ impl Steering {
     ) -> LogCommit {
         let (view, member_id, is_repeated) = (group.view(), by.member_id(), before == Some(offset));
         let waits_at_time = self.waits_at_time(view, member_id, tp, offset);
+        let log_start = group.topics().log_start(tp.0, tp.1);
         // Another member may have ended the split first, at a later offset.
         let is_passed = waits_at_time && Some(offset) < ownership.positions(view).lowest(tp);
         if self.repeats_own_offset(view, member_id, tp, offset) {
@@ -186,7 +187,9 @@ impl Steering {
             || self.is_late(group, member_id, tp, before, offset)
         {
             LogCommit::Ignored
-        } else if offset <= group.topics().log_start(tp.0, tp.1) && view.held_chain(tp, member_id).is_none() {
+        } else if (offset <= log_start && view.held_chain(tp, member_id).is_none())
+            || self.note_possible_reset(view, member_id, tp, offset, log_start)
+        {
             // The offset reset of a member whose chain has ended leads to a log offset, which some clients commit.
             LogCommit::Seek
         } else {

@@ -19,8 +19,8 @@ use crate::cursor::{Chain, Found, SliceId, SliceOffset};
 use crate::elastic::clients::{Certain, Clients, END_OF_ANY_SLICE};
 use crate::elastic::delivery::PartitionRequest;
 use crate::elastic::ownership::Ownership;
-use crate::group::Caller;
 use crate::group::model::{Model, TopicPartition};
+use crate::group::{Caller, Connection};
 use crate::ids::Offset;
 
 /// What is to be done about one partition of a Fetch.
@@ -134,14 +134,23 @@ impl Steering {
         match self.slice_reader(clients, fetch) {
             SliceReader::Holder(by) => {
                 clients.slice_id_shown(connection, &by);
-                return self.screen_in_slice(by, fetch, history);
+                clients.chain_fetched(fetch.model, tp, &by);
+                return self
+                    .proven_seek(&by, fetch)
+                    .unwrap_or_else(|| self.screen_in_slice(by, fetch, history));
             }
             SliceReader::NotKnownYet => return Screened::Withhold,
             SliceReader::Undecidable(reassignment) => return Screened::Reassign(reassignment),
             SliceReader::Other => {}
         }
         match fetch.seeking_owner(clients) {
-            Some(by) => self.screen_out_of_slice(by, fetch, history),
+            Some(by) => {
+                if let Some(watched) = self.readers.get_mut(connection, tp) {
+                    watched.reconnect.seek = None;
+                }
+                self.screen_out_of_slice(by, fetch, history)
+            }
+            None if self.awaits_former_holder(clients, fetch) => Screened::Withhold,
             None => {
                 let screened = self.screen_lookalike(clients, fetch, history);
                 if matches!(screened, Screened::Serve) {
@@ -395,6 +404,29 @@ impl Steering {
         let progress = self.progress.get_or_default(by.group(), tp, by.member_id());
         progress.redirected = Some((from, fetch.request.arrived_ms));
         Some(Screened::Redirect(to))
+    }
+
+    /// Returns whether a connection is served a slice for a log offset, and its member has yet to show that it has got there.
+    /// The request may be from before the assignment, so a seek to the end must still lead to a log offset.
+    pub(crate) fn is_redirect_unconfirmed(
+        &self,
+        model: &Model,
+        connection: Connection,
+        tp: TopicPartition,
+    ) -> bool {
+        let redirect = self
+            .readers
+            .get(connection, tp)
+            .and_then(|watched| watched.redirect);
+        let by = redirect.and_then(|(_, to)| Certain::by_slice_id(model, tp, to.slice()?));
+        by.is_some_and(|by| {
+            let group = model.view(by.group());
+            let member = group.member(by.member_id());
+            member.is_some_and(|state| !state.member.habits().checks_start)
+                && group
+                    .held_chain(tp, by.member_id())
+                    .is_some_and(|(name, chain)| self.is_unconfirmed(group.id, tp, name, chain))
+        })
     }
 
     /// Returns whether the member of a chain has not fetched it yet.

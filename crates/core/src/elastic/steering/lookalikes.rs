@@ -8,12 +8,11 @@
 //!    member skip records or share keys. A connection that seeks to the end again at that assignment gets the slice.
 //!    Each connection causes at most one of each kind.
 //!
-//! Then, and after [`LOOKALIKE_WAIT_MS_MAX`] in any case, it gets the whole log. If it is the member's, the member's
-//! next commit proves that.
+//! Then it gets the whole log. If it is the member's, the member's next commit proves that. It does not get an end that it
+//! has looked up while the member shares the partition, nor any offset while a key is suspended.
 
 use super::Steering;
 use super::fetches::{FetchContext, History, Screened};
-use super::readers::Watched;
 use super::reassignment::Reassignment;
 use super::seeks::SteerKind;
 use crate::cursor::{Chain, Fault, SliceId};
@@ -42,15 +41,19 @@ pub(super) struct Wait {
 /// A member that holds a chain, as the possible sender of a Fetch.
 #[derive(Clone, Copy)]
 pub(super) struct Holder<'a> {
-    group: GroupView<'a>,
+    pub(super) group: GroupView<'a>,
     name: SliceId,
-    chain: &'a Chain,
+    pub(super) chain: &'a Chain,
     /// It has sent no offset of the chain yet.
     is_unconfirmed: bool,
     /// The request is at the log start, where the member's offset reset leads if it loses its connection meanwhile.
-    may_reset: bool,
+    pub(super) may_reset: bool,
     /// The member has committed the log offset of the request.
     is_at_commit: bool,
+    /// It may have looked that offset up as the end, perhaps before a restart of the broker.
+    may_be_at_end: bool,
+    /// The request is on a connection of the member.
+    pub(super) is_sender: bool,
 }
 
 impl Holder<'_> {
@@ -68,11 +71,14 @@ impl Holder<'_> {
     }
 
     /// Returns whether the Fetch would take the member past unread records after an assignment that the broker caused.
-    /// A seek to an end that was the slice's position passes none, and after a restart only a commit shows it.
-    fn would_skip(&self, fetch: &FetchContext<'_>) -> bool {
+    /// A seek to an end that was the slice's position passes none, but would share the keys of later records.
+    pub(super) fn would_skip(&self, fetch: &FetchContext<'_>) -> bool {
+        let lowest = lowest_offset(self.chain);
         self.is_unconfirmed
             && fetch.at.slice().is_none()
-            && (fetch.at.offset() > lowest_offset(self.chain) || self.is_at_commit)
+            && (fetch.at.offset() > lowest
+                || self.is_at_commit
+                || (fetch.at.offset() == lowest && self.may_be_at_end))
             && fetch.ownership.was_revoked(self.group.id, fetch.request.key)
             && !fetch.ownership.is_planted(Fault::SkipNotUndone)
     }
@@ -98,6 +104,13 @@ impl Steering {
         history: History,
     ) -> Screened {
         let (tp, connection) = (fetch.request.key, fetch.caller.connection);
+        let is_of_log = fetch.at.slice().is_none();
+        if is_of_log {
+            self.note_other_members(fetch);
+            if let Some(screened) = self.screen_reconnect(clients, fetch, history) {
+                return screened;
+            }
+        }
         // A member that is cut off from the coordinator may still be the one that waits here for its reassignment.
         let watched = self.readers.get(connection, tp);
         let awaits_reassignment =
@@ -106,9 +119,14 @@ impl Steering {
             group
                 .member(id)
                 .is_some_and(|state| self.readers.is_like(connection, &state.member))
-                && (awaits_reassignment || !clients.is_presumed_dead(group.id, id))
+                && !self.is_other_member(fetch, group.id, id)
+                && (awaits_reassignment
+                    || !clients.is_presumed_dead(group.id, id)
+                    || self.needs_proof(fetch, group, id))
         };
-        let (mut holders, mut is_revoking) = (Vec::new(), false);
+        let mut holders = Vec::new();
+        let mut is_revoking = false;
+        let mut needs_proof = false;
         for group in fetch
             .ownership
             .groups_splitting(tp)
@@ -122,28 +140,28 @@ impl Steering {
             {
                 match group.held_chain(tp, id) {
                     Some((name, chain)) => holders.push(self.holder(fetch, group, name, chain)),
-                    None => is_revoking = true,
+                    None => {
+                        is_revoking = true;
+                        needs_proof |= is_of_log && self.needs_proof(fetch, group, id);
+                    }
                 }
             }
         }
         holders.retain(|holder| holder.may_be_elsewhere() && !self.is_redirected(holder, fetch));
+        let awaits_revocation = needs_proof;
+        needs_proof |= holders
+            .iter()
+            .any(|holder| self.needs_proof(fetch, holder.group, holder.chain.member()));
+        let has_suspended_key = holders.iter().any(|holder| holder.group.brakes().suspends_keys());
         // A process that was killed and started again is in the group twice. Only the one that lives can revoke.
         let is_connected = |holder: &Holder<'_>| clients.is_connected(holder.group.id, holder.chain.member());
         if holders.iter().any(is_connected) {
             holders.retain(is_connected);
         }
         // The owner in a group that has not split the partition must not wait for other groups.
-        if fetch.at.slice().is_none() && (is_revoking || !holders.is_empty()) {
-            let mut unsplit = fetch.model.views().filter(|group| !group.is_split(tp));
-            if unsplit.any(|group| {
-                group
-                    .owners(tp)
-                    .into_iter()
-                    .flatten()
-                    .any(|id| is_like(group, id))
-            }) {
-                return Screened::Serve;
-            }
+        if is_of_log && (is_revoking || !holders.is_empty()) && !needs_proof && self.fits_unsplit_group(fetch)
+        {
+            return Screened::Serve;
         }
         let Some(watched) = self.readers.get_mut(connection, tp) else {
             return fetch.whole_log();
@@ -167,7 +185,7 @@ impl Steering {
             return screened;
         }
         // The log has the records of a suspended key, and this may be a member that has sought there.
-        if holders.iter().any(|holder| holder.group.brakes().suspends_keys()) {
+        if has_suspended_key || awaits_revocation {
             return Screened::Withhold;
         }
         for holder in holders {
@@ -211,6 +229,10 @@ impl Steering {
         if holder.is_revoking(fetch.request.key) {
             return Screened::Withhold;
         }
+        let holder = Holder {
+            is_sender: true,
+            ..holder
+        };
         // A request that was parked before the assignment is no seek, and the client would discard its records.
         // One that the slice was made for is.
         let watched = self.readers.get(fetch.caller.connection, fetch.request.key);
@@ -238,12 +260,23 @@ impl Steering {
         let watched = self.readers.get_mut(fetch.caller.connection, tp)?;
         let mut wait = Wait::resume(watched.wait, newest, fetch);
         watched.wait = Some(wait);
-        let (reassigned, next) = (watched.reassigned, reassignment(holders, watched, fetch));
+        let reassigned = watched.reassigned;
+        let next = Reassignment::before_log_read(holders, watched, fetch);
+        // A member that reads on from the end of the log would share the keys of the others, and never come to its slice.
+        let beside_others = holders.iter().find(|holder| {
+            watched.last_end == Some(request.offset)
+                && holder.is_unconfirmed
+                && !holder.is_sender
+                && !holder.group.brakes().suspends_keys()
+                && !is_alone(holder.group, tp, holder.chain)
+        });
+        let has_listed_end_again = watched.is_end(request.offset);
+        let was_merged = watched.was_merged;
         let has_waited =
             |since_ms: u64, ms| history.is_new && request.arrived_ms >= since_ms.saturating_add(ms);
         // The limit cuts short the waiting, not the steps after it: the client may have stood still meanwhile.
         let is_overdue = has_waited(wait.since_ms, LOOKALIKE_WAIT_MS_MAX);
-        if !(wait.is_over || (is_overdue && is_revoking)) {
+        if !(wait.is_over || (is_overdue && is_revoking && beside_others.is_none())) {
             let patience_ms = if reassigned.is_some() {
                 CONSUMING_SIGN_MS
             } else {
@@ -258,7 +291,13 @@ impl Steering {
             {
                 return Some(screened);
             }
-            if let Some(reassignment) = next.filter(|_| !is_overdue || reassigned.is_none()) {
+            let is_merge_due = has_listed_end_again
+                || (!was_merged && has_waited(wait.chain_since_ms, LOOKALIKE_WAIT_MS_MAX));
+            let merge = beside_others.filter(|_| is_merge_due);
+            let next = next
+                .filter(|next| !is_overdue || reassigned.is_none() || next.member_id.is_none())
+                .or_else(|| merge.map(|holder| Reassignment::to_one(holder.group, tp)));
+            if let Some(reassignment) = next {
                 for holder in holders {
                     // By now none of its commits is a late one from before the split.
                     self.progress
@@ -270,6 +309,9 @@ impl Steering {
                 watched.was_merged |= reassignment.member_id.is_none();
                 watched.wait.take_if(|_| reassigned.is_none());
                 return Some(Screened::Reassign(reassignment));
+            }
+            if beside_others.is_some() {
+                return Some(Screened::Withhold);
             }
         }
         wait.is_over = true;
@@ -314,11 +356,14 @@ impl Steering {
     ) -> Holder<'a> {
         let tp = fetch.request.key;
         let last = self.progress.fetched(group.id, tp, chain.member(), name);
-        let ignored = self
-            .progress
-            .get(group.id, tp, chain.member())
-            .and_then(|progress| progress.ignored_commit.as_ref());
+        let progress = self.progress.get(group.id, tp, chain.member());
+        let ignored = progress.and_then(|progress| progress.ignored_commit.as_ref());
+        let watched = self.readers.get(fetch.caller.connection, tp);
         Holder {
+            may_be_at_end: fetch.ownership.is_recovered(group.id, tp, name)
+                || progress.is_some_and(|progress| progress.has_listed_end)
+                || watched.is_some_and(|watched| watched.last_end == Some(fetch.request.offset)),
+            is_sender: false,
             is_at_commit: ignored.is_some_and(|one| (one.chain, one.offset) == (name, fetch.request.offset)),
             group,
             name,
@@ -394,33 +439,4 @@ impl Wait {
             Some(_) | None => new,
         }
     }
-}
-
-/// Returns what has to be assigned again before a Fetch that may be a holder's gets the log.
-fn reassignment(holders: &[Holder<'_>], watched: &Watched, fetch: &FetchContext<'_>) -> Option<Reassignment> {
-    let (tp, offset, holder) = (fetch.request.key, fetch.request.offset, holders.first()?);
-    let (group, is_first) = (holder.group, watched.reassigned.is_none());
-    // A seek on an assignment that Kafka would have made too takes effect.
-    let was_revoked = fetch.ownership.was_revoked(group.id, tp);
-    let is_unread = group
-        .split_cursor(tp)?
-        .chains()
-        .all(|(_, chain)| !chain.was_read());
-    let is_replay = offset == fetch.log_start && offset < lowest_offset(holder.chain);
-    let alone = if is_first && was_revoked && watched.is_end(offset) && holders.len() == 1 {
-        Some(holder)
-    } else if is_unread && !watched.was_merged && !is_replay && !is_alone(group, tp, holder.chain) {
-        None
-    } else {
-        Some(
-            holders
-                .iter()
-                .find(|one| is_first && (one.may_reset || one.would_skip(fetch)))?,
-        )
-    };
-    Some(Reassignment {
-        group: alone.unwrap_or(holder).group.id.to_owned(),
-        tp,
-        member_id: alone.map(|holder| holder.chain.member().to_owned()),
-    })
 }

@@ -9,6 +9,7 @@
 //! - `signs`: a member's latest requests, for `pauses`.
 //! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
 //! - `lookalikes`: a Fetch that may be a member's; `reassignment` finds that out.
+//! - `reconnects`: a Fetch on a new connection that may be a member's, or a removed member's.
 //! - `slice_readers`: other clients that fetch a slice offset.
 //! - `overtaken`: the offset reset of a member whose position is deleted.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
@@ -25,6 +26,7 @@ mod overtaken;
 mod progress;
 mod readers;
 mod reassignment;
+mod reconnects;
 mod seekers;
 mod seeks;
 mod signs;
@@ -45,7 +47,7 @@ use super::delivery::{Ramp, RampPart};
 use super::ownership::Ownership;
 use crate::cursor::SliceId;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
-use crate::group::state::Current;
+use crate::group::state::{Current, Member};
 use crate::group::{Caller, Connection, Topics};
 use crate::ids::{Offset, TopicId};
 use progress::Progresses;
@@ -215,6 +217,22 @@ impl Steering {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.progress.forget(group, |_, _| true);
     }
+}
+
+/// Counts the other groups in which a member with the client id, address and library of this one has a partition unsplit.
+fn owners_in_other_groups(group: GroupView<'_>, member: &Member, tp: TopicPartition) -> usize {
+    let others = group
+        .model
+        .views()
+        .filter(|other| other.id != group.id && !other.is_split(tp));
+    let owners = others.filter_map(|other| Some(&other.member(other.owners(tp)?.first()?)?.member));
+    owners
+        .filter(|owner| {
+            owner.client_id == member.client_id
+                && owner.client_host == member.client_host
+                && owner.client.software == member.client.software
+        })
+        .count()
 }
 
 /// Returns a partition as people know it: `orders-0`.

@@ -58,6 +58,8 @@ pub(super) struct Progress {
     /// The chain that it has kept when it lost its partitions and joined again.
     pub(super) rejoined: Option<SliceId>,
     pub(super) ignored_commit: Option<IgnoredCommit>,
+    /// How it has last left its slice for the log start, as an offset reset may.
+    pub(super) reset: Option<PossibleReset>,
     /// A seek that takes effect if its next transaction has offsets from there.
     pub(super) pending_seek: Option<(SliceOffset, SteerKind)>,
 }
@@ -71,6 +73,15 @@ pub(super) struct SliceRequest {
     pub(super) request: PartitionRequest,
     /// The slice in which it would pass over deleted records.
     pub(super) overtaken: Option<SliceId>,
+}
+
+/// The moves of a member to one log start.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PossibleReset {
+    pub(super) log_start: Offset,
+    /// The latest chain that it has left for it, and how many it has left.
+    pub(super) chain: SliceId,
+    pub(super) chains: u32,
 }
 
 /// A commit of a log offset beyond the position of a chain that its member has not read.

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::lookalikes::Wait;
 use super::lookups::FoundTimes;
+use super::reconnects::Reconnect;
 use super::slice_readers::Visit;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
@@ -76,6 +77,7 @@ pub(super) struct Watched {
     /// A log offset, and the slice offset that is served for it.
     pub(super) redirect: Option<(Offset, SliceOffset)>,
     pub(super) visit: Option<Visit>,
+    pub(super) reconnect: Reconnect,
     /// The earliest offset, if it was looked up.
     pub(super) start: Option<Offset>,
     /// The first and the last end offset that were looked up since a Fetch asked for another offset.
@@ -214,12 +216,32 @@ impl Readers {
         member: &'a Member,
         tp: TopicPartition,
     ) -> impl Iterator<Item = (&'a Reader, &'a Watched)> {
+        self.connections_like(member)
+            .filter_map(move |(_, reader)| Some((reader, reader.partitions.get(&tp)?)))
+    }
+
+    /// Iterates over what a member's own connections have asked of a partition.
+    pub(super) fn of_member<'a>(
+        &'a self,
+        clients: &'a Clients,
+        group: &'a str,
+        member: &'a Member,
+        tp: TopicPartition,
+    ) -> impl Iterator<Item = &'a Watched> {
+        // A member of sarama shares its connection with the other consumers of its client.
+        self.connections_like(member)
+            .filter(move |(connection, _)| {
+                !member.habits().checks_start && clients.is_used_by(*connection, group, &member.member_id)
+            })
+            .filter_map(move |(_, reader)| reader.partitions.get(&tp))
+    }
+
+    fn connections_like<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = (Connection, &'a Reader)> {
         let client = (member.client_id.clone(), member.client_host.clone());
         let connections = self.by_client.get(&client).into_iter().flatten();
         connections
-            .filter_map(|connection| self.connections.get(connection))
-            .filter(|reader| reader.is_like(member))
-            .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
+            .filter_map(|connection| Some((*connection, self.connections.get(connection)?)))
+            .filter(|(_, reader)| reader.is_like(member))
     }
 
     /// Iterates over the partitions in which a connection has looked up a time or the end.

@@ -1,5 +1,8 @@
 //! A new assignment at the same positions, which shows whether a member reads its slice or the log.
 
+use super::fetches::FetchContext;
+use super::lookalikes::{Holder, is_alone, lowest_offset};
+use super::readers::Watched;
 use super::{Steering, name_of};
 use crate::elastic::Snapshot;
 use crate::elastic::gate::{self, Permitted};
@@ -28,6 +31,48 @@ impl Reassignment {
             group: group.id.to_owned(),
             tp,
             member_id: Some(member_id.to_owned()),
+        })
+    }
+
+    /// Gives one member all slots.
+    pub(super) fn to_one(group: GroupView<'_>, tp: TopicPartition) -> Self {
+        Self {
+            group: group.id.to_owned(),
+            tp,
+            member_id: None,
+        }
+    }
+
+    /// Returns what has to be assigned again before a Fetch that may be a holder's gets the log.
+    pub(super) fn before_log_read(
+        holders: &[Holder<'_>],
+        watched: &Watched,
+        fetch: &FetchContext<'_>,
+    ) -> Option<Self> {
+        let tp = fetch.request.key;
+        let first = holders.first()?;
+        let group = first.group;
+        let is_first = watched.reassigned.is_none();
+        // A seek on an assignment that Kafka would have made too takes effect.
+        let was_revoked = fetch.ownership.was_revoked(group.id, tp);
+        let mut chains = group.split_cursor(tp)?.chains();
+        let is_unread = chains.all(|(_, chain)| !chain.was_read());
+        // A member's own replay ends the split anyway.
+        let offset = fetch.request.offset;
+        let is_replay = first.is_sender && offset == fetch.log_start && offset < lowest_offset(first.chain);
+        let holder = if is_first && was_revoked && watched.is_end(offset) && holders.len() == 1 {
+            first
+        } else if is_unread && !watched.was_merged && !is_replay && !is_alone(group, tp, first.chain) {
+            return Some(Self::to_one(group, tp));
+        } else {
+            holders
+                .iter()
+                .find(|holder| is_first && (holder.may_reset || holder.would_skip(fetch)))?
+        };
+        Some(Self {
+            group: holder.group.id.to_owned(),
+            tp,
+            member_id: Some(holder.chain.member().to_owned()),
         })
     }
 

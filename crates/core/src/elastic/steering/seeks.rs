@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use super::bystanders::keep_unread;
 use super::fetches::{FetchContext, Screened};
+use super::lookalikes::lowest_offset;
+use super::progress::PossibleReset;
 use super::skips::{count_skip_after_split, warn_of_shared_keys};
 use super::{Steering, name_of};
 use crate::cursor::{Chain, Fault, Plain, SliceOffset};
@@ -62,6 +64,11 @@ impl Steering {
             .zip(group.held_chain(tp, by.member_id()))
             .and_then(|(watched, (name, _))| SliceOffset::new(None, *watched.log_read_from.get(&name)?));
         let to = read_from.map_or(fetch.at, |from| from.min(fetch.at));
+        let marks = matches!(kind, SteerKind::OnAssignment | SteerKind::SeekToOwnOffset);
+        let has_read_log = read_from.is_some();
+        let is_reset =
+            marks && self.note_possible_reset(group, by.member_id(), tp, to.offset(), fetch.log_start);
+        let kind = if is_reset { SteerKind::Seek } else { kind };
         if matches!(
             kind,
             SteerKind::Skip | SteerKind::SkipUnsplit | SteerKind::SkipAfterSplit | SteerKind::Reset
@@ -72,7 +79,7 @@ impl Steering {
                 tp,
                 to,
                 kind,
-                has_read_log: read_from.is_some(),
+                has_read_log,
             }));
         }
         let pending = &mut self
@@ -84,6 +91,33 @@ impl Steering {
             *pending = Some((to, kind));
         }
         None
+    }
+
+    /// Notes that a member leaves its slice for an offset. Returns whether that may be its offset reset, which marks no group.
+    ///
+    /// A reset leads to the log start, and may meet the slice of a later assignment. It does not lead there at every one.
+    pub(super) fn note_possible_reset(
+        &mut self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+        log_start: Offset,
+    ) -> bool {
+        let held = group.held_chain(tp, member_id);
+        let Some((name, chain)) = held.filter(|_| log_start > 0 && offset <= log_start) else {
+            return false;
+        };
+        let reset = &mut self.progress.get_or_default(group.id, tp, member_id).reset;
+        let before = reset.filter(|before| before.log_start == log_start);
+        let chains = before.map_or(1, |before| before.chains + u32::from(before.chain != name));
+        *reset = Some(PossibleReset {
+            log_start,
+            chain: name,
+            chains,
+        });
+        // A position that is still deleted may need a second one.
+        chains == 1 || (chains == 2 && lowest_offset(chain) < log_start)
     }
 
     /// Carries out the seeks that the offsets of a member's TxnOffsetCommit confirm. The offsets are rejected then, and

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::Steering;
+use super::{Steering, owners_in_other_groups};
 use crate::cursor::SliceOffset;
 use crate::elastic::delivery::{Limiter, Restriction};
 use crate::elastic::ownership::Ownership;
@@ -127,18 +127,23 @@ impl Steering {
             fetched_at: None,
             delivered_to: None,
         };
-        let mut latest_ms = None;
-        for (reader, watched) in self.readers.like(member, tp) {
-            let Some((request, log_end)) = watched.fetch else {
-                continue;
-            };
+        let fetches = self.readers.like(member, tp).filter_map(|(reader, watched)| {
+            let (request, log_end) = watched.fetch?;
             let is_own = match chain {
                 Some(_) => watched.chain == chain,
                 None => request.offset <= log_end,
             };
-            if !is_own {
-                continue;
-            }
+            is_own.then_some((reader, watched, request, log_end))
+        });
+        let mut fetches = Vec::from_iter(fetches);
+        if chain.is_none() && fetches.len() > 1 {
+            // The latest may be those of other groups, and would hide the member's pause.
+            let others = owners_in_other_groups(group, member, tp).min(fetches.len() - 1);
+            fetches.sort_by_key(|(_, _, request, _)| request.arrived_ms);
+            fetches.truncate(fetches.len() - others);
+        }
+        let mut latest_ms = None;
+        for (reader, watched, request, log_end) in fetches {
             // A request for a log offset waits only at the end of the log. One for a slice may wait anywhere.
             let waits = chain.is_some() || request.offset >= log_end;
             signs.is_fetching |= now_ms <= request.arrived_ms.saturating_add(CONSUMING_SIGN_MS)

@@ -166,10 +166,7 @@ impl Steering {
             return visit.undecidable_after(fetch, STRAY_FETCH_MS + parked_ms.min(LOOKALIKE_WAIT_MS_MAX));
         }
         // Otherwise the holder has paused, and a new slice id would cancel that. Keepalive finds a broken connection.
-        match is_committed && visit.is_beside_holder {
-            true => Finding::Outside,
-            false => Finding::Open,
-        }
+        Finding::Open
     }
 }
 

@@ -1,9 +1,12 @@
 //! Where a group stands in a partition, also without a committed offset.
 //!
 //! Such a partition is not empty: its owner reads from where `auto.offset.reset` leads, and no request names that policy.
-//! [`Steering::position`] is the one source of this for a deferral, the planner, the gate and the console.
+//! [`Steering::position`] is the one source of this for a deferral, the planner, the gate and the console. It goes by any
+//! connection that looks like a member's, so no offset is stored from it.
 
-use super::Steering;
+use super::readers::Watched;
+use super::{Steering, owners_in_other_groups};
+use crate::elastic::clients::Clients;
 use crate::elastic::delivery::PartitionRequest;
 use crate::elastic::ownership::Ownership;
 use crate::group::Topics;
@@ -95,6 +98,48 @@ impl Steering {
                         .max(not_before),
                 ),
             },
+        })
+    }
+
+    /// Returns where a group has begun a partition without a commit, if a connection shows that which is a member's for certain.
+    pub(crate) fn certain_start(
+        &self,
+        group: GroupView<'_>,
+        clients: &Clients,
+        tp: TopicPartition,
+    ) -> Option<Offset> {
+        let own = group
+            .members()
+            .flat_map(|state| self.readers.of_member(clients, group.id, &state.member, tp));
+        let starts = own.filter_map(|watched| {
+            let first = watched.first_fetch?.offset;
+            let latest = watched.fetch?.0.offset;
+            Some(if watched.is_end(latest) {
+                first.max(latest)
+            } else {
+                first
+            })
+        });
+        starts.min()
+    }
+
+    /// Returns a log offset below which the owner of an unsplit partition has fetched all that it wants.
+    ///
+    /// Without a certain connection, that is the lowest of all that may be its own. It is unknown if one of those may be the
+    /// owner's in another group.
+    pub(crate) fn fetched_below(
+        &self,
+        group: GroupView<'_>,
+        clients: &Clients,
+        owner: &Member,
+        tp: TopicPartition,
+    ) -> Option<Offset> {
+        let offset = |watched: &Watched| Some(watched.fetch?.0.offset);
+        let own = self.readers.of_member(clients, group.id, owner, tp);
+        own.filter_map(offset).min().or_else(|| {
+            let is_shared = owners_in_other_groups(group, owner, tp) > 0;
+            let alike = self.readers.like(owner, tp).filter(|_| !is_shared);
+            alike.filter_map(|(_, watched)| offset(watched)).min()
         })
     }
 

@@ -241,14 +241,15 @@ fn no_id_returns_before_the_group_has_passed_what_was_delivered_under_it() {
 }
 
 #[test]
-fn an_id_does_not_return_while_a_removed_member_reads_the_log_under_it() {
+fn an_id_does_not_return_while_a_tool_reads_the_log_under_it() {
     let mut fleet = Fleet::new(16);
     fleet.cycle();
     let old = fleet.world.position(fleet.holders()[0]);
     for deploy in 0..10 {
         fleet.deploy();
+        assert_eq!(fleet.screen("frozen", old), super::outside_readers::WITHHELD);
         assert_eq!(
-            fleet.screen("frozen", old),
+            fleet.world.screened_for_tool(old),
             Screening::WholeLog(old),
             "deploy {deploy}"
         );

@@ -10,7 +10,7 @@ use crate::ids::Offset;
 const END: Offset = 20_000;
 
 impl World {
-    fn find_time(&mut self, client: &str, offset: Offset) {
+    pub(super) fn find_time(&mut self, client: &str, offset: Offset) {
         self.look_up(client, OffsetLookup::Time);
         let key = self.key();
         self.bench.coordinator.time_found(&fetcher(client), key, offset);

@@ -45,6 +45,7 @@ mod outside_readers;
 mod partition_end;
 mod placements;
 mod planning;
+mod reconnects;
 mod restore;
 mod retention;
 mod returning;

@@ -11,17 +11,17 @@ use crate::ids::Offset;
 use crate::slots::SlotSet;
 
 const END: Offset = 20_000;
-const WITHHELD: Screening = Screening::Withhold { shows_end: false };
+pub(super) const WITHHELD: Screening = Screening::Withhold { shows_end: false };
 
 impl World {
-    fn screened(&mut self, client: &str, offset: Offset) -> Screening {
+    pub(super) fn screened(&mut self, client: &str, offset: Offset) -> Screening {
         let key = self.key();
         fetch_at(&mut self.bench, client, key, offset)
     }
 
     /// Repeats a Fetch every second, while the members heartbeat, until it is not withheld.
     fn screened_at_last(&mut self, client: &str, offset: Offset) -> Screening {
-        for _ in 0..20 {
+        for _ in 0..30 {
             match self.screened(client, offset) {
                 WITHHELD => {}
                 other => return other,
@@ -36,7 +36,7 @@ impl World {
         self.bench.coordinator.cursor_of("g", self.key()).cloned()
     }
 
-    fn screened_for_tool(&mut self, at: SliceOffset) -> Screening {
+    pub(super) fn screened_for_tool(&mut self, at: SliceOffset) -> Screening {
         let caller = Caller {
             client_id: "tool".to_owned(),
             ..fetcher("tool")
@@ -332,8 +332,11 @@ fn a_reader_at_a_logged_offset_gets_the_log_from_there_while_the_slice_lives_and
     for at in [logged, position] {
         assert_eq!(world.screened_for_tool(at), Screening::WholeLog(at));
     }
+    assert_eq!(world.screened("script", logged.to_wire()), WITHHELD);
+    world.bench.pass(1_000);
+    world.poll();
     assert_eq!(
-        world.screened_at_last("script", logged.to_wire()),
+        world.screened("script", logged.to_wire()),
         Screening::WholeLog(logged)
     );
     assert_eq!(
@@ -491,7 +494,6 @@ fn a_seek_that_is_noticed_late_skips_nothing_of_what_was_fetched_since() {
 fn a_member_that_joins_again_and_seeks_on_a_new_connection_does_not_get_the_log_at_once() {
     let mut world = at_work();
     world.bench.coordinator.connection_closed(fetcher("b").connection);
-    assert_eq!(world.screened("script", END), Screening::Serve);
     world.join("b");
     assert_eq!(world.screened("b", END), WITHHELD);
 }

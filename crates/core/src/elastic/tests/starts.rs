@@ -227,6 +227,28 @@ fn a_start_follows_an_owner_that_has_long_fetched_past_it_and_has_no_older_work(
 }
 
 #[test]
+fn a_start_does_not_follow_a_client_that_only_looks_like_the_owner() {
+    for has_second_group in [false, true] {
+        let mut world = quiet();
+        // The planner does not watch a lone member.
+        let joined = world.bench.consumer(&modern("b", &["other"])).unwrap();
+        world.members.insert("b", joined);
+        if has_second_group {
+            world.add_second_group();
+        } else {
+            world.fetch_at("a", 1_000);
+        }
+        for _ in 0..70 {
+            world.live(1);
+            world.fetch_at("other", 1_005);
+            world.second_group_heartbeat();
+        }
+        world.revoke_all();
+        assert_eq!(world.list_end(&fetcher("a")), 1_000, "{has_second_group}");
+    }
+}
+
+#[test]
 fn a_split_that_ends_at_a_deleted_offset_resumes_at_the_log_start_unless_all_slices_were_overtaken() {
     for (log_start, begins_at) in [(3_000, 3_000), (15_000, 20_000)] {
         let mut world = World::revoking(&["a", "b"], 20_000);
