@@ -5,6 +5,7 @@ mod barriers;
 mod deferral;
 mod elastic;
 mod long_batches;
+mod second_group;
 mod signs;
 pub mod tenants;
 
@@ -233,6 +234,7 @@ impl Plan {
             rebalance_ms: crate::client::member::REBALANCE_MS,
             keys: Keys::Present,
         };
+        plan.draw_second_group(rng);
         plan.outgrow_default_thresholds(rng);
         plan.draw_deferrals(rng);
         plan.draw_keys(rng);

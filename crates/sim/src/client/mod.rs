@@ -71,6 +71,10 @@ pub trait Client {
     fn outlast(&mut self, _rebalance_ms: i32) {}
     /// Gives a member with an ordinary application a hardship, until faults have healed.
     fn burden(&mut self, _hardship: Hardship) {}
+    /// Returns the habits of a member.
+    fn habits(&self) -> Option<&member::Habits> {
+        None
+    }
     /// Its group, while it is a member.
     fn group(&self) -> Option<&str> {
         None

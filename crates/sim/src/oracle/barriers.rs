@@ -1,8 +1,7 @@
 //! A record whose key the broker cannot know keeps its order with all others, as on Kafka.
 //!
 //! Such a *barrier* is a record without its key, or one in a batch that cannot be opened. The first kind is not judged if
-//! the operator has accepted it, has declared that no order is needed, or has asked the group to defer. Neither kind
-//! is judged once a member has sought past it.
+//! the operator has accepted it, has declared that no order is needed, or has asked the group to defer.
 
 use std::ops::Range;
 
@@ -46,8 +45,8 @@ impl Oracles {
         is_waiting || self.exemptions.count(Exemption::WaitAtBarrier) > 0
     }
 
-    /// Notes that a member seeks over these log offsets of its slice. The broker reads none of them for it.
-    pub(super) fn excuse_barriers(&mut self, key: Key, offsets: Range<i64>) {
+    /// Notes that a member seeks over these log offsets of its slice, for [`Self::check_unfiltered`].
+    pub(super) fn note_sought_past(&mut self, key: Key, offsets: Range<i64>) {
         let Some(records) = self.replay.truth().of(key.1) else {
             return;
         };
@@ -56,10 +55,7 @@ impl Oracles {
             .range(offsets.start..)
             .map(|(offset, _)| *offset);
         let passed: Vec<i64> = later.take_while(|offset| *offset < offsets.end).collect();
-        if !passed.is_empty() {
-            self.exemptions.note(Exemption::SeekPastBarrier);
-            self.work.sought_past.entry(key).or_default().extend(passed);
-        }
+        self.work.sought_past.entry(key).or_default().extend(passed);
     }
 
     /// Notes that a member seeks away from a log offset, and is taken back. If that is within a batch that cannot be opened,
@@ -70,11 +66,9 @@ impl Oracles {
         };
         let is_unopened = |offset: &i64| records.barriers().get(offset) == Some(&Barrier::Unopened);
         let earlier = (0..=position).rev().take_while(is_unopened).skip(1);
-        self.work
-            .sought_past
-            .entry(key.clone())
-            .or_default()
-            .extend(earlier);
+        for offsets in [&mut self.work.sought_past, &mut self.work.taken_back] {
+            offsets.entry(key.clone()).or_default().extend(earlier.clone());
+        }
     }
 
     /// Checks the log offsets of records that have come with a batch that cannot be opened, although their slots are beyond
@@ -111,14 +105,14 @@ impl Oracles {
             Side::New(boundary) => boundary.max(start),
             Side::Both | Side::Backlog => start,
         };
-        let sought_past = self
+        let taken_back = self
             .work
-            .sought_past
+            .taken_back
             .get(key)
             .map(Vec::as_slice)
             .unwrap_or_default();
         let barriers = records.barriers().range(first..);
-        let barriers = barriers.filter(|(offset, _)| !sought_past.contains(*offset));
+        let barriers = barriers.filter(|(offset, _)| !taken_back.contains(*offset));
         let barriers = barriers.filter(|(_, barrier)| needs_keys || **barrier == Barrier::Unopened);
         let own = barriers
             .clone()

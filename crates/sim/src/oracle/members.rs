@@ -91,10 +91,6 @@ impl Oracles {
                 worker.client, worker.member
             )
         });
-        if slice_of(offset).is_none() && self.replays.is_unnoticed(worker.client, tp) {
-            self.exemptions.note(Exemption::UnnoticedSeek);
-            return self.handed(worker, tp, offset);
-        }
         if slice_of(offset).is_some() {
             self.unproven.end(worker.client, tp);
         } else if let Some(exemption) = self.unproven.exemption(worker.client, &key) {
@@ -161,7 +157,7 @@ impl Oracles {
                 let verdict = self.check_owner(worker, &key, (slot, side), offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
-        } else if self.removals.with_long_batches.contains(&worker.client) {
+        } else if self.removals.has_outlasted_rebalance(worker) {
             self.exemptions.note(Exemption::RemovedInLongBatch);
         } else {
             self.exemptions.note(Exemption::RemovedMember);

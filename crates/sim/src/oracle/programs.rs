@@ -37,7 +37,7 @@ impl Oracles {
             .collect();
         passed.into_iter().for_each(|at| self.handed(worker, tp, at));
         if slice.is_some() {
-            self.excuse_barriers((worker.group.to_owned(), tp), log_offset(from)..log_offset(upto));
+            self.note_sought_past((worker.group.to_owned(), tp), log_offset(from)..log_offset(upto));
         }
     }
 

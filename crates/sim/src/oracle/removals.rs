@@ -32,6 +32,8 @@ pub struct Removals {
     /// The clients whose batches outlast that timeout. A change of the members can remove them at work, as on Kafka.
     pub with_long_batches: BTreeSet<usize>,
     members: BTreeMap<String, Heard>,
+    /// The members that were removed within their session, for being slow to follow a change that Kafka has too.
+    removed_in_rebalance: BTreeSet<String>,
     /// The last step at which each group has had a reason for a rebalance on Kafka.
     changed: BTreeMap<String, u64>,
     /// The partitions that have been in a target assignment of each group.
@@ -90,6 +92,12 @@ impl Removals {
         heard
     }
 
+    /// Returns whether a member with long batches was removed as Kafka would have: it has sent its heartbeats, and its batch
+    /// has outlasted a rebalance that the broker did not cause.
+    pub(super) fn has_outlasted_rebalance(&self, worker: &Worker<'_>) -> bool {
+        self.with_long_batches.contains(&worker.client) && self.removed_in_rebalance.contains(worker.member)
+    }
+
     /// Notes that a member leaves, or that another process is going to take its instance id.
     pub fn leaves(&mut self, member: &str) {
         self.members.remove(member);
@@ -134,6 +142,7 @@ impl Removals {
 
     /// `topics` is `None` unless the broker assigns.
     fn removed(&mut self, group: &str, member: &str, topics: Option<&Topics>, now_ms: u64) -> Verdict {
+        self.removed_in_rebalance.remove(member);
         let Some(heard) = self.members.remove(member) else {
             return Ok(());
         };
@@ -147,6 +156,9 @@ impl Removals {
         } else if now_ms < until_ms && has_no_reason {
             Err(Violation::new(OWN_MOVE, detail))
         } else {
+            if now_ms < until_ms {
+                self.removed_in_rebalance.insert(member.to_owned());
+            }
             Ok(())
         }
     }
@@ -211,6 +223,10 @@ mod tests {
             oracle.changed.insert("g".to_owned(), changed);
             let verdict = oracle.removed("g", "a", Some(&Topics::new()), at_ms);
             assert_eq!(verdict.is_ok(), is_right, "step {changed}, {at_ms} ms");
+            assert_eq!(
+                oracle.removed_in_rebalance.contains("a"),
+                is_right && changed == 5
+            );
         }
     }
 }

@@ -42,8 +42,8 @@ struct Seek {
     /// The member has had the partition ever since.
     is_owned: bool,
     proof: Option<Proof>,
-    /// Its first Fetch came on a new connection while it held a slice, so the broker takes it for a reader without a group.
-    is_unnoticed: bool,
+    /// A Fetch of it came on a new connection while its member held a slice.
+    is_on_new_connection: bool,
     /// What the group was delivered since.
     since: Delivery,
 }
@@ -94,16 +94,10 @@ impl Replays {
             {
                 match before.and_then(|id| split.chain_with(id)) {
                     Some((fetched, _)) if fetched == name => seek.proof = seek.proof.or(Some(Proof::Fetch)),
-                    _ => seek.is_unnoticed = true,
+                    _ => seek.is_on_new_connection = true,
                 }
             }
         }
-    }
-
-    /// Returns whether a client reads all keys of a split partition, until its next commit shows the broker its seek.
-    pub(super) fn is_unnoticed(&self, client: usize, tp: Tp) -> bool {
-        let mut seeks = self.seeks.iter();
-        seeks.any(|seek| seek.is_owned && seek.is_unnoticed && (seek.client, seek.key.1) == (client, tp))
     }
 
     /// Notes that a commit is acknowledged which a member sent at step `began`.
@@ -178,7 +172,7 @@ impl Oracles {
             due,
             is_owned: true,
             proof: None,
-            is_unnoticed: false,
+            is_on_new_connection: false,
             since: Delivery::default(),
         });
     }
@@ -195,7 +189,7 @@ impl Oracles {
             };
             let start = watch::start_of(node, &self.log_start, key.1);
             // Its offset reset may be the first that the broker sees of it.
-            if seek.is_unnoticed && seek.to < start {
+            if seek.is_on_new_connection && seek.to < start {
                 continue;
             }
             let from = seek.due.max(start);

@@ -260,8 +260,7 @@ impl Slices {
             let Some((there, slot)) = records.at(at) else {
                 return Err(of(format!("a record at {at}, where nothing is durable")));
             };
-            // A removed member on a new connection is a reader outside the group, and gets all keys as on Kafka.
-            let mut is_its = !reader.is_member || meaning.has(slot, at);
+            let mut is_its = meaning.has(slot, at);
             if !is_its
                 && records.barriers().get(&at) == Some(&Barrier::Unopened)
                 && meaning.pieces.slots().is_all()

@@ -75,6 +75,8 @@ pub struct Works {
     pub(super) orders_missing_keys: bool,
     /// The offsets of barriers that a member has sought past.
     pub(super) sought_past: HashMap<Key, Vec<i64>>,
+    /// Those of them that come again because the broker has undone a seek from within a batch that cannot be opened.
+    pub(super) taken_back: HashMap<Key, Vec<i64>>,
 }
 
 impl Works {

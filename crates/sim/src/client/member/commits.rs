@@ -20,7 +20,7 @@ const SENT_MAX: usize = 4;
 impl Member {
     /// The interval of commits is over.
     pub(super) fn commit_on_time(&mut self, ctx: &mut Ctx<'_>) {
-        if self.phase != Phase::In || self.giving_up {
+        if self.phase != Phase::In || self.giving_up || (self.is_cut_off && self.is_deaf(ctx)) {
             return;
         }
         if self.habits.library.repeats_commits && !self.habits.manual {

@@ -152,6 +152,10 @@ impl Client for Member {
         self.retry_us().is_some()
     }
 
+    fn habits(&self) -> Option<&super::Habits> {
+        Some(&self.habits)
+    }
+
     fn group(&self) -> Option<&str> {
         Some(&self.habits.group)
     }

@@ -21,6 +21,8 @@ pub struct Habits {
     pub library: &'static Library,
     /// What it says of itself.
     pub introduction: Introduction,
+    /// That is what a member of another group says too.
+    pub is_like_other_group: bool,
     /// What the application does with its offsets.
     pub application: Application,
     /// Where it begins without a committed offset.
@@ -89,6 +91,8 @@ pub enum Whim {
     SkipBacklog,
     /// Its heartbeats stop for longer than its session, while it works, commits and fetches.
     Deaf,
+    /// Loses its network for longer than its session, and then fetches before it sends a heartbeat.
+    CutOff,
     /// Reads nothing for a while, and is a member all the same.
     Rest,
     /// Its program says itself what is committed, and says it again once the member that was expelled is one anew: what
@@ -133,13 +137,14 @@ const LINGER_MS_MAX: u64 = 150;
 const WHIM_MS: u64 = 1_500;
 /// How many of these times of a hundred it gives way to it.
 const WHIM_PERCENT: u64 = 25;
-const WHIMS: [(Whim, u64); 11] = [
+const WHIMS: [(Whim, u64); 12] = [
     (Whim::Resend, 20),
     (Whim::Double, 20),
     (Whim::SeekBack, 12),
     (Whim::SeekToBeginning, 4),
     (Whim::SeekAhead, 12),
     (Whim::Deaf, 8),
+    (Whim::CutOff, 8),
     (Whim::Rest, 15),
     (Whim::Insist, 40),
     (Whim::Resubscribe, 15),
@@ -165,6 +170,7 @@ impl Habits {
             instance: None,
             library,
             introduction: library.introduction(index),
+            is_like_other_group: false,
             application: Application::default(),
             reset_policy: ResetPolicy::Earliest,
             ahead: library.ahead,
@@ -214,6 +220,23 @@ impl Habits {
         }
     }
 
+    /// Returns the habits of an ordinary member of another group that runs beside this one, with its library and client id.
+    /// `None` if this one stands in the way of a split. `index` is its number among the clients.
+    pub fn in_other_group(&self, rng: &mut Rng, index: usize, other: &Self) -> Option<Self> {
+        let is_plain =
+            !self.is_strange() && !self.is_twin(index) && matches!(other.application, Application::Ordinary);
+        is_plain.then(|| {
+            let drawn = Self::draw(rng, (&other.group, &other.topics), self.library, index);
+            Self {
+                introduction: self.introduction.clone(),
+                is_like_other_group: true,
+                ahead: Ahead::Never,
+                work_us: other.work_us,
+                ..drawn
+            }
+        })
+    }
+
     /// Whether it has a whim.
     pub fn has(&self, whim: Whim) -> bool {
         self.whims.contains(&whim)
@@ -226,7 +249,7 @@ impl Habits {
 
     /// Whether it seems to be another client than the one of its number.
     pub(super) fn is_twin(&self, index: usize) -> bool {
-        self.introduction.host != Introduction::of(index).host
+        !self.is_like_other_group && self.introduction.host != Introduction::of(index).host
     }
 
     /// The position behind the last record of an answer, given both ends; and the one that is committed.

@@ -276,6 +276,8 @@ pub struct Member {
     /// Until when it does not heartbeat, and until when it does not read, milliseconds since the start of the run.
     deaf_until_ms: u64,
     rests_until_ms: u64,
+    /// It has lost its network during that time without heartbeats.
+    is_cut_off: bool,
     outage_until_ms: u64,
     /// The offset from which it has last sought back.
     retries_below: i64,
@@ -326,6 +328,7 @@ impl Member {
             lingers: false,
             deaf_until_ms: 0,
             rests_until_ms: 0,
+            is_cut_off: false,
             outage_until_ms: 0,
             retries_below: 0,
             settled: false,
@@ -355,6 +358,9 @@ impl Member {
         self.announce(ctx);
         if self.habits.clock_percent != 100 {
             ctx.saw(Sight::ClientClockWrong);
+        }
+        if self.habits.is_like_other_group {
+            ctx.saw(Sight::SecondGroupAlike);
         }
         if self.habits.is_twin(self.seat.index) {
             ctx.saw(Sight::Twins);

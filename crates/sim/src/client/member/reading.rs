@@ -58,6 +58,9 @@ impl Member {
         }
         self.fetching = true;
         self.see_zombie(ctx, Sight::ZombieFetched);
+        if self.is_cut_off && self.is_deaf(ctx) && wants.iter().any(|want| slice_of(want.offset).is_some()) {
+            self.see_zombie(ctx, Sight::ZombieReconnected);
+        }
         // Clients go round, so that no partition is starved.
         let first = ctx.world.rng.index(wants.len());
         wants.rotate_left(first);

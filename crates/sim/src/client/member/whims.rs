@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, JOIN, Member, Phase, Then, Whim, Why};
+use super::{Call, JOIN, Member, POLL, Phase, Then, Whim, Why};
 use crate::message::{Request, Tp};
 use crate::oracle::exemptions::Exemption;
 use crate::oracle::slice_of;
@@ -13,6 +13,8 @@ use crate::sights::Sight;
 const DOUBLE_PERCENT: u64 = 4;
 /// How long silence lasts, at least and at most: longer than a session, milliseconds.
 const DEAF_MS: (u64, u64) = (5_500, 12_000);
+/// A member whose network is back fetches for so many milliseconds before it reaches its coordinator.
+const FETCHES_FIRST_MS: u64 = 1_000;
 /// How long a rest lasts, milliseconds.
 const REST_MS: (u64, u64) = (1_000, 9_000);
 /// How long a pause lasts, in milliseconds.
@@ -79,12 +81,26 @@ impl Member {
                 }
             }
             Whim::SkipBacklog => self.skip_backlog(ctx),
-            Whim::Deaf => self.deaf_until_ms = now_ms + ctx.world.rng.between(DEAF_MS.0, DEAF_MS.1),
+            Whim::Deaf => {
+                self.deaf_until_ms = now_ms + ctx.world.rng.between(DEAF_MS.0, DEAF_MS.1);
+                self.is_cut_off = false;
+            }
+            Whim::CutOff if self.is_deaf(ctx) => {}
+            Whim::CutOff => self.lose_network(ctx),
             Whim::Rest => {
                 ctx.saw(Sight::MemberRested);
                 self.rests_until_ms = now_ms + ctx.world.rng.between(REST_MS.0, REST_MS.1);
             }
         }
+    }
+
+    fn lose_network(&mut self, ctx: &mut Ctx<'_>) {
+        let away_ms = ctx.world.rng.between(DEAF_MS.0, DEAF_MS.1);
+        self.rests_until_ms = ctx.world.elapsed_ms() + away_ms;
+        self.deaf_until_ms = self.rests_until_ms + FETCHES_FIRST_MS;
+        self.is_cut_off = true;
+        self.seat.disconnect(ctx);
+        self.seat.wake_in_us(ctx, away_ms * 1_000, POLL);
     }
 
     fn some_partition(&self, ctx: &mut Ctx<'_>) -> Option<Tp> {
