@@ -371,6 +371,8 @@ limits! {
             "How long the new owner of a partition without a commit is told its predecessor's start as the end, from its first lookup on. Its first Fetch ends that.";
         EVICTED_REJOIN_MS: u64 = 10_000, "evicted.rejoin.ms", "milliseconds",
             "How long tools cannot reset or delete the offsets of a group whose members a node has removed, as at a release. The first member that joins again ends that.";
+        SILENT_WAIT_MS_MIN: u64 = 300_000, "silent.wait.ms.min", "milliseconds",
+            "How long beyond its session a member keeps its assignment that has stopped its heartbeats at a move of the broker, or three times its rebalance timeout if that is longer. elastic.removed.wait.ms replaces both.";
         RELEASE_PAUSE_MS_MAX: u64 = 7_000, "release.pause.ms.max", "milliseconds" internal,
             "How long a member of a released group waits for the others to revoke. It then gets partitions again until they have.";
         CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds" internal,

@@ -124,6 +124,12 @@ impl Coordinator {
         self.inner.awaits_member(now, group)
     }
 
+    /// Returns for how many milliseconds a member's session is to be kept up, if the member may have stopped its heartbeats
+    /// because the node has withheld its assignment. Returns 0 for any other member, and once its process has ended.
+    pub fn silence_wait_ms(&self, now: Now, topics: &dyn Topics, group: &str, member_id: &str) -> u64 {
+        self.inner.silence_wait_ms(now.mono_ms, topics, group, member_id)
+    }
+
     /// Takes `grace_ms` off the first session after a recovery, for the members of a group that have been silent since
     /// and have the client id and address of a caller that joins as a new member.
     ///

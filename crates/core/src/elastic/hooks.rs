@@ -11,7 +11,7 @@ use super::starts;
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
-use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance, RemovalCause};
+use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance, RemovalCause, SilentClient};
 use crate::group::model::client::ClientSoftware;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::offsets::{find, none_committed};
@@ -200,17 +200,29 @@ impl Hooks for Elastic {
     /// Java's cooperative consumer works on a poll between JoinGroup and SyncGroup, and sends no heartbeat then. A
     /// rebalance that Kafka would not have had must not cost it its place.
     fn awaits_sync(&self, group: GroupView<'_>, member_id: &str) -> bool {
-        group
-            .consumer()
-            .is_some_and(|consumer| !consumer.shared.is_empty())
+        let is_split = group.consumer().is_some_and(|it| !it.shared.is_empty());
+        let member = group.member(member_id).map(|state| &state.member);
+        is_split
             && self.clients.is_connected(group.id, member_id)
-            && group.member(member_id).is_some_and(|state| {
-                state.member.is_cooperative() && state.member.habits().family == Family::JavaClassic
-            })
+            && member.is_some_and(|it| it.is_cooperative() && it.habits().family == Family::JavaClassic)
     }
 
     fn may_be_running(&self, group: &str, member_id: &str) -> bool {
         self.clients.may_be_running(group, member_id)
+    }
+
+    fn silent_client(&self, member: &Member) -> Option<SilentClient> {
+        member.silent_client()
+    }
+
+    fn fetched_ms(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> Option<u64> {
+        let state = group.member(member_id)?;
+        let signs = |tp| {
+            self.steering
+                .signs(group, &self.ownership, &state.member, tp, now_ms)
+        };
+        let partitions = state.current.partitions().into_iter();
+        partitions.filter_map(|tp| signs(tp).fetched_ms).max()
     }
 
     fn is_at_skipped_record(&self, group: &str, member_id: &str) -> bool {
@@ -234,12 +246,7 @@ impl Hooks for Elastic {
             return false;
         };
         let now_ms = group.now().mono_ms;
-        let signs = |tp| {
-            self.steering
-                .signs(view, &self.ownership, &state.member, tp, now_ms)
-        };
-        let partitions = state.current.partitions().into_iter();
-        let fetched_ms = partitions.filter_map(|tp| signs(tp).fetched_ms).max();
+        let fetched_ms = self.fetched_ms(view, member_id, now_ms);
         if cause == RemovalCause::Leave {
             self.clients.member_leaves(view.id, member_id, now_ms);
         }
@@ -486,9 +493,6 @@ fn has_idle_member(group: GroupView<'_>) -> bool {
 
 /// Returns the error that makes a member's client repeat its OffsetFetch.
 fn retry_error(group: GroupView<'_>, member_id: &str) -> ErrorCode {
-    group
-        .member(member_id)
-        .map_or(ErrorCode::UnstableOffsetCommit, |state| {
-            state.member.habits().not_yet
-        })
+    let habits = group.member(member_id).map(|state| state.member.habits());
+    habits.map_or(ErrorCode::UnstableOffsetCommit, |habits| habits.not_yet)
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::api::Caller;
-use super::broker_assigned::{Holds, Parked, PendingIds, Regexes};
+use super::broker_assigned::{Holds, Parked, PendingIds, Regexes, Silences};
 use super::client_assigned::{Barrier, Phase};
 use super::evictions::Evictions;
 use super::history;
@@ -38,6 +38,7 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) timers: Timers,
     pub(super) regexes: Regexes,
     pub(super) holds: Holds,
+    pub(super) silences: Silences,
     /// The partition counts of the topics from which the target assignment of each group with members was made.
     pub(super) planned_topics: BTreeMap<String, Vec<(TopicId, i32)>>,
     pub(super) pending_ids: PendingIds,
@@ -112,6 +113,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(super) fn emit(&mut self, step: &mut Step<'_>, group: &str, event: Event<'_>) {
         self.reset_fences.on_event(self.model.view(group), event);
         self.kept_offsets.on_event(self.model.view(group), event);
+        self.silences.on_event(step.now.mono_ms, group, event);
         self.hooks.on_event(&mut self.model.edit(step, group), event);
         // A member that joins takes the connection from the one that its client was before.
         if matches!(event, Event::Joined { .. }) {
@@ -156,6 +158,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// assigned. Members that were releasing partitions get their time for that anew as well.
     pub(crate) fn restart_sessions(&mut self, now: Now) {
         self.timers = Timers::default();
+        self.silences = Silences::default();
         self.barriers.clear();
         self.parked = Parked::default();
         self.start_sessions(now, &|_| true);
@@ -166,6 +169,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.timers.cancel_group(group);
         self.barriers.remove(group);
         self.parked.forget_group(group);
+        self.silences.forget_group(group);
         self.planned_topics.remove(group);
         self.reset_fences.forget_group(group);
         self.kept_offsets.forget_group(group);
@@ -238,6 +242,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(crate) fn awaits_member(&self, now: Now, group: &str) -> bool {
         self.timers.recovered_sessions(group).next().is_some()
             || self.timers.overdue_in(group).next().is_some()
+            || !self.silences.told(group).is_empty()
             || self.model.view(group).members().any(|state| {
                 let session_ms = self.session_timeout_ms(group, &state.member);
                 let left_ms_min = session_ms.saturating_sub(SILENCE_MS_MIN.max(session_ms / 3));
@@ -268,6 +273,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         while let Some(key) = self.timers.pop_due(now.mono_ms) {
             if key.kind == TimerKind::Parked {
                 retried.push(key.group);
+            } else if key.kind == TimerKind::Silence {
+                self.check_silences(&step, &key.group);
             } else if self.barriers.contains_key(&key.group) {
                 self.barrier_timer(&mut step, &key);
             } else if key.kind == TimerKind::Session && self.is_sync_awaited(&key.group, &key.member) {
@@ -353,6 +360,7 @@ fn reason(kind: TimerKind) -> &'static str {
         | TimerKind::SyncPhase
         | TimerKind::Parked
         | TimerKind::Change
+        | TimerKind::Silence
         | TimerKind::HandBack => "the rebalance timeout has passed",
     }
 }

@@ -90,6 +90,16 @@ pub(crate) trait Hooks {
         false
     }
 
+    /// Returns how a member's client behaves if it stops its heartbeats at a change of its assignment; `None` if it never does.
+    fn silent_client(&self, _member: &Member) -> Option<SilentClient> {
+        None
+    }
+
+    /// Returns when a member's partitions were last fetched on an open connection of its client, in monotonic milliseconds.
+    fn fetched_ms(&self, _group: GroupView<'_>, _member_id: &str, _now_ms: u64) -> Option<u64> {
+        None
+    }
+
     /// Returns whether an operator has skipped a record that a member had, and the member has not committed since.
     fn is_at_skipped_record(&self, _group: &str, _member_id: &str) -> bool {
         false
@@ -216,6 +226,13 @@ pub(crate) enum RemovalCause {
     RebalanceTimeout,
     /// It has left.
     Leave,
+}
+
+/// What a client does with its connections while it works on a batch and sends no heartbeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SilentClient {
+    StaysConnected,
+    ClosesIdleConnections,
 }
 
 /// The request that showed which partitions a member owns.

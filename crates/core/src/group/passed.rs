@@ -75,6 +75,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Leaves a group to Kafka's coordinator.
     pub(crate) fn pass_through(&mut self, group: &str) {
         self.timers.cancel_group(group);
+        self.silences.forget_group(group);
         self.model
             .set_custody(group, Some(Custody::Kafka(Passed::default())));
     }
@@ -153,7 +154,13 @@ impl<H: Hooks> GroupCoordinator<H> {
                 if let Some(assigned) = assignment {
                     self.copy_target(step, group, &request.member_id, assigned);
                 }
-                self.copy_assignment(step, (group, &request.member_id), epoch, is_withheld);
+                let id = request.member_id.as_str();
+                let before = self.member(group, id).map(|state| state.current.clone());
+                self.copy_assignment(step, (group, id), epoch, is_withheld);
+                if is_withheld {
+                    self.expect_silence(group, id);
+                }
+                self.review_silence(step.now.mono_ms, id, request, &before.unwrap_or_default());
             }
             Observed::Left(ids) if self.consumer(group).is_some() => self.remove_members(step, group, ids),
             Observed::Left(ids) if self.has_members(group) => {

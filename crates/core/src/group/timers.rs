@@ -30,6 +30,8 @@ pub(crate) enum TimerKind {
     Parked,
     /// The group stays without a client leader until its members change. It is only ever [`NEVER`].
     HandBack,
+    /// The connections of the members that the broker has silenced are checked.
+    Silence,
 }
 
 /// Names a timer. Timers of the group as a whole have an empty member id.

@@ -5,6 +5,7 @@
 //! for something else lets two members work on one key. The opposite mistake makes keys wait.
 
 use super::Family;
+use crate::group::hooks::SilentClient;
 use crate::group::model::client::Version;
 use crate::group::state::Member;
 
@@ -28,6 +29,15 @@ impl Member {
                 | Family::KafkaPython2
                 | Family::KafkaPython3
         )
+    }
+
+    /// Returns how its client behaves if it stops its heartbeats at a change of its assignment; `None` if it is known to
+    /// keep them up during a batch.
+    pub(in crate::elastic) fn silent_client(&self) -> Option<SilentClient> {
+        if self.habits().family == Family::FranzGo {
+            return (!self.is_classic()).then_some(SilentClient::ClosesIdleConnections);
+        }
+        (!self.limits_batches_to_timeout()).then_some(SilentClient::StaysConnected)
     }
 
     /// Returns whether each Fetch shows that its application polls. Other clients fetch in the background.

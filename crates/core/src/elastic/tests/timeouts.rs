@@ -2,6 +2,7 @@
 
 mod classic_members;
 mod late_members;
+mod silent_members;
 
 use anabranch_wire::ErrorCode;
 

@@ -260,12 +260,16 @@ impl<H: Hooks> GroupCoordinator<H> {
         let must_rejoin = self.blocks_rebalance(step.topics, group, id);
         if must_rejoin && !self.is_postponed(step, group, id) {
             self.tell_to_rejoin(now.mono_ms, group, id);
+            self.review_classic_silence(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }
         self.timers.cancel(&TimerKey::new(group, id, TimerKind::Rejoin));
         let is_idle = !must_rejoin && !self.timers.is_set(&TimerKey::new(group, id, TimerKind::Sync));
         if is_idle && self.member(group, id).is_some_and(MemberState::is_reconciled) {
             self.unbind_if_settled(group, id);
+            self.silences.forget(group, id);
+        } else if self.silences.is_told(group, id) {
+            self.silences.forget(group, id);
         }
         ErrorCode::None
     }

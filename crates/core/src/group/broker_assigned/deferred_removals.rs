@@ -8,6 +8,8 @@
 //! - has closed its connections, other than for being idle;
 //! - has been overdue for [`Hooks::removal_wait_ms`].
 //!
+//! For a member that the broker has [silenced](super::silent_members), the last two have rules of their own.
+//!
 //! The wait is volatile. After a restart of the broker the member has one session timeout, like all others.
 
 use std::collections::BTreeSet;
@@ -23,6 +25,12 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn outlives_deadline(&mut self, step: &mut Step<'_>, key: &TimerKey) -> bool {
         if self.timers.is_overdue(key) {
             return false;
+        }
+        let silence_ms = self.silence_wait_at(step, key);
+        if silence_ms > 0 && !self.has_left(&key.group, &key.member) {
+            let what = "has sent no heartbeat since the broker changed its assignment,";
+            self.await_member(step, key, silence_ms, what);
+            return true;
         }
         let cause = match key.kind {
             TimerKind::Session => RemovalCause::SessionTimeout {
@@ -57,15 +65,30 @@ impl<H: Hooks> GroupCoordinator<H> {
         let Some(wait_ms) = self.wait_for(step, &key.group, &key.member, cause) else {
             return false;
         };
+        let what = match cause {
+            RemovalCause::Leave => "has left",
+            RemovalCause::SessionTimeout { .. } | RemovalCause::RebalanceTimeout => "has timed out",
+        };
+        self.await_member(step, key, wait_ms, what);
+        true
+    }
+
+    /// Returns for how many milliseconds a deadline may be overdue because the broker has silenced its member.
+    fn silence_wait_at(&self, step: &Step<'_>, key: &TimerKey) -> u64 {
+        if key.kind == TimerKind::Session {
+            self.silence_wait_ms(step.now.mono_ms, step.topics, &key.group, &key.member)
+        } else {
+            0
+        }
+    }
+
+    /// Makes a deadline overdue. `what` says what the member has done, for the notice.
+    fn await_member(&mut self, step: &mut Step<'_>, key: &TimerKey, wait_ms: u64, what: &str) {
         let now_ms = step.now.mono_ms;
         let earlier_ms = self.timers.overdue_since_ms(&key.group, &key.member);
         let until_ms = earlier_ms.unwrap_or(now_ms).saturating_add(wait_ms);
         self.timers.postpone(key.clone(), now_ms, until_ms);
         if earlier_ms.is_none() {
-            let what = match cause {
-                RemovalCause::Leave => "has left",
-                RemovalCause::SessionTimeout { .. } | RemovalCause::RebalanceTimeout => "has timed out",
-            };
             let text = format!(
                 "member {} {what} and may still be working on a batch; it keeps its assignment until it rejoins or \
                  disconnects, for at most {wait_ms} ms (elastic.removed.wait.ms)",
@@ -73,7 +96,6 @@ impl<H: Hooks> GroupCoordinator<H> {
             );
             step.notice(&key.group, text);
         }
-        true
     }
 
     /// Reports to the hooks that Kafka would take a member's partitions now. Returns for how many milliseconds it may keep
@@ -110,7 +132,11 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Makes the removal of each member due that is waited for and whose process has ended.
     pub(crate) fn stop_awaiting_disconnected(&mut self) {
-        let is_gone = |key: &&TimerKey| !self.hooks.may_be_running(&key.group, &key.member);
+        let is_gone = |key: &&TimerKey| {
+            let is_silenced =
+                key.kind == TimerKind::Session && self.silences.is_told(&key.group, &key.member);
+            !is_silenced && !self.hooks.may_be_running(&key.group, &key.member)
+        };
         for key in Vec::from_iter(self.timers.overdue().filter(is_gone).cloned()) {
             self.timers.postpone(key, 0, 0);
         }
@@ -122,6 +148,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         for key in Vec::from_iter(self.timers.overdue_in(group).cloned()) {
             let view = self.model.view(group);
             let wait_ms = self.hooks.removal_wait_ms(view, step.topics, &key.member);
+            let wait_ms = wait_ms.max(self.silence_wait_at(step, &key));
             if let Some(since_ms) = self.timers.overdue_since_ms(group, &key.member) {
                 self.timers
                     .postpone(key, since_ms, since_ms.saturating_add(wait_ms));

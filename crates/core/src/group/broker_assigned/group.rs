@@ -160,6 +160,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         for id in concerned {
             self.bind_to_timeout(step.now.mono_ms, group, &id);
         }
+        self.expect_silences(group, cause);
         if is_empty {
             self.planned_topics.remove(group);
         } else {

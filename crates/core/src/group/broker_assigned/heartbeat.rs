@@ -139,6 +139,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let sender = self.member(group, &request.member_id);
         let repeats = sender.is_some_and(MemberState::may_lose_responses);
         if self.is_keep_alive(caller, request) || sender.is_some_and(|state| state.has_lost_epoch(request)) {
+            self.silences.forget(group, &request.member_id);
             self.restart_session(step.now.mono_ms, group, &request.member_id);
             return self.answer(step.topics, (group, &request.member_id), repeats, request);
         }
@@ -175,6 +176,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         let released_before = before.as_ref().map(|state| &state.current);
         let was_late = self.is_late(group, &id);
         self.watch_release_after(step.now.mono_ms, group, &id, released_before);
+        if let Some(before) = released_before {
+            self.review_silence(step.now.mono_ms, &id, request, before);
+        }
         if was_late {
             self.review_return(step, group, &id);
         }
@@ -269,6 +273,9 @@ impl<H: Hooks> GroupCoordinator<H> {
                     state.member.is_classic() || state.current.epoch == LEAVE_FOR_A_WHILE
                 });
                 if !released {
+                    // A successor shows that a silent member is gone.
+                    self.silences.forget(group, &holder);
+                    self.stop_awaiting_disconnected();
                     let text = format!("member {holder} still holds the instance id");
                     return Err(Refused::new(ErrorCode::UnreleasedInstanceId, text));
                 }
@@ -389,6 +396,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 format!("member {id} is not in the group"),
             ));
         }
+        self.silences.forget(group, id);
         if request.member_epoch == LEAVE_FOR_A_WHILE {
             self.leave_for_a_while(step, group, id);
         } else if !self.outlives_leave(step, group, id) {

@@ -109,7 +109,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         let is_revoking = view
             .member(id)
             .is_some_and(|state| state.current.progress == Progress::Unrevoked);
-        if is_revoking && !has_moved {
+        if has_moved {
+            self.recover_silence(now_ms, group, id, is_revoking);
+        } else if is_revoking {
             self.bind_to_timeout(now_ms, group, id);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! - `group`: members come, the group epoch grows, the target assignment is made anew; `departures`: members go.
 //! - `deferred_removals`: members that keep their assignment after a timeout; `late_members`: those that the
-//!   rebalance timeout does not bind.
+//!   rebalance timeout does not bind; `silent_members`: those that stop their heartbeats at a move of the broker.
 //! - `reconcile`: one step of one member towards its target; pure.
 //! - `heartbeat`: members of the consumer protocol (KIP-848); `holds`: when such a member's next step waits.
 //! - `classic`: members of the classic protocol, without a client leader and without a barrier; `rejoin`: when such a
@@ -21,6 +21,7 @@ mod parked;
 mod pending_ids;
 mod reconcile;
 mod rejoin;
+mod silent_members;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -33,4 +34,5 @@ pub(super) use holds::Holds;
 pub(super) use late_members::EpochCause;
 pub(super) use parked::Parked;
 pub(super) use pending_ids::PendingIds;
+pub(super) use silent_members::Silences;
 pub(super) use subscription::Regexes;

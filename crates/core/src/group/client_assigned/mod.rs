@@ -390,7 +390,8 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// A deadline of a group with a client leader.
     pub(super) fn barrier_timer(&mut self, step: &mut Step<'_>, key: &TimerKey) {
-        if matches!(key.kind, TimerKind::JoinPhase | TimerKind::SyncPhase) && self.undo_hand_back(step, key) {
+        let ends_phase = matches!(key.kind, TimerKind::JoinPhase | TimerKind::SyncPhase);
+        if (ends_phase || self.may_be_silenced(key)) && self.undo_hand_back(step, key) {
             return;
         }
         self.at_barrier(step, &key.group, |barrier, context| match key.kind {
@@ -404,6 +405,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             | TimerKind::Leave
             | TimerKind::Change
             | TimerKind::HandBack
+            | TimerKind::Silence
             | TimerKind::Parked => {}
         });
     }

@@ -212,6 +212,10 @@ impl<H: Hooks> GroupCoordinator<H> {
             if session.is_none() || player.is_new || player.join.is_some() || player.sync.is_some() {
                 self.restart_session(now_ms, group, id);
             }
+            // It may have heard of the hand-back, and stopped its heartbeats.
+            if barrier.is_hand_back() && barrier.phase == Phase::Joining && player.join.is_none() {
+                self.begin_silence(now_ms, group, id);
+            }
             if let Some(token) = player.join {
                 self.adopt_join(now_ms, token, player.last_join(group, id), player.is_new);
             }
@@ -229,7 +233,16 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    /// Handles the end of a phase. Returns whether it was one of a hand-back, and removes nobody.
+    /// Returns whether a deadline is the session of a running member whose client may stop its heartbeats at a rebalance.
+    pub(super) fn may_be_silenced(&self, key: &TimerKey) -> bool {
+        let state = self.member(&key.group, &key.member);
+        key.kind == TimerKind::Session
+            && self.is_mirrored(&key.group)
+            && self.hooks.may_be_running(&key.group, &key.member)
+            && state.is_some_and(|state| self.hooks.silent_client(&state.member).is_some())
+    }
+
+    /// Handles the end of a phase or a session. Returns whether it was in a hand-back, and removes nobody.
     pub(super) fn undo_hand_back(&mut self, step: &mut Step<'_>, key: &TimerKey) -> bool {
         let group = key.group.as_str();
         if !self.barriers.get(group).is_some_and(Barrier::is_hand_back)
@@ -278,6 +291,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 self.timers.cancel(&TimerKey::new(group, id, kind));
             }
         }
+        self.silences.forget_group(group);
         step.notice(group, "a client leads the group again".to_owned());
         let change = GroupChange::Led {
             group: group.to_owned(),

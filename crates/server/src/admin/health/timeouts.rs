@@ -18,7 +18,8 @@ pub(super) fn describe(health: &mut Health, node: &Node) {
     };
     let overdue = node.groups().overdue_members(&health.group);
     let overdue = Vec::from_iter(overdue.iter().filter_map(|(member_id, _)| name(member_id)));
-    let late = Vec::from_iter(node.groups().late_members(&health.group).iter().filter_map(name));
+    let mut late = Vec::from_iter(node.groups().late_members(&health.group).iter().filter_map(name));
+    late.retain(|member| !overdue.contains(member));
     if !overdue.is_empty() {
         let sentence = format!(
             "The broker waits for {}, which timed out or left and may still be working on a batch. Such a member \

@@ -62,6 +62,8 @@ pub(crate) struct Faults {
     /// Metadata requests that name this topic wait until it is unset, and are counted.
     pub(super) held_topic: Option<&'static str>,
     pub(super) held_requests: usize,
+    /// Counts the ConsumerGroupHeartbeats that Kafka has responded to.
+    consumer_heartbeats: usize,
     /// The newest version of an API.
     pub(super) newest: Option<(ApiKey, i16)>,
     /// Groups have no settings, as before Kafka 4.0.
@@ -131,6 +133,10 @@ impl Link {
         self.faults.lock().unwrap().held_requests
     }
 
+    pub(super) fn consumer_heartbeats(&self) -> usize {
+        self.faults.lock().unwrap().consumer_heartbeats
+    }
+
     pub(crate) fn set(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.faults.lock().unwrap());
     }
@@ -193,6 +199,7 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
+        let shared = &faults;
         let faults = *faults.lock().unwrap();
         let is_write = incoming.header.api_key == ApiKey::Produce;
         if faults.is_down || (faults.rejects_writes && is_write) {
@@ -208,6 +215,9 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
                 with_length(&kafka.frame().await?)
             }
         };
+        if incoming.header.api_key == ApiKey::ConsumerGroupHeartbeat {
+            shared.lock().unwrap().consumer_heartbeats += 1;
+        }
         if let Some(lag) = lag.filter(|_| incoming.header.api_key == ApiKey::Fetch) {
             tokio::time::sleep(lag).await;
         }

@@ -22,6 +22,7 @@ mod records;
 mod replicas;
 mod requests;
 mod restrictions;
+mod silent_members;
 pub(crate) mod spread;
 mod standing;
 mod start;

@@ -49,6 +49,8 @@ impl<H: Host> Forwarder<H> {
                 false => Err(ErrorCode::UnknownMemberId),
             };
         }
+        let epoch = &mut request.generation_id_or_member_epoch;
+        *epoch = self.epoch_in_kafka(&request.member_id, *epoch);
         self.shard.read(|node| {
             if !node.groups().is_member(&request.group_id, &request.member_id) {
                 request.generation_id_or_member_epoch = NO_GENERATION;

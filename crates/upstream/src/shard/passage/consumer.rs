@@ -27,7 +27,7 @@ fn sorted(topics: &[TopicPartitions]) -> Partitions {
     all
 }
 
-fn to_assignment(partitions: Partitions) -> Assignment {
+pub(super) fn to_assignment(partitions: Partitions) -> Assignment {
     let topic_partitions =
         Vec::from_iter(partitions.into_iter().map(|(topic, partitions)| TopicPartitions {
             topic_id: topic.0,
@@ -80,8 +80,9 @@ impl<H: Host> Forwarder<H> {
     /// Forwards a ConsumerGroupHeartbeat. The error is UNSUPPORTED_VERSION if Kafka lacks the protocol.
     pub async fn consumer_heartbeat(
         self,
-        request: ConsumerGroupHeartbeatRequest,
+        mut request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
+        request.member_epoch = self.epoch_in_kafka(&request.member_id, request.member_epoch);
         let (group, id, epoch) = (&request.group_id, &request.member_id, request.member_epoch);
         if epoch > 0 && !self.is_member(group, id) {
             return fenced();
@@ -155,6 +156,7 @@ impl<H: Host> Forwarder<H> {
         let (group, id, mut passage) = (&request.group_id, &request.member_id, self.passage());
         let caller = &self.caller;
         let epoch = response.member_epoch;
+        let kafkas_interval_ms = response.heartbeat_interval_ms;
         let is_urgent = !passage.urgent.is_empty();
         if passage.is_draining || is_urgent {
             passage
@@ -197,6 +199,7 @@ impl<H: Host> Forwarder<H> {
         if request.member_epoch == 0 {
             passage.note_member_change();
         }
+        self.keep_session(&mut passage, (group, id), epoch, kafkas_interval_ms);
         if epoch < 0 || !passage.is_open {
             return;
         }

@@ -10,6 +10,7 @@
 //! | `commit_queue` | the commits that a connection has in flight |
 //! | `watch` | the group's task: direct members, their offsets, and when to take the group |
 //! | `taking` | moving the members from Kafka's coordinator to the shard's |
+//! | `silent` | the sessions of members that stop their heartbeats when they are told to revoke for that |
 //! | `suspended` | the same for a suspended group, which need not be stable |
 //! | `urgent` | the same for a skip, a dead letter or a split on request |
 //! | `released` | when a released group is reported again |
@@ -20,6 +21,7 @@ mod commit_queue;
 mod commits;
 mod consumer;
 mod released;
+mod silent;
 mod suspended;
 mod taking;
 mod unanswered;
@@ -91,6 +93,7 @@ pub(super) struct Passage {
     overridden: BTreeSet<String>,
     /// Kafka's latest assignments that members of the consumer protocol have not reported as owned.
     unacknowledged: BTreeMap<String, consumer::Partitions>,
+    silent: silent::SilentMembers,
     commits: BTreeMap<Connection, commit_queue::CommitQueue>,
     /// Each join in flight has a clone.
     joins: Arc<()>,
