@@ -18,8 +18,8 @@ Examples:
   anabranch cluster
   anabranch cluster -b broker.example:9092 --format json
   anabranch cluster config                          the settings of the running broker
-  anabranch cluster config elastic.mode=off         split nothing, except where a topic or group says so
-  anabranch cluster config --unset elastic.mode
+  anabranch cluster config elastic.slices.max=8     at most 8 members share a partition
+  anabranch cluster config --unset elastic.slices.max
   anabranch cluster drain 2                         move all work off node 2 (upstream mode)
   anabranch cluster undrain 2
   anabranch cluster finalize                        end an upgrade; it cannot be rolled back afterwards";

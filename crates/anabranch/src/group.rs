@@ -10,6 +10,7 @@ mod brakes;
 mod connector;
 mod defer;
 mod describe;
+mod disable;
 mod drill;
 mod elastic;
 mod enable;
@@ -45,7 +46,7 @@ Examples:
   anabranch group drill billing                                    test it in staging
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group enable billing --order-by value:/account/id      keep the order of a field instead
-  anabranch group config billing elastic.order=partition           stop splitting it
+  anabranch group disable billing                                  stop splitting it
   anabranch group apply groups.toml --dry-run                      compare the groups with a file
   anabranch group limit billing --records-per-second 40            slow it down
   anabranch group suspend billing                                  stop it while its members run
@@ -95,6 +96,8 @@ enum GroupCommand {
     },
     /// Turn splitting on for a group, and say what its application needs of a partition.
     Enable(enable::Args),
+    /// Turn splitting off for a group, and wait until each partition has one member. No offset falls.
+    Disable(disable::Args),
     /// Make the settings of groups match a TOML file, with the checks of `group enable`.
     Apply(apply::Args),
     /// Print the settings of groups as a file for `group apply`.
@@ -148,6 +151,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Enable(what) => enable::run(&kafka()?, &args.connection, &args.admin, what, format),
+        GroupCommand::Disable(what) => disable::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Apply(what) => apply::run(&args.connection, &args.admin, what, format),
         GroupCommand::Export { regex } => apply::export::run(&kafka()?, regex.as_deref(), format),
         GroupCommand::Drill(what) => drill::run(&args.admin, what, format),

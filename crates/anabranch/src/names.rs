@@ -85,6 +85,7 @@ mod tests {
                 eligible: true,
                 reason: None,
                 paused: false,
+                splitting: false,
                 never_split: None,
                 gain: None,
             },

@@ -370,7 +370,7 @@ impl Started {
             &[
                 "elastic.order enables every group. A split gives wrong results in an application that fails",
                 "the safety checklist. To see the list: anabranch group enable GROUP --dry-run",
-                "To exempt a group: anabranch group config GROUP elastic.order=partition",
+                "To exempt a group: anabranch group disable GROUP",
             ]
         };
         format!("  splitting   {}\n", lines.join("\n              "))

@@ -150,7 +150,9 @@ fn failure(error: &ApiError, owner: ConfigOwner<'_>, verb: &str) -> Failure {
     };
     let failure = error.failure(&format!("{verb} the settings of {whose}"));
     if error.is(ErrorCode::InvalidConfig) {
-        failure.hint(format!("`anabranch {command}` lists them; nothing was changed"))
+        failure.hint(format!(
+            "`anabranch {command}` lists the settings; nothing was changed"
+        ))
     } else {
         failure
     }

@@ -286,7 +286,7 @@ impl Declaration<'_> {
         ));
         lines.push(format!(
             "`{}` turns splitting off.",
-            config_command(group, "elastic.order=partition", &url.broker_flags())
+            group_command("disable", group, &(url.broker_flags() + &url.listener_flag()))
         ));
         lines
     }

@@ -39,7 +39,7 @@ pub(super) struct Args {
     /// How long to wait for the release. The node continues it afterwards.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
-    /// Do not wait for the slices to merge: remove the members, which then resume in Kafka at the slowest slice. Says first how many records will be delivered again.
+    /// Do not wait for the slices to merge: remove the members, which then resume in Kafka at the slowest slice. Says first how many records will be delivered again. It is needed if the members have dropped a split topic with such records.
     #[arg(long, conflicts_with = "upstream")]
     force: bool,
     /// With all nodes down and the group stopped: also set its offsets in Kafka back to its lowest positions in the state topic. That brings back records that it has skipped since.
@@ -82,6 +82,12 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         );
         return Err(Failure::failed(text).hint(format!("nothing was changed; run `{}` first", brake.remedy)));
     }
+    if before.dropped_records > 0 && !args.force {
+        return Err(with_in_force(
+            needs_force(group, &before, url),
+            "nothing was changed",
+        ));
+    }
     let has_readers = before.split_partitions > 0 && before.state != "free";
     let split = if has_readers {
         api.split_partitions(group)?
@@ -122,13 +128,6 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         await_release(&admin, api, url, args, format)?;
         return print_released(group, &forced, &uncommitted(), args, format);
     }
-    if before.dropped_records > 0 {
-        let warning = format!(
-            "no member reads one of its split topics, so Kafka will deliver about {} of it again",
-            committed_records(before.dropped_records)
-        );
-        output::note(&warning, format);
-    }
     store_release(&admin, group)?;
     // Scripts rely on `group enable` alone to undo a release.
     if before.split_partitions > 0 && api.group(group).is_ok_and(|found| found.elastic.paused) {
@@ -137,11 +136,21 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         output::note("resumed the group, which was paused", format);
     }
     let after = await_release(&admin, api, url, args, format)?;
-    let repeats = Custody {
-        dropped_records: before.dropped_records,
-        ..after
-    };
-    print_released(group, &repeats, &uncommitted(), args, format)
+    print_released(group, &after, &uncommitted(), args, format)
+}
+
+/// Returns the failure for a group whose members have dropped a split topic, so that nobody merges its slices.
+fn needs_force(group: &str, custody: &Custody, url: &AdminUrl) -> Failure {
+    let flags = format!(" --force{}{}", url.broker_flags(), url.listener_flag());
+    Failure::failed(format!(
+        "group \"{group}\" is not released: its members have dropped a split topic, of which Kafka would deliver about {} again",
+        committed_records(custody.dropped_records)
+    ))
+    .hint(format!(
+        "let a member read that topic until its slices have merged, or deliver about {} again: `{}`",
+        committed_records(custody.repeated_records),
+        output::group_command("release", group, &flags)
+    ))
 }
 
 /// Describes an owner without a commit that may well be correct.
@@ -209,6 +218,9 @@ fn await_release(
             || is_turned_on(admin, group),
         )? {
             return Ok(Some(result.map(|()| custody)));
+        }
+        if custody.dropped_records > 0 && !args.force {
+            return Err(needs_force(group, &custody, url));
         }
         let is_news = |(last, at): &(Custody, Instant)| {
             last.state != custody.state || (*last != custody && at.elapsed() >= REPORT_INTERVAL)
@@ -362,7 +374,7 @@ fn print_released(
     format: Format,
 ) -> Outcome {
     let id = output::argument(group);
-    let records = custody.repeated_records.max(custody.dropped_records);
+    let records = custody.repeated_records;
     if format == Format::Json {
         return output::print_json(
             &json!({"group": group, "repeated_records": records, "uncommitted_members": uncommitted}),
@@ -374,10 +386,6 @@ fn print_released(
             0 => "No committed record is repeated.".to_owned(),
             _ if args.force => format!(
                 "It resumes at its slowest slice, so about {} will be repeated.",
-                committed_records(records)
-            ),
-            _ if custody.repeated_records == 0 => format!(
-                "No member has merged the slices of a topic that they have dropped, so about {} of it will be repeated when it is read again.",
                 committed_records(records)
             ),
             _ => format!(

@@ -120,6 +120,7 @@ fn picture(groups: usize) -> Picture {
                 eligible: true,
                 reason: None,
                 paused: false,
+                splitting: false,
                 never_split: None,
                 gain: None,
             },

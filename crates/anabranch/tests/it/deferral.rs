@@ -251,3 +251,16 @@ fn the_command_outlasts_a_restart_and_names_an_older_release() {
         "older release",
     );
 }
+
+#[test]
+fn disabling_cancels_a_deferral_and_repeats_nothing() {
+    for at_node in [false, true] {
+        let mut incident = Incident::start(at_node);
+        incident.defer();
+        incident.produce(BACKLOG + 1..BACKLOG + 51);
+        let disabled = incident.run("group disable g").expect(0);
+        has(&disabled.err, "ends the group's deferral");
+        has(&disabled.text(), "keeps slice offsets");
+        incident.finish(BACKLOG + 51);
+    }
+}

@@ -26,6 +26,8 @@ mod deferral;
 #[cfg(test)]
 mod demo;
 #[cfg(test)]
+mod disabling;
+#[cfg(test)]
 mod disk;
 #[cfg(test)]
 mod drill;

@@ -164,7 +164,7 @@ fn the_start_up_text_names_the_checklist_if_all_groups_are_enabled() {
         for part in [
             "the safety checklist",
             "group enable GROUP --dry-run",
-            "group config GROUP elastic.order=partition",
+            "group disable GROUP",
         ] {
             assert_eq!(text.contains(part), is_listed, "{part}: {text}");
         }

@@ -47,7 +47,9 @@ rows! {
          not wait for it.";
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
         "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members of an enabled group, when \
-         one is behind and others have time. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
+         one is behind and others have time. off: as Apache Kafka; existing splits merge, and the offsets of their members fall, which `anabranch group \
+         disable` avoids. A topic's own off also holds for an enabled group, unless that has accepted topic-off. Setting off for a topic or \
+         the broker fails if an enabled group would stay split. queues: the number of queues of the topic follows the \
          largest group, and only enabled groups are split; on a group it is as off.";
     ORDER: "elastic.order", String, "partition", Check::OneOf(&["partition", "key", "none"]),
         "What the application needs of a partition. partition: the order of all its records, as on Apache Kafka, so the group is \

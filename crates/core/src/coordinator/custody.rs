@@ -204,12 +204,15 @@ impl Coordinator {
             .collect()
     }
 
-    /// Ends the own state of dropped topics, once nothing else keeps a released group from Kafka. Their splits end at the
-    /// slowest slice.
+    /// Ends the own state of dropped topics, once nothing else keeps a released group from Kafka. A split that would repeat
+    /// committed records there stays, and keeps the group here until the release is forced.
     pub fn release_dropped(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
         let dropped = self.dropped_with_own_state(topics, group);
         let is_last = self.with_own_state(group).all(|tp| dropped.contains(&tp));
-        if dropped.is_empty() || !is_last {
+        let repeats_any = dropped.iter().any(|tp| self.repeated_by_kafka(group, *tp) > 0);
+        // The transactions of a held group fail, so such a group cannot wait for an operator.
+        let needs_force = repeats_any && !self.is_transactional(group);
+        if dropped.is_empty() || !is_last || needs_force {
             return Effects::default();
         }
         self.edit(now, topics, group, |elastic, group| {
@@ -268,6 +271,12 @@ impl Coordinator {
                 .record(&mut step, GroupChange::NeverSplit { group, reason });
         }
         step.effects
+    }
+
+    /// Estimates the committed records of a partition that Kafka would deliver again.
+    pub fn repeated_by_kafka(&self, group: &str, key: (TopicId, i32)) -> u64 {
+        let from = self.resume_offset(group, key).unwrap_or(0);
+        self.repeated_from(group, key, from).0
     }
 
     /// Estimates how many committed records a single consumer gets again if it resumes a partition at `offset`. All

@@ -50,6 +50,7 @@ mod retention_clock;
 mod shared_settings;
 mod shares;
 mod snapshot;
+mod switching_off;
 mod topics;
 mod transactions;
 

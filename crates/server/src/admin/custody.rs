@@ -123,6 +123,13 @@ pub(super) async fn release(
         let text = format!("group {group:?} stays held until all its members have stopped: {why}");
         return Err(unavailable("unavailable", &text).into());
     }
+    if before.dropped_records > 0 && !request.force {
+        let text = format!(
+            "group {group:?} was not released, and nothing was changed: {}, or force the release",
+            dropped_clause(&before)
+        );
+        return Err(refused(StatusCode::CONFLICT, "needs-force", &text).into());
+    }
     configure(&broker, &group, &[("elastic.mode", "off"), (RELEASED, "true")]).await?;
     if request.force {
         let forced = broker.backend.force_release(&group).await;
@@ -149,6 +156,15 @@ fn is_paused(broker: &Broker, group: &str) -> bool {
     })
 }
 
+/// Says what the splits of dropped topics cost, and how to avoid that.
+fn dropped_clause(custody: &Custody) -> String {
+    format!(
+        "its members have dropped a split topic, of which Kafka would deliver about {} again. Let a member read that \
+         topic until its slices have merged",
+        plural(custody.dropped_records, "committed record")
+    )
+}
+
 /// Says in a sentence who coordinates a group.
 pub(super) fn sentence(custody: &Custody) -> String {
     let repeats = || plural(custody.repeated_records, "committed record");
@@ -161,6 +177,11 @@ pub(super) fn sentence(custody: &Custody) -> String {
         "free" => "Kafka coordinates it, and none of its members uses this node".to_owned(),
         "passed" => "Kafka coordinates it, through this node".to_owned(),
         "taking" => "This node is taking it over from Kafka".to_owned(),
+        "merging" if custody.dropped_records > 0 => format!(
+            "This node cannot give it back to Kafka: {}, or force the release, which would deliver about {} again",
+            dropped_clause(custody),
+            repeats()
+        ),
         "merging" => format!(
             "This node coordinates it until its slices have merged, and then gives it back to Kafka. A forced release \
              would deliver about {} again",

@@ -1,4 +1,5 @@
 //! Logs the groups that an operator may want to enable: those that would gain, and those whose stored split merges.
+//! At the start it also names the enabled groups that the broker's `elastic.mode=off` does not reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -18,6 +19,12 @@ const GAIN_PAUSE_MS: u64 = 3_600_000;
 
 /// Logs for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
+    if let Some(groups) = broker.with(|core| core.node().groups_beyond_off()) {
+        tracing::warn!(
+            "the broker's elastic.mode=off does not stop the splits of these enabled groups, which go by a narrower \
+             one: {groups}; to stop them, run `anabranch group disable GROUP` for each"
+        );
+    }
     let mut log = EnablingLog::default();
     loop {
         let admin = admin.clone();

@@ -85,6 +85,9 @@ pub struct Elastic {
     pub eligible: bool,
     /// Why it is not split, as a sentence; `None` if it may be split.
     pub reason: Option<String>,
+    /// Whether several members read one partition, or are about to; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub splitting: bool,
     /// Whether an operator has paused the planner for the group.
     pub paused: bool,
     /// Why the broker has marked the group as one that is not split; absent without a mark. Resuming the group clears it.

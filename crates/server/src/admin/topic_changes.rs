@@ -69,7 +69,10 @@ pub(super) async fn configure(
             .map(|(name, op, value)| AlterConfig { name, op, value }),
     );
     let resource = Resource::Topic(topic.clone());
-    let decide = |update: &Update<'_>| update.node().incremental_alter_configs(&resource, &changes);
+    let decide = |update: &Update<'_>| {
+        update.node().check_off(&resource, &changes, false)?;
+        update.node().incremental_alter_configs(&resource, &changes)
+    };
     change(&door, &user, (&topic, "configured"), decide).await
 }
 

@@ -85,6 +85,10 @@ fn elastic(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot) -> 
         eligible: reason.is_none(),
         reason,
         paused: state.is_some_and(|state| state.paused),
+        splitting: state.and_then(|state| state.consumer()).is_some_and(|consumer| {
+            let mut shared = consumer.shared.iter();
+            shared.any(|(key, sharers)| sharers.len() > 1 && consumer.owners.contains_key(key))
+        }),
         never_split: state.and_then(|state| state.never_split.clone()),
         gain: snapshot
             .gain()

@@ -157,9 +157,15 @@ pub(crate) fn alter(call: Call<'_>, request: AlterConfigsRequest) -> Result<Pend
                 .collect();
             let (kind, name) = (resource.resource_type, resource.resource_name);
             let (error_code, error_message) = change(&call, update, request.validate_only, |update| {
-                update
-                    .node()
-                    .alter_configs(&update.node().resource(kind, &name)?, &all)
+                let node = update.node();
+                let resource = node.resource(kind, &name)?;
+                let changes = all.iter().cloned().map(|(name, value)| AlterConfig {
+                    name,
+                    op: AlterOp::Set,
+                    value,
+                });
+                node.check_off(&resource, &Vec::from_iter(changes), true)?;
+                node.alter_configs(&resource, &all)
             });
             alter_configs::AlterConfigsResourceResponse {
                 error_code,
@@ -197,9 +203,10 @@ pub(crate) fn incremental_alter(
                     })
                 });
                 let changes: Vec<_> = changes.collect::<Result<_, Refused>>()?;
-                update
-                    .node()
-                    .incremental_alter_configs(&update.node().resource(kind, &name)?, &changes)
+                let node = update.node();
+                let resource = node.resource(kind, &name)?;
+                node.check_off(&resource, &changes, false)?;
+                node.incremental_alter_configs(&resource, &changes)
             });
             incremental_alter_configs::AlterConfigsResourceResponse {
                 error_code,

@@ -141,7 +141,7 @@ pub struct Custody {
     pub split_partitions: usize,
     /// About so many committed records are delivered again if the group resumes in Kafka now.
     pub repeated_records: u64,
-    /// So many of those are in topics that its members have dropped. No member merges them, so a release repeats them too.
+    /// So many of those are in topics that its members have dropped. No member merges them, so only a forced release succeeds.
     #[serde(default)]
     pub dropped_records: u64,
 }

@@ -1,6 +1,6 @@
 //! Gives a held group back to Kafka while its members run, or while no node does.
 //!
-//! A group whose mode is `off` merges its slices, and splits that no member reads end at their slowest slice. Its
+//! A group whose mode is `off` merges its slices. Splits that no member reads end only if that repeats nothing. Its
 //! members then revoke their partitions and commit, and are removed.
 //! They join again through the node once Kafka has the offsets. A *forced* release removes them at once, and forgets the
 //! splits when Kafka has their lowest offsets.
@@ -13,7 +13,7 @@ use anabranch_client::{Address, Config};
 use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
 use anabranch_core::group::history::EventKind;
-use anabranch_core::ids::{Lsn, Offset, TopicId};
+use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::node::{Node, Options};
 use anabranch_engine::Recovery;
 
@@ -207,15 +207,8 @@ pub struct Status {
     pub split_partitions: usize,
     /// About so many committed records are delivered again if the group resumes in Kafka now.
     pub repeated_records: u64,
-    /// So many of those are in topics that its members have dropped, and are repeated after a release too.
+    /// So many of those are in topics that its members have dropped. Only a forced release ends those splits.
     pub dropped_records: u64,
-}
-
-/// Estimates the committed records of a partition that Kafka would deliver again.
-fn repeats_in(node: &Node, group: &str, key: (TopicId, i32)) -> u64 {
-    let groups = node.groups();
-    let from = groups.resume_offset(group, key).unwrap_or(0);
-    groups.repeated_from(group, key, from).0
 }
 
 /// Returns the estimate of repeated records for each split partition of a group.
@@ -227,7 +220,7 @@ fn repeats<'a>(node: &'a Node, group: &'a str) -> impl Iterator<Item = u64> {
         .into_iter()
         .flat_map(|state| &state.cursors);
     let split = cursors.filter(|(_, cursor)| matches!(cursor, Cursor::Divided(_)));
-    split.map(move |(key, _)| repeats_in(node, group, *key))
+    split.map(move |(key, _)| groups.repeated_by_kafka(group, *key))
 }
 
 /// Returns who coordinates a group. One that the shard does not know is `free`.
@@ -267,7 +260,7 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
             split_partitions: repeats(node, group).count(),
             repeated_records: repeats(node, group).fold(0, u64::saturating_add),
             dropped_records: dropped
-                .map(|key| repeats_in(node, group, key))
+                .map(|key| groups.repeated_by_kafka(group, key))
                 .fold(0, u64::saturating_add),
         }
     })

@@ -10,6 +10,7 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
+use crate::elastic::enabled::is_enabled;
 use crate::elastic::slot_schemes::{has_outdated_slots, siblings_without_key};
 use crate::group::Topics;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -94,7 +95,7 @@ impl Ownership {
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
-                    || has_outdated_slots(group, topics, (topic, tp.1))
+                    || (has_outdated_slots(group, topics, (topic, tp.1)) && is_enabled(group, topics))
                     || siblings_without_key(group, topics, self).any(|other| other == topic)
             })
             || check_stateless(group, topics).is_err()

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::config::{Layers, Reader, Scope, Source, Values, lookup, shown_value};
+use crate::elastic::SignKind;
 
 /// How a topic follows the size of its groups (`elastic.mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,8 +170,19 @@ impl<'a> ElasticKeys<'a> {
         let mode = mode(self.text("elastic.mode").trim());
         match (self.mode_of_topic(), mode) {
             (Mode::Queues, Mode::Slices) => Mode::Queues,
+            (Mode::Off, Mode::Slices) if self.yields_to_topic() => Mode::Off,
             _ => mode,
         }
+    }
+
+    /// Returns whether the topic's own mode goes before that of the group. It does in an enabled group, which may have begun to
+    /// read the topic without a check, unless the operator has accepted that the topic is off.
+    fn yields_to_topic(&self) -> bool {
+        let of_topic = self.of_topic.own;
+        let accepted = self.group.get(SignKind::SETTING).map_or("", String::as_str);
+        of_topic.is_some_and(|(own, _)| own.contains_key("elastic.mode"))
+            && self.order() != RecordOrder::Partition
+            && !SignKind::listed_in(accepted).any(|kind| kind == SignKind::TopicOff)
     }
 
     /// The same for the topic, whatever the group says.

@@ -130,3 +130,36 @@ fn offsets_do_not_fall_if_the_broker_restarts_after_a_seek() {
     world.calm();
     assert!(world.position("a").slice().is_some());
 }
+
+#[test]
+fn no_offset_falls_when_a_group_without_an_order_is_disabled() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.bench.topics.needs_no_order = true;
+    world.live(5);
+    let before = ["a", "b"].map(|name| world.position(name).to_wire());
+    world.disable();
+    world.live(120);
+    let [owner] = world.owners()[..] else {
+        panic!("{:?}", world.owners());
+    };
+    let owner = owner.to_owned();
+    let at = world.position(&owner).to_wire();
+    assert!(before.iter().all(|offset| at >= *offset), "{before:?}, {at}");
+}
+
+#[test]
+fn a_group_that_is_disabled_while_it_is_suspended_continues_at_one_member() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.live(5);
+    assert_eq!(world.owners().len(), 2);
+    world.bench.set_suspended(true);
+    world.live(5);
+    world.disable();
+    world.live(5);
+    world.bench.set_suspended(false);
+    for _ in 0..10 {
+        world.calm();
+        assert_eq!(world.owners().len(), 1);
+        world.live(1);
+    }
+}

@@ -20,7 +20,7 @@ macro_rules! with_brakes {
         concat!(
             $text,
             " `anabranch group limit` allows fewer members or records a second, `anabranch group suspend` stops the group, \
-             and elastic.order=partition turns splitting off."
+             and `anabranch group disable` turns splitting off."
         )
     };
 }

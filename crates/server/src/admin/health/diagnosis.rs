@@ -25,8 +25,8 @@ const KEY_CHARS_MAX: usize = 80;
 
 /// The action for a stall at a gap.
 const AT_GAP: &str = "Its commits end at a gap in its slice, as if the application commits only unbroken runs of offsets. \
-    Do not skip the record, which would lead to the next gap. Unless the member's log shows an error, set \
-    elastic.mode=off, stop the members, and run `anabranch group reset` with --shift-by 0. The records after the gap then come again.";
+    Do not skip the record, which would lead to the next gap. Unless the member's log shows an error, run \
+    `anabranch group disable`, stop the members, and run `anabranch group reset` with --shift-by 0. The records after the gap then come again.";
 
 /// The action for a stall while the group waits for polls.
 const AWAITS_POLL: &str = "A rebalance or a revocation waits for the members' next polls. A long call delays those, and \

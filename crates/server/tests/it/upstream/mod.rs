@@ -8,6 +8,7 @@ pub(crate) mod clocks;
 mod crash_loops;
 mod data_format;
 mod defer_route;
+mod dropped_topics;
 mod empty_groups;
 mod fitness;
 pub(crate) mod groups;

@@ -294,9 +294,29 @@ fn the_keepers_return_soon_if_a_sibling_has_lagged_during_its_pause() {
 }
 
 #[test]
-fn a_release_ends_the_split_of_a_dropped_topic_when_all_others_have_merged() {
+fn a_release_keeps_the_split_of_a_dropped_topic_that_would_repeat_committed_records() {
     let mut incident = Incident::with_two_topics();
     let second = incident.second();
+    incident.subscribe(&["t"]);
+    incident.bench.topics.elastic.mode = Mode::Off;
+    for _ in 0..30 {
+        incident.run(1, 2);
+        let bench = &mut incident.bench;
+        let effects = bench.coordinator.release_dropped(bench.now, &bench.topics, "g");
+        bench.take(effects);
+    }
+    assert!(!incident.view().is_split(incident.tp(0)));
+    assert!(incident.view().is_split(second));
+    assert!(incident.bench.coordinator.repeated_by_kafka("g", second) > 0);
+}
+
+#[test]
+fn a_release_ends_the_level_split_of_a_dropped_topic_when_all_others_have_merged() {
+    let mut incident = Incident::new(&["t", "u"], "uniform", &[600], &["a", "b", "c"]);
+    let second = incident.second();
+    incident.bench.topics.ends.insert(second, FIRST + 9_000);
+    incident.defer(Some(1)).unwrap();
+    incident.wait(2);
     incident.subscribe(&["t"]);
     incident.bench.topics.elastic.mode = Mode::Off;
     incident.wait(1);

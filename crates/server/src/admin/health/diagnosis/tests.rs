@@ -200,7 +200,7 @@ fn more_members_are_advised_only_for_a_backlog_of_healthy_ones() {
     ] {
         let action = failing.action.unwrap();
         assert!(
-            ["group limit", "group suspend", "order=partition"]
+            ["group limit", "group suspend", "group disable"]
                 .iter()
                 .all(|brake| action.contains(brake)),
             "{action}"

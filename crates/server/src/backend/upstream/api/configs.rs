@@ -145,6 +145,7 @@ pub(super) fn change(
     }
     let (changed, after) = broker.update(|update| {
         let (node, resource) = (update.node(), update.node().resource(kind, name)?);
+        node.check_off(&resource, changes, replaces)?;
         let commands = if replaces {
             let kept = node
                 .topic_by_name(name)
