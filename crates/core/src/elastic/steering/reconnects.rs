@@ -202,10 +202,11 @@ impl Steering {
             // A member that seeks to a time at every assignment never fetches a slice, so it is assigned again only once.
             let is_first_time = reconnect.reassigned.is_none_or(|before| before == name)
                 && self.is_found_time(group.id, &state.member, tp, fetch.request.offset);
+            let holder = self.holder(fetch, group, name, chain);
             // Members of sarama and kafka-go cannot seek.
             if state.member.habits().checks_start
                 || self.is_other_member(fetch, group.id, member_id)
-                || (self.holder(fetch, group, name, chain).may_be_elsewhere() && !is_first_time)
+                || (holder.may_be_elsewhere() && !is_first_time && !holder.may_have_sought_back(fetch))
             {
                 continue;
             }
