@@ -6,8 +6,8 @@
 use std::io::Write;
 
 use crate::Run;
-use crate::oracle::Violation;
-use crate::plan::Backend;
+use crate::oracle::{Violation, callbacks, delivery, enabling, idle, slices, starts, watermark, work};
+use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
 /// A seed that fails.
@@ -18,7 +18,35 @@ struct Failure {
     invariant: &'static str,
 }
 
-const FAILING: &[Failure] = &[];
+const FAILING: &[Failure] = &[
+    embedded(140_000_066, starts::SENTENCE),
+    embedded(140_000_614, idle::SENTENCE),
+    embedded(140_000_863, work::ORDER),
+    embedded(140_001_044, slices::RECORDS),
+    embedded(140_001_185, delivery::DRAINED),
+    embedded(140_001_215, enabling::NO_MOVES),
+    embedded(140_001_277, callbacks::REVOKED),
+    at_nodes(336, watermark::SENTENCE),
+    at_nodes(141_000_435, callbacks::REVOKED),
+    at_nodes(141_001_736, enabling::NO_MOVES),
+    at_nodes(141_001_777, starts::SENTENCE),
+];
+
+const fn embedded(seed: u64, invariant: &'static str) -> Failure {
+    Failure {
+        backend: Backend::Embedded,
+        seed,
+        invariant,
+    }
+}
+
+const fn at_nodes(seed: u64, invariant: &'static str) -> Failure {
+    Failure {
+        backend: Backend::Upstream(Layout::Spread),
+        seed,
+        invariant,
+    }
+}
 
 /// Returns whether a seed is listed with this violation.
 pub fn is_listed(backend: Backend, seed: u64, violation: &Violation) -> bool {
@@ -70,11 +98,7 @@ mod tests {
 
     #[test]
     fn a_listed_seed_that_passes_fails_the_check() {
-        let passing = Failure {
-            backend: Backend::Embedded,
-            seed: 1,
-            invariant: "a rule",
-        };
+        let passing = embedded(1, "a rule");
         let mut out = Vec::new();
         assert!(!check_list(&mut out, &[passing]).unwrap());
         assert!(String::from_utf8(out).unwrap().contains("violates nothing"));

@@ -13,7 +13,8 @@ use super::commits::Key;
 use super::{Oracles, Violation};
 use crate::sights::Sight;
 
-const SENTENCE: &str =
+/// The sentence.
+pub const SENTENCE: &str =
     "after a revocation by the broker, a partition without a commit begins where its last owner began";
 
 /// Where members began by their reset policy.
