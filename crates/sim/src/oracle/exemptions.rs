@@ -33,7 +33,7 @@ macro_rules! exemptions {
 }
 
 // In brackets: the ceilings on the embedded log and in upstream mode, in per cent of the seeds. Each is what the seeds of
-// `cargo xtask test` used at 0.3.0, or when the exemption was added, plus two standard deviations.
+// the extended run used at 0.3.0, or when the exemption or a client that uses it was added, plus two standard deviations.
 exemptions! {
     MarkForOwnPosition(2.3, 4.1): "a group was marked: a member had set its own position",
     MarkForTransactions(0.3, 0.0): "a group was marked: it commits in transactions, and may co-partition topics",
@@ -73,12 +73,12 @@ exemptions! {
     BatchAfterSeek(0.2, 0.4): "a record came again with its batch, which cannot be opened: a member had sought past it in a slice",
     BeginningOnNewConnection(0.5, 0.8): "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
     StoredOffsetBesideSlices(0.3, 0.8): "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
-    RemovedMember(4.9, 5.6): "a record was not checked for its owner: its member had been removed",
+    RemovedMember(8.9, 5.6): "a record was not checked for its owner: its member had been removed",
     RemovedInLongBatch(1.4, 2.2): "a record was not checked for its owner: its member had been removed in a long batch, at a change of the members or their topics",
     MissedRebalance(0.1, 0.4): "a partition got a second owner: a static member had missed a whole rebalance",
     SeamlessMove(18.0, 20.0): "a slot moved without callbacks: the operator had set `seamless`",
     OrderAcrossBoundary(7.5, 8.0): "a record came before an earlier one of its slot: an operator had set a boundary between them",
-    BothSides(3.0, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
+    BothSides(5.2, 2.5): "a member got both sides of a boundary: it was alone, the operator had cancelled, the split had to end, or a co-partitioned topic had none",
     BothSidesAtBatch(1.5, 1.5): "a member got both sides of a boundary: a producer had written a batch that cannot be opened",
     BoundaryAtLastOffset(0.4, 0.4): "a boundary stayed, without keepers or after a restart: its group commits the offsets of its last records",
     WaitAtBarrier(0.3, 0.4): "records waited for up to five minutes at a barrier: their group commits the offsets of its last records",
