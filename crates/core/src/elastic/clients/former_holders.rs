@@ -98,7 +98,7 @@ impl FormerHolders {
             let name = match own {
                 Some((name, chain)) => {
                     self.note(group.id, tp, name, chain);
-                    Some(name).filter(|_| chain.state() == ChainState::Held)
+                    (chain.state() == ChainState::Held).then_some(name)
                 }
                 None => {
                     let latest = self.latest.get(&key).and_then(|all| all.get(&tp));

@@ -11,6 +11,7 @@ use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
 use crate::limits::SERVED_CEILING_STEP;
+use crate::ordering::Deferral;
 
 /// The ranges of each split partition that are known to have no barrier. They are few, since each begins at a lowest position.
 #[derive(Debug, Default)]
@@ -42,7 +43,7 @@ impl BarrierFree {
             return None;
         }
         // New records do not keep their order with a deferred backlog.
-        let boundary = split.deferral().map(|deferral| deferral.boundary());
+        let boundary = split.deferral().map(Deferral::boundary);
         let new_side = boundary.filter(|boundary| sieve.start() >= *boundary);
         let passed = split.chain(plan.chain).and_then(end_of_whole_slice);
         let from = new_side.into_iter().chain(passed);
