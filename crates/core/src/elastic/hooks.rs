@@ -7,7 +7,6 @@ use anabranch_wire::ErrorCode;
 use super::Elastic;
 use super::clients::{Certain, Family, Identity};
 use super::delivery::FetchProgress;
-use super::starts;
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
@@ -434,17 +433,13 @@ impl Hooks for Elastic {
             .filter_map(|(topic, all)| Some((find(group.topics(), topic)?.id, all)));
         let asked = known.flat_map(|(topic, all)| all.iter().map(move |one| (topic, one.partition)));
         let likely = asker.likely_member_id(&asked.collect::<Vec<_>>());
-        let mut told = Vec::new();
+        let new_owner = self
+            .starts
+            .screen_new_owner(group, &self.clients, caller, response);
         for (topic, partitions) in response {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
-            for fetched in partitions.iter().filter(|one| one.error.is_ok()) {
-                let tp = (topic.id, fetched.partition);
-                if starts::is_new_owner(view, &self.clients, caller, tp, fetched.offset) {
-                    told.push((tp, fetched.offset));
-                }
-            }
             // Whether the member starts where it is told shows only at the node that serves its fetches.
             if let Some(member_id) = likely.filter(|_| view.model.reach.leads(topic.name)) {
                 for fetched in partitions.iter() {
@@ -480,10 +475,10 @@ impl Hooks for Elastic {
                 }
             }
         }
-        if let Some(member_id) = likely.map(str::to_owned) {
+        if let Some(member_id) = likely.filter(|_| !new_owner.asks_again).map(str::to_owned) {
             self.clients.offsets_fetched(group, caller, &member_id, request);
         }
-        self.starts.told(group, &told);
+        self.starts.told(group, &new_owner.told);
     }
 }
 

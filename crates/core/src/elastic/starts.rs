@@ -22,10 +22,12 @@ mod deadlines;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::clients::{Clients, is_same_client};
+use super::enabled::is_elsewhere;
 use crate::cursor::{Cursor, Live};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::offsets::{find, none_committed};
 use crate::group::state::{Member, StartsChange};
-use crate::group::{Caller, Connection, GroupChange, Topics};
+use crate::group::{Caller, Connection, FetchAnswer, GroupChange, Topics};
 use crate::ids::{Now, Offset};
 use crate::limits::{CONNECTION_MEMBERS_MAX, START_LOOKUP_MS};
 
@@ -42,6 +44,15 @@ pub(crate) struct StartLookups {
     awaiting_end: BTreeMap<TopicPartition, BTreeSet<String>>,
     /// Set while the broker removes members that will join again.
     pub(crate) is_evicting: bool,
+}
+
+/// What an OffsetFetch means to the new owner of unsplit partitions.
+#[derive(Default)]
+pub(super) struct NewOwner {
+    /// The committed offsets that it gets.
+    pub(super) told: Vec<(TopicPartition, Offset)>,
+    /// Whether it has to repeat the request.
+    pub(super) asks_again: bool,
 }
 
 #[derive(Debug)]
@@ -166,6 +177,49 @@ impl StartLookups {
         record(group, change);
     }
 
+    /// Finds the unsplit partitions of an OffsetFetch that their new owner may be asking for.
+    ///
+    /// Another shard would answer a lookup with the true end. So while one has the topic of a kept start, the response
+    /// gets an error that makes the owner ask again.
+    pub(super) fn screen_new_owner(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        clients: &Clients,
+        caller: &Caller,
+        response: &mut FetchAnswer,
+    ) -> NewOwner {
+        let view = group.view();
+        let topics = group.topics();
+        let mut found = NewOwner::default();
+        for (topic, partitions) in response {
+            let Some(topic) = find(topics, topic) else {
+                continue;
+            };
+            for fetched in partitions.iter_mut().filter(|one| one.error.is_ok()) {
+                let tp = (topic.id, fetched.partition);
+                let Some(owner) = new_owner(view, clients, caller, tp, fetched.offset) else {
+                    continue;
+                };
+                if fetched.offset < topics.log_start(tp.0, tp.1)
+                    && self.kept_start(view, tp, group.now()).is_some()
+                    && is_elsewhere(view, topics, tp.0)
+                {
+                    *fetched = none_committed(tp.1, owner.habits().not_yet);
+                    found.asks_again = true;
+                } else {
+                    found.told.push((tp, fetched.offset));
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns the start at which the next owner of a partition without a commit is to begin.
+    fn kept_start(&self, group: GroupView<'_>, tp: TopicPartition, now: Now) -> Option<Offset> {
+        let start = group.state?.starts.offsets.get(&tp)?;
+        self.deadlines.are_kept(group, now).then_some(*start)
+    }
+
     /// Notes the committed offsets that the new owners of unsplit partitions are told; a negative one is none.
     pub(super) fn told(&mut self, group: &mut GroupEdit<'_, '_>, told: &[(TopicPartition, Offset)]) {
         let view = group.view();
@@ -181,8 +235,7 @@ impl StartLookups {
                 continue;
             }
             self.ageing.forget_partition(view.id, tp);
-            let known = state.starts.offsets.get(&tp).copied();
-            match known.filter(|_| self.deadlines.are_kept(view, group.now())) {
+            match self.kept_start(view, tp, group.now()) {
                 Some(start) => self.expect(view, tp, start, group.now(), false),
                 None => {
                     change.offsets.insert(tp, self.end_or_await(group, tp));
@@ -336,20 +389,20 @@ impl StartLookups {
     }
 }
 
-/// Returns whether an OffsetFetch that finds `committed` may be the first of an unsplit partition's owner.
-pub(super) fn is_new_owner(
-    group: GroupView<'_>,
+/// Returns the owner of an unsplit partition, if an OffsetFetch that finds `committed` may be its first.
+fn new_owner<'a>(
+    group: GroupView<'a>,
     clients: &Clients,
     caller: &Caller,
     tp: TopicPartition,
     committed: Offset,
-) -> bool {
+) -> Option<&'a Member> {
     // A restart forgets which owners have yet to ask.
     let lacks_start = committed < 0
         && group
             .state
             .is_some_and(|state| !state.starts.offsets.contains_key(&tp));
-    owner(group, tp).is_some_and(|owner| {
+    owner(group, tp).filter(|owner| {
         !group.is_split(tp)
             && is_same_client(owner, caller)
             && (lacks_start || clients.may_still_ask(group.id, &owner.member_id, tp))

@@ -171,7 +171,11 @@ impl Steering {
             holders.retain(is_connected);
         }
         // The owner in a group that has not split the partition must not wait for other groups.
-        if is_of_log && (is_revoking || !holders.is_empty()) && !needs_proof && self.fits_unsplit_group(fetch)
+        let may_be_seek = holders.iter().any(|holder| holder.is_unconfirmed);
+        if is_of_log
+            && (is_revoking || !holders.is_empty())
+            && !needs_proof
+            && self.fits_unsplit_group(fetch, may_be_seek)
         {
             return Screened::Serve;
         }

@@ -158,7 +158,9 @@ impl Steering {
     }
 
     /// Returns whether a Fetch of a log offset is where the owner in a group that has not split the partition may be.
-    pub(super) fn fits_unsplit_group(&self, fetch: &FetchContext<'_>) -> bool {
+    ///
+    /// `may_be_seek`: a member like it has yet to fetch its slice. A start at the end then looks like its seek on assignment.
+    pub(super) fn fits_unsplit_group(&self, fetch: &FetchContext<'_>, may_be_seek: bool) -> bool {
         let tp = fetch.request.key;
         let offset = fetch.request.offset;
         let connection = fetch.caller.connection;
@@ -173,7 +175,7 @@ impl Steering {
                     Some(committed) if committed >= fetch.log_start => {
                         offset == committed || (offset > committed && !is_listed_end)
                     }
-                    Some(_) | None => true,
+                    Some(_) | None => !(is_listed_end && may_be_seek),
                 }
         })
     }
@@ -221,7 +223,7 @@ impl Steering {
                     && !clients.is_presumed_dead(group.id, member_id)
                     && (reassignment.is_some()
                         || fetch.request.arrived_ms < since_ms.saturating_add(LOOKALIKE_WAIT_MS_MAX))
-                    && !self.fits_unsplit_group(fetch));
+                    && !self.fits_unsplit_group(fetch, false));
             if waits {
                 senders.insert((MemberKey::new(group.id, member_id), name));
                 due = due.or(reassignment.zip(has_waited(STRAY_FETCH_MS).then_some(name)));

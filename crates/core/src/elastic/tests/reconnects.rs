@@ -312,6 +312,17 @@ fn members_that_look_alike_and_seek_to_the_end_do_not_read_the_log_beside_a_slic
 }
 
 #[test]
+fn a_second_group_without_a_commit_starts_at_the_end_once_the_members_have_fetched_their_slices() {
+    let mut world = with_one_reader();
+    world.add_second_group();
+    assert_eq!(world.screened("earliest", 0), Screening::Serve);
+    world.look_up("latest", OffsetLookup::End(END));
+    assert_eq!(world.screened("latest", END), WITHHELD, "it may be b");
+    world.fetch_position("b");
+    assert_eq!(world.screened("latest", END), Screening::Serve);
+}
+
+#[test]
 fn a_second_group_does_not_hide_a_seek_to_the_end() {
     let mut world = with_one_reader();
     world.add_second_group();

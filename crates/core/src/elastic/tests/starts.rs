@@ -1,5 +1,7 @@
 //! Where `auto.offset.reset=latest` begins a partition without a commit.
 
+use anabranch_wire::ErrorCode;
+
 use super::moves::World;
 use super::steering::fetcher;
 use crate::group::InheritedOffsets;
@@ -17,8 +19,8 @@ impl World {
             .list_end(bench.now, &bench.topics, caller, key, bench.topics.ends[&key])
     }
 
-    /// Sends the OffsetFetch of a new owner of partition 0.
-    pub(super) fn ask_offset(&mut self, member: &str) {
+    /// Sends the OffsetFetch of a new owner of partition 0, and returns the partition's error.
+    pub(super) fn ask_offset(&mut self, member: &str) -> ErrorCode {
         use crate::group::tests::fixture::{fetch, t};
         let asked = fetch(
             Some(member),
@@ -26,7 +28,7 @@ impl World {
             Some(vec![(t(), vec![0])]),
         );
         let bench = &mut self.bench;
-        let (_, effects) = bench.coordinator.fetch(
+        let (response, effects) = bench.coordinator.fetch(
             bench.now,
             &bench.topics,
             &Bench::caller_of(member),
@@ -35,6 +37,7 @@ impl World {
         );
         bench.take(effects);
         bench.check_fold();
+        response.unwrap()[0].1[0].error
     }
 
     /// Has the broker revoke all partitions of "a", and assign them again.
@@ -89,6 +92,19 @@ fn only_the_new_owner_gets_the_start_and_only_until_it_fetches() {
     world.fetch_at("a", 1_000);
     assert_eq!(world.list_end(&fetcher("a")), 1_005);
     assert_eq!(world.bench.committed("t", 0), -1);
+}
+
+#[test]
+fn the_new_owner_waits_while_another_shard_would_answer_its_lookup() {
+    let mut world = quiet();
+    world.revoke_all_without_lookup();
+    world.bench.coordinator.set_led_topics([].into());
+    for _ in 0..2 {
+        assert_eq!(world.ask_offset("a"), ErrorCode::UnstableOffsetCommit);
+    }
+    world.bench.coordinator.set_led_topics(["t".to_owned()].into());
+    assert_eq!(world.ask_offset("a"), ErrorCode::None);
+    assert_eq!(world.list_end(&fetcher("a")), 1_000);
 }
 
 #[test]
