@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use crate::Run;
-use crate::oracle::{Violation, callbacks, delivery, enabling, idle, slices, starts, watermark};
+use crate::oracle::{Violation, callbacks, delivery, enabling, idle, starts, watermark};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -21,7 +21,6 @@ struct Failure {
 const FAILING: &[Failure] = &[
     embedded(140_000_066, starts::SENTENCE),
     embedded(140_000_614, idle::SENTENCE),
-    embedded(140_001_044, slices::RECORDS),
     embedded(140_001_185, delivery::DRAINED),
     embedded(140_001_215, enabling::NO_MOVES),
     embedded(140_001_277, callbacks::REVOKED),

@@ -19,7 +19,7 @@ use super::fetches::{FetchContext, History, Screened};
 use super::reassignment::Reassignment;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
-use crate::elastic::clients::{Certain, Clients, FormerHolder};
+use crate::elastic::clients::{Certain, Clients, END_OF_ANY_SLICE, FormerHolder};
 use crate::group::model::GroupView;
 use crate::limits::{CONSUMING_SIGN_MS, LOOKALIKE_WAIT_MS_MAX, STRAY_FETCH_MS};
 
@@ -76,9 +76,7 @@ impl Steering {
     pub(super) fn awaits_former_holder(&mut self, clients: &Clients, fetch: &FetchContext<'_>) -> bool {
         let request = fetch.request;
         let tp = request.key;
-        let ids = fetch.model.slice_ids(tp);
-        let is_known = |slice: &SliceId| ids.is_some_and(|ids| ids.get(*slice).is_some());
-        let Some(slice) = fetch.at.slice().filter(is_known) else {
+        let Some(slice) = fetch.at.slice().filter(|slice| *slice != END_OF_ANY_SLICE) else {
             return false;
         };
         let splitting = fetch.ownership.groups_splitting(tp);

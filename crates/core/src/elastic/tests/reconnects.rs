@@ -12,6 +12,7 @@ use crate::group::model::braked_parts::write;
 use crate::group::tests::fixture::{Bench, alive, modern, t};
 use crate::group::{CommitPartition, ConsumerHeartbeat, OffsetCommit, OffsetLookup, Part, PartBrake};
 use crate::ids::Offset;
+use crate::limits::SLICE_ID_QUARANTINE_MS;
 
 const END: Offset = 20_000;
 
@@ -86,7 +87,10 @@ impl World {
 
     /// Gives both members a new assignment.
     fn move_some_slots_from(&mut self, owner: &str) {
-        let other = if owner == "a" { "b" } else { "a" };
+        self.move_some_slots_between(owner, if owner == "a" { "b" } else { "a" });
+    }
+
+    fn move_some_slots_between(&mut self, owner: &str, other: &str) {
         let few = self.slots(owner).iter().take(8).collect();
         let parts = [(owner, self.slots(owner).difference(&few)), (other, few)];
         self.act(&moves(self.key(), How::Regrant, Some(owner), &parts));
@@ -140,6 +144,23 @@ fn after_a_restart_a_removed_member_has_time_to_hear_of_its_removal() {
     assert_eq!(world.seconds_withheld("b again", old.to_wire(), 5), None);
     // A process that stands still sends no heartbeat either.
     world.live(20);
+    assert_eq!(world.seconds_withheld("b again", old.to_wire(), 60), Some(10));
+}
+
+#[test]
+fn a_removed_member_has_that_time_too_if_the_clock_has_jumped_and_its_slice_id_is_forgotten() {
+    let mut world = at_work();
+    let old = world.position("b");
+    world.cut_off("b");
+    world.join("c");
+    world.live(10);
+    world.restart();
+    world.bench.now.wall_ms += 2 * SLICE_ID_QUARANTINE_MS.cast_signed();
+    world.live(1);
+    world.move_some_slots_between("a", "c");
+    world.poll();
+    let ids = world.bench.coordinator.model().slice_ids(world.key()).unwrap();
+    assert!(ids.get(old.slice().unwrap()).is_none());
     assert_eq!(world.seconds_withheld("b again", old.to_wire(), 60), Some(10));
 }
 
