@@ -62,14 +62,13 @@ impl Holder<'_> {
         self.is_unconfirmed || self.may_reset
     }
 
-    /// Returns whether the member may have sought back from its chain before a restart of the broker. It has read that
-    /// chain, so the seek is not one on assignment.
+    /// Returns whether the member may have sought back from its chain before a restart of the broker, which has
+    /// forgotten the member's connection and its lookup of a time.
     pub(super) fn may_have_sought_back(&self, fetch: &FetchContext<'_>) -> bool {
         let request = fetch.request;
         fetch
             .ownership
             .is_recovered(self.group.id, request.key, self.name)
-            && self.chain.was_read()
             && !self.may_reset
             && request.offset < lowest_offset(self.chain)
     }

@@ -295,17 +295,19 @@ fn a_seek_to_an_end_that_was_looked_up_before_a_restart_does_not_get_the_log() {
 
 #[test]
 fn a_seek_back_that_a_restart_interrupts_gets_no_other_slots_before_the_first_commit() {
-    let mut world = with_one_reader();
-    world.fetch_position("b");
-    world.hold("b", 50);
-    let before = world.position("b");
-    world.restart();
-    world.calm();
-    world.fetch_position("a");
-    assert_eq!(world.seconds_withheld("b", 40, 5), None);
-    assert!(world.position("b").slice() > before.slice());
-    assert_eq!(world.fetch_position("b"), WITHHELD);
-    assert_eq!(world.bench.committed("t", 0), 40);
+    for records in [50, 0] {
+        let mut world = with_one_reader();
+        world.fetch_position("b");
+        world.hold("b", records);
+        let before = world.position("b");
+        world.restart();
+        world.calm();
+        world.fetch_position("a");
+        assert_eq!(world.seconds_withheld("b", 40, 5), None, "{records}");
+        assert!(world.position("b").slice() > before.slice());
+        assert_eq!(world.fetch_position("b"), WITHHELD);
+        assert_eq!(world.bench.committed("t", 0), 40);
+    }
 }
 
 #[test]
