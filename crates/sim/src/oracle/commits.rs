@@ -6,7 +6,7 @@
 //! was lost never ends, so it may take effect at any time, or never.
 
 mod kept;
-mod retention;
+pub(crate) mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@ use crate::oracle::{Oracles, Verdict, Violation, slice_of};
 use crate::world::World;
 
 /// The sentence.
-const SENTENCE: &str = "the retention of an offset counts from the members' last commit";
+pub(crate) const SENTENCE: &str = "the retention of an offset counts from the members' last commit";
 
 /// The steps of the latest commits.
 #[derive(Debug, Default)]
