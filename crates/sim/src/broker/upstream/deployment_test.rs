@@ -20,7 +20,8 @@ impl Deployment {
     /// Starts two nodes without faults, and waits until both serve.
     fn of_two() -> Self {
         let mut nodes = Self::new(1, Layout::Spread, |upstream| {
-            (upstream.start_ms, upstream.has_drains, upstream.failing_percent) = (vec![Some(0); 2], false, 0);
+            (upstream.start_ms, upstream.has_drains) = (vec![Some(0); 2], false);
+            (upstream.failing_percent, upstream.strike_percent) = (0, 0);
         })
         .unwrap();
         nodes.start();

@@ -92,6 +92,8 @@ pub struct Upstream {
     pub accepts_missing_keys: bool,
     /// How many of a hundred requests to Kafka fail.
     pub failing_percent: u64,
+    /// How many of a hundred nodes that send or receive a transfer meet a fault just then.
+    pub strike_percent: u64,
     /// When Kafka rejects the writes of nodes.
     pub rejections: Vec<Rejection>,
     /// A rule that is broken on purpose.
@@ -121,6 +123,7 @@ impl Upstream {
             protocol: Protocol::draw(rng),
             accepts_missing_keys: false,
             failing_percent: rng.below(4),
+            strike_percent: 10,
             rejections: Vec::new(),
             mutant: None,
         }

@@ -13,9 +13,6 @@ use crate::oracle::moves;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
-/// How many of a hundred nodes that send or receive a transfer meet a fault just then.
-const STRIKE_PERCENT: u64 = 10;
-
 /// The least and the most time between two drains, in milliseconds.
 const DRAIN_PAUSE_MS: (u64, u64) = (4_000, 10_000);
 
@@ -38,7 +35,7 @@ impl Cluster {
 
     /// Sometimes lets a fault hit a node that takes part in a move.
     pub(super) fn strike(&mut self, ctx: &mut Ctx<'_>, node: usize) {
-        if self.is_calm || !ctx.world.rng.percent(STRIKE_PERCENT) {
+        if self.is_calm || !ctx.world.rng.percent(self.upstream.strike_percent) {
             return;
         }
         let troubles = [
