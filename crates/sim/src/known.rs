@@ -7,7 +7,7 @@ use std::io::Write;
 
 use crate::Run;
 use crate::oracle::commits::retention;
-use crate::oracle::{Violation, callbacks, delivery, enabling, idle, slices, starts, steering, watermark};
+use crate::oracle::{Violation, commits, delivery, enabling, idle, slices, starts, steering, watermark};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -24,15 +24,18 @@ const FAILING: &[Failure] = &[
     embedded(140_000_614, idle::SENTENCE),
     embedded(140_001_185, delivery::DRAINED),
     embedded(140_001_215, enabling::NO_MOVES),
-    embedded(140_001_277, callbacks::REVOKED),
     embedded(142_000_466, idle::SENTENCE),
     embedded(142_000_666, steering::PAUSE),
     embedded(142_001_514, slices::RECORDS),
     embedded(142_001_981, delivery::DRAINED),
+    embedded(144_001_012, idle::SENTENCE),
     at_nodes(336, watermark::SENTENCE),
-    at_nodes(141_000_435, callbacks::REVOKED),
     at_nodes(141_001_736, enabling::NO_MOVES),
     at_nodes(143_000_132, retention::SENTENCE),
+    at_nodes(145_000_550, retention::SENTENCE),
+    at_nodes(145_001_063, enabling::NO_MOVES),
+    at_nodes(145_001_199, enabling::NO_MOVES),
+    at_nodes(145_001_452, commits::READ),
 ];
 
 const fn embedded(seed: u64, invariant: &'static str) -> Failure {

@@ -6,10 +6,10 @@
 //! 1. until the member fetches its slice, which clears the sender, or for [`STRAY_FETCH_MS`];
 //! 2. for a [`Reassignment`], which skips and repeats nothing, if reading the log would make the
 //!    member skip records or share keys. A connection that seeks to the end again at that assignment gets the slice.
-//!    Each connection causes at most one of each kind.
+//!    Each connection causes at most one of each kind;
+//! 3. for as long as the member lives and shares the partition. After [`LOOKALIKE_WAIT_MS_MAX`] that member gets all slots.
 //!
-//! Then it gets the whole log. If it is the member's, the member's next commit proves that. It does not get an end that it
-//! has looked up while the member shares the partition, nor any offset while a key is suspended.
+//! Then it gets the whole log, unless a key is suspended. If it is the member's, the member's next commit proves that.
 
 use super::Steering;
 use super::fetches::{FetchContext, History, Screened};
@@ -42,10 +42,10 @@ pub(super) struct Wait {
 #[derive(Clone, Copy)]
 pub(super) struct Holder<'a> {
     pub(super) group: GroupView<'a>,
-    name: SliceId,
+    pub(super) name: SliceId,
     pub(super) chain: &'a Chain,
     /// It has sent no offset of the chain yet.
-    is_unconfirmed: bool,
+    pub(super) is_unconfirmed: bool,
     /// The request is at the log start, where the member's offset reset leads if it loses its connection meanwhile.
     pub(super) may_reset: bool,
     /// The member has committed the log offset of the request.
@@ -54,6 +54,8 @@ pub(super) struct Holder<'a> {
     may_be_at_end: bool,
     /// The request is on a connection of the member.
     pub(super) is_sender: bool,
+    /// The member has had no connection for longer than a reconnect takes.
+    is_presumed_dead: bool,
 }
 
 impl Holder<'_> {
@@ -150,7 +152,10 @@ impl Steering {
                 .filter(|id| is_like(group, id))
             {
                 match group.held_chain(tp, id) {
-                    Some((name, chain)) => holders.push(self.holder(fetch, group, name, chain)),
+                    Some((name, chain)) => holders.push(Holder {
+                        is_presumed_dead: clients.is_presumed_dead(group.id, id),
+                        ..self.holder(fetch, group, name, chain)
+                    }),
                     None => {
                         is_revoking = true;
                         needs_proof |= is_of_log && self.needs_proof(fetch, group, id);
@@ -170,11 +175,11 @@ impl Steering {
             holders.retain(is_connected);
         }
         // The owner in a group that has not split the partition must not wait for other groups.
-        let may_be_seek = holders.iter().any(|holder| holder.is_unconfirmed);
         if is_of_log
             && (is_revoking || !holders.is_empty())
             && !needs_proof
-            && self.fits_unsplit_group(fetch, may_be_seek)
+            && !awaits_reassignment
+            && self.fits_unsplit_group(fetch, &holders)
         {
             return Screened::Serve;
         }
@@ -277,16 +282,16 @@ impl Steering {
         watched.wait = Some(wait);
         let reassigned = watched.reassigned;
         let next = Reassignment::before_log_read(holders, watched, fetch);
-        // A member that reads on from the end of the log would share the keys of the others, and never come to its slice.
+        // A member that reads the log would share the keys of the others, and never come to its slice.
         let beside_others = holders.iter().find(|holder| {
-            watched.last_end == Some(request.offset)
+            ((fetch.at.slice().is_none() && !holder.is_presumed_dead)
+                || watched.last_end == Some(request.offset))
                 && holder.is_unconfirmed
                 && !holder.is_sender
                 && !holder.group.brakes().suspends_keys()
                 && !is_alone(holder.group, tp, holder.chain)
         });
         let has_listed_end_again = watched.is_end(request.offset);
-        let was_merged = watched.was_merged;
         let has_waited =
             |since_ms: u64, ms| history.is_new && request.arrived_ms >= since_ms.saturating_add(ms);
         // The limit cuts short the waiting, not the steps after it: the client may have stood still meanwhile.
@@ -306,12 +311,13 @@ impl Steering {
             {
                 return Some(screened);
             }
-            let is_merge_due = has_listed_end_again
-                || (!was_merged && has_waited(wait.chain_since_ms, LOOKALIKE_WAIT_MS_MAX));
+            let is_merge_due = has_listed_end_again || has_waited(wait.chain_since_ms, LOOKALIKE_WAIT_MS_MAX);
             let merge = beside_others.filter(|_| is_merge_due);
             let next = next
-                .filter(|next| !is_overdue || reassigned.is_none() || next.member_id.is_none())
-                .or_else(|| merge.map(|holder| Reassignment::to_one(holder.group, tp)));
+                .filter(|next| !is_overdue || reassigned.is_none() || next.is_merge())
+                .or_else(|| {
+                    merge.map(|holder| Reassignment::to_one(holder.group, tp, Some(holder.chain.member())))
+                });
             if let Some(reassignment) = next {
                 for holder in holders {
                     // By now none of its commits is a late one from before the split.
@@ -321,7 +327,7 @@ impl Steering {
                 }
                 let watched = self.readers.get_mut(fetch.caller.connection, tp)?;
                 (watched.reassigned, watched.ends) = (newest, None);
-                watched.was_merged |= reassignment.member_id.is_none();
+                watched.was_merged |= reassignment.is_merge();
                 watched.wait.take_if(|_| reassigned.is_none());
                 return Some(Screened::Reassign(reassignment));
             }
@@ -379,6 +385,7 @@ impl Steering {
                 || progress.is_some_and(|progress| progress.has_listed_end)
                 || watched.is_some_and(|watched| watched.last_end == Some(fetch.request.offset)),
             is_sender: false,
+            is_presumed_dead: false,
             is_at_commit: ignored.is_some_and(|one| (one.chain, one.offset) == (name, fetch.request.offset)),
             group,
             name,

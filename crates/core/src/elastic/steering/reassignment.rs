@@ -19,8 +19,16 @@ const UNREAD: &str =
 pub(crate) struct Reassignment {
     pub(crate) group: String,
     pub(super) tp: TopicPartition,
-    /// The member that gets its own slots again. `None`: one member gets all slots.
-    pub(super) member_id: Option<String>,
+    receiver: Receiver,
+}
+
+/// Who gets the slots of a [`Reassignment`].
+#[derive(Debug)]
+enum Receiver {
+    /// This member gets its own slots again.
+    OwnSlots(String),
+    /// This member, or any one, gets all slots.
+    AllSlots(Option<String>),
 }
 
 impl Reassignment {
@@ -30,17 +38,22 @@ impl Reassignment {
         (*sharing == Sharing::Holds).then(|| Self {
             group: group.id.to_owned(),
             tp,
-            member_id: Some(member_id.to_owned()),
+            receiver: Receiver::OwnSlots(member_id.to_owned()),
         })
     }
 
-    /// Gives one member all slots.
-    pub(super) fn to_one(group: GroupView<'_>, tp: TopicPartition) -> Self {
+    /// Gives a member, or any one, all slots.
+    pub(super) fn to_one(group: GroupView<'_>, tp: TopicPartition, member_id: Option<&str>) -> Self {
         Self {
             group: group.id.to_owned(),
             tp,
-            member_id: None,
+            receiver: Receiver::AllSlots(member_id.map(str::to_owned)),
         }
+    }
+
+    /// Returns whether one member gets all slots.
+    pub(super) fn is_merge(&self) -> bool {
+        matches!(self.receiver, Receiver::AllSlots(_))
     }
 
     /// Returns what has to be assigned again before a Fetch that may be a holder's gets the log.
@@ -63,7 +76,7 @@ impl Reassignment {
         let holder = if is_first && was_revoked && watched.is_end(offset) && holders.len() == 1 {
             first
         } else if is_unread && !watched.was_merged && !is_replay && !is_alone(group, tp, first.chain) {
-            return Some(Self::to_one(group, tp));
+            return Some(Self::to_one(group, tp, None));
         } else {
             holders
                 .iter()
@@ -72,7 +85,7 @@ impl Reassignment {
         Some(Self {
             group: holder.group.id.to_owned(),
             tp,
-            member_id: Some(holder.chain.member().to_owned()),
+            receiver: Receiver::OwnSlots(holder.chain.member().to_owned()),
         })
     }
 
@@ -83,17 +96,17 @@ impl Reassignment {
             "{name} is assigned again at the same positions: a member does not fetch its slice, and a client with its \
              client id and address fetches the log"
         ));
-        match self.member_id.clone() {
-            Some(member_id) => {
+        match &self.receiver {
+            Receiver::OwnSlots(member_id) => {
                 let slice = gate::Reassignment {
                     tp: self.tp,
-                    member_id,
+                    member_id: member_id.clone(),
                 };
                 ownership.assign_again(group, &Permitted::for_stuck_member(slice))
             }
-            None => {
+            Receiver::AllSlots(member_id) => {
                 ownership.await_reader(group.id, self.tp);
-                ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), None)
+                ownership.assign_to_one(group, &Permitted::for_stuck_member(self.tp), member_id.as_deref())
             }
         }
     }

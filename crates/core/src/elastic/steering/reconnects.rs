@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use super::Steering;
 use super::fetches::{FetchContext, History, Screened};
+use super::lookalikes::Holder;
 use super::reassignment::Reassignment;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
@@ -157,13 +158,20 @@ impl Steering {
 
     /// Returns whether a Fetch of a log offset is where the owner in a group that has not split the partition may be.
     ///
-    /// `may_be_seek`: a member like it has yet to fetch its slice. A start at the end then looks like its seek on assignment.
-    pub(super) fn fits_unsplit_group(&self, fetch: &FetchContext<'_>, may_be_seek: bool) -> bool {
+    /// While one of the `holders` like it has yet to fetch its slice, a start at the end looks like its seek on assignment.
+    /// A restart forgets which ends were looked up, so the first offset of a connection may then be one.
+    pub(super) fn fits_unsplit_group(&self, fetch: &FetchContext<'_>, holders: &[Holder<'_>]) -> bool {
         let tp = fetch.request.key;
         let offset = fetch.request.offset;
         let connection = fetch.caller.connection;
         let watched = self.readers.get(connection, tp);
-        let is_listed_end = watched.is_some_and(|watched| watched.is_end(offset));
+        let mut unconfirmed = holders.iter().filter(|holder| holder.is_unconfirmed).peekable();
+        let may_be_seek = unconfirmed.peek().is_some();
+        let is_recovered =
+            unconfirmed.any(|holder| fetch.ownership.is_recovered(holder.group.id, tp, holder.name));
+        let may_be_end = watched.is_some_and(|watched| {
+            watched.is_end(offset) || (is_recovered && watched.fetched_elsewhere_ms.is_none())
+        });
         let mut unsplit = fetch.model.views().filter(|group| !group.is_split(tp));
         unsplit.any(|group| {
             let owners = group.owners(tp).into_iter().flatten();
@@ -171,9 +179,9 @@ impl Steering {
             owners.any(|state| self.readers.is_like(connection, &state.member))
                 && match fetch.ownership.positions(group).committed(tp) {
                     Some(committed) if committed >= fetch.log_start => {
-                        offset == committed || (offset > committed && !is_listed_end)
+                        offset == committed || (offset > committed && !may_be_end)
                     }
-                    Some(_) | None => !(is_listed_end && may_be_seek),
+                    Some(_) | None => !(may_be_end && may_be_seek),
                 }
         })
     }
@@ -221,7 +229,7 @@ impl Steering {
                     && !clients.is_presumed_dead(group.id, member_id)
                     && (reassignment.is_some()
                         || fetch.request.arrived_ms < since_ms.saturating_add(LOOKALIKE_WAIT_MS_MAX))
-                    && !self.fits_unsplit_group(fetch, false));
+                    && !self.fits_unsplit_group(fetch, &[]));
             if waits {
                 senders.insert((MemberKey::new(group.id, member_id), name));
                 due = due.or(reassignment.zip(has_waited(STRAY_FETCH_MS).then_some(name)));

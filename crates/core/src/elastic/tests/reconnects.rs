@@ -335,6 +335,24 @@ fn members_that_look_alike_and_seek_to_the_end_do_not_read_the_log_beside_a_slic
 }
 
 #[test]
+fn a_member_that_seeks_to_a_stored_offset_beside_a_slice_gets_the_log_only_with_all_slots() {
+    for offset in [0, 50, 100, 5_000] {
+        let mut world = just_split();
+        world.fetch_position("a");
+        world.work("a", 200);
+        let is_served = (0..30).any(|_| {
+            world.bench.pass(1_000);
+            world.calm();
+            world.screened("b", offset) == Screening::Serve
+        });
+        assert!(is_served && world.sole_owner() == "b", "{offset}");
+        assert_eq!((world.is_marked(), world.bench.committed("t", 0)), (false, 100));
+        world.commit("b", log_offset(offset + 10));
+        assert!(world.is_marked(), "{offset}");
+    }
+}
+
+#[test]
 fn a_second_group_without_a_commit_starts_at_the_end_once_the_members_have_fetched_their_slices() {
     let mut world = with_one_reader();
     world.add_second_group();
@@ -345,8 +363,8 @@ fn a_second_group_without_a_commit_starts_at_the_end_once_the_members_have_fetch
     assert_eq!(world.screened("latest", END), Screening::Serve);
 }
 
-#[test]
-fn a_second_group_does_not_hide_a_seek_to_the_end() {
+/// A split in which b has yet to fetch its slice, beside a second group that has committed offset 700.
+fn beside_second_group() -> World {
     let mut world = with_one_reader();
     world.add_second_group();
     let second = world.bench.coordinator.model().view("second");
@@ -364,9 +382,39 @@ fn a_second_group_does_not_hide_a_seek_to_the_end() {
         ..OffsetCommit::default()
     };
     assert!(world.bench.send_commit(&request)[0].1[0].1.is_ok());
+    world
+}
+
+#[test]
+fn a_second_group_does_not_hide_a_seek_to_the_end() {
+    let mut world = beside_second_group();
     assert_eq!(world.screened("other", 700), Screening::Serve);
     world.look_up("b", OffsetLookup::End(END));
     assert_eq!(world.screened("b", END), WITHHELD);
+}
+
+#[test]
+fn a_second_group_does_not_hide_a_seek_to_the_end_after_a_restart() {
+    let mut world = beside_second_group();
+    world.restart();
+    world.calm();
+    world.second_group_heartbeat();
+    world.fetch_position("a");
+    assert_eq!(world.screened("other", 700), Screening::Serve);
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    assert_eq!(world.screened("other", 750), Screening::Serve);
+}
+
+#[test]
+fn a_second_group_does_not_end_the_wait_of_a_seek_to_the_end() {
+    let mut world = beside_second_group();
+    world.look_up("b", OffsetLookup::End(5_000));
+    for second in 0..10 {
+        assert_eq!(world.screened("b", 5_000), WITHHELD, "{second}");
+        world.bench.pass(1_000);
+        world.calm();
+        world.second_group_heartbeat();
+    }
 }
 
 #[test]
