@@ -366,7 +366,7 @@ limits! {
         STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds" internal,
             "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
         LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds" internal,
-            "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
+            "How long such a Fetch waits for that member to revoke the partition, or to fetch its slice before the slices merge.";
         START_LOOKUP_MS: u64 = 30_000, "start.lookup.ms", "milliseconds" internal,
             "How long the new owner of a partition without a commit is told its predecessor's start as the end, from its first lookup on. Its first Fetch ends that.";
         EVICTED_REJOIN_MS: u64 = 10_000, "evicted.rejoin.ms", "milliseconds",

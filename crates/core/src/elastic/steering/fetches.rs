@@ -154,7 +154,7 @@ impl Steering {
             None => {
                 let screened = self.screen_lookalike(clients, fetch, history);
                 if matches!(screened, Screened::Serve) {
-                    self.note_log_read(fetch);
+                    self.note_log_read(fetch, history);
                 }
                 screened
             }

@@ -7,7 +7,7 @@
 //! 2. for a [`Reassignment`], which skips and repeats nothing, if reading the log would make the
 //!    member skip records or share keys. A connection that seeks to the end again at that assignment gets the slice.
 //!    Each connection causes at most one of each kind;
-//! 3. for as long as the member lives and shares the partition. After [`LOOKALIKE_WAIT_MS_MAX`] that member gets all slots.
+//! 3. for as long as the member lives and shares the partition. After [`LOOKALIKE_WAIT_MS_MAX`] one member gets all slots.
 //!
 //! Then it gets the whole log, unless a key is suspended. If it is the member's, the member's next commit proves that.
 
@@ -219,7 +219,7 @@ impl Steering {
     }
 
     /// Notes that a connection is served the log beside the chains of members like it.
-    pub(super) fn note_log_read(&mut self, fetch: &FetchContext<'_>) {
+    pub(super) fn note_log_read(&mut self, fetch: &FetchContext<'_>, history: History) {
         let (tp, connection, offset) = (fetch.request.key, fetch.caller.connection, fetch.request.offset);
         let mut names = Vec::new();
         for (group, id) in self.owners_like(fetch.model, fetch.ownership, connection, tp) {
@@ -235,6 +235,8 @@ impl Steering {
             let before = std::mem::take(&mut watched.log_read_from);
             let lowest = |name| (name, before.get(&name).map_or(offset, |from| offset.min(*from)));
             watched.log_read_from = names.into_iter().map(lowest).collect();
+            // A member that has revoked may have left a request behind.
+            watched.is_unserved_since_merge &= !history.is_new;
         }
     }
 
@@ -291,6 +293,7 @@ impl Steering {
                 && !holder.group.brakes().suspends_keys()
                 && !is_alone(holder.group, tp, holder.chain)
         });
+        let merge = beside_others.map(|holder| Reassignment::after_wait(holder, holders, watched, tp));
         let has_listed_end_again = watched.is_end(request.offset);
         let has_waited =
             |since_ms: u64, ms| history.is_new && request.arrived_ms >= since_ms.saturating_add(ms);
@@ -312,12 +315,10 @@ impl Steering {
                 return Some(screened);
             }
             let is_merge_due = has_listed_end_again || has_waited(wait.chain_since_ms, LOOKALIKE_WAIT_MS_MAX);
-            let merge = beside_others.filter(|_| is_merge_due);
+            let merge = merge.filter(|_| is_merge_due);
             let next = next
                 .filter(|next| !is_overdue || reassigned.is_none() || next.is_merge())
-                .or_else(|| {
-                    merge.map(|holder| Reassignment::to_one(holder.group, tp, Some(holder.chain.member())))
-                });
+                .or(merge);
             if let Some(reassignment) = next {
                 for holder in holders {
                     // By now none of its commits is a late one from before the split.
@@ -328,6 +329,7 @@ impl Steering {
                 let watched = self.readers.get_mut(fetch.caller.connection, tp)?;
                 (watched.reassigned, watched.ends) = (newest, None);
                 watched.was_merged |= reassignment.is_merge();
+                watched.is_unserved_since_merge |= reassignment.is_merge();
                 watched.wait.take_if(|_| reassigned.is_none());
                 return Some(Screened::Reassign(reassignment));
             }

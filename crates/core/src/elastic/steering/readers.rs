@@ -74,6 +74,8 @@ pub(super) struct Watched {
     pub(super) reassigned: Option<SliceId>,
     /// Whether one member got all slots while it waited.
     pub(super) was_merged: bool,
+    /// Whether it has not read the log since then, as a script would have.
+    pub(super) is_unserved_since_merge: bool,
     /// A log offset, and the slice offset that is served for it.
     pub(super) redirect: Option<(Offset, SliceOffset)>,
     pub(super) visit: Option<Visit>,

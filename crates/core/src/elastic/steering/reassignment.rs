@@ -43,12 +43,31 @@ impl Reassignment {
     }
 
     /// Gives a member, or any one, all slots.
-    pub(super) fn to_one(group: GroupView<'_>, tp: TopicPartition, member_id: Option<&str>) -> Self {
+    fn to_one(group: GroupView<'_>, tp: TopicPartition, member_id: Option<&str>) -> Self {
         Self {
             group: group.id.to_owned(),
             tp,
             receiver: Receiver::AllSlots(member_id.map(str::to_owned)),
         }
+    }
+
+    /// Gives one member all slots, because a Fetch has waited too long for `holder`, which is one of the `awaited`.
+    ///
+    /// That holder may have paused, so another member gets them. If the connection has not read on after such a merge, it
+    /// fetches only while the holder owns the partition. The holder then gets them, so that its commit ends the splits.
+    pub(super) fn after_wait(
+        holder: &Holder<'_>,
+        awaited: &[Holder<'_>],
+        watched: &Watched,
+        tp: TopicPartition,
+    ) -> Self {
+        let receiver = if watched.is_unserved_since_merge {
+            Some(holder.chain.member())
+        } else {
+            let mut owners = holder.group.owners(tp).into_iter().flatten().map(String::as_str);
+            owners.find(|id| awaited.iter().all(|one| one.chain.member() != *id))
+        };
+        Self::to_one(holder.group, tp, receiver)
     }
 
     /// Returns whether one member gets all slots.

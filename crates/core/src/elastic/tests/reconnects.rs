@@ -2,7 +2,7 @@
 
 use super::moves::{World, moved};
 use super::outside_readers::WITHHELD;
-use super::sharers::moves;
+use super::sharers::{half, moves};
 use super::steering::{at_work, fetcher, just_split, log_offset};
 use crate::config::Values;
 use crate::cursor::SliceOffset;
@@ -334,18 +334,52 @@ fn members_that_look_alike_and_seek_to_the_end_do_not_read_the_log_beside_a_slic
     }
 }
 
+/// Repeats a Fetch that has to wait, until one member owns the partition. Returns that member.
+fn owner_after_waiting(world: &mut World, client: &str, offset: Offset) -> String {
+    for _ in 0..30 {
+        assert_eq!(world.screened(client, offset), WITHHELD, "{offset}");
+        world.bench.pass(1_000);
+        world.calm();
+        let group = world.bench.coordinator.model().view("g");
+        if group.owners(world.key()).unwrap().len() == 1 {
+            break;
+        }
+    }
+    world.sole_owner()
+}
+
+/// Lets the only owner read its slice, and gives half of its slots to a member that does not fetch them.
+fn share_again(world: &mut World, reader: &str, other: &str) {
+    world.release(reader, other, &half(true));
+    world.calm();
+    world.fetch_position(reader);
+}
+
+#[test]
+fn a_script_never_moves_the_slots_of_a_reading_member_to_one_that_has_paused() {
+    for (reader, paused) in [("a", "b"), ("b", "a")] {
+        let mut world = just_split();
+        world.fetch_position(reader);
+        world.work(reader, 200);
+        for offset in [50, 70] {
+            assert_eq!(owner_after_waiting(&mut world, "script", offset), reader);
+            world.fetch_position(reader);
+            assert_eq!(world.screened("script", offset), Screening::Serve);
+            share_again(&mut world, reader, paused);
+        }
+        assert!(!world.is_marked());
+    }
+}
+
 #[test]
 fn a_member_that_seeks_to_a_stored_offset_beside_a_slice_gets_the_log_only_with_all_slots() {
     for offset in [0, 50, 100, 5_000] {
-        let mut world = just_split();
+        let mut world = with_one_reader();
+        assert_eq!(owner_after_waiting(&mut world, "b", offset), "a");
         world.fetch_position("a");
-        world.work("a", 200);
-        let is_served = (0..30).any(|_| {
-            world.bench.pass(1_000);
-            world.calm();
-            world.screened("b", offset) == Screening::Serve
-        });
-        assert!(is_served && world.sole_owner() == "b", "{offset}");
+        share_again(&mut world, "a", "b");
+        assert_eq!(owner_after_waiting(&mut world, "b", offset), "b");
+        assert!(world.seconds_withheld("b", offset, 10).is_some() && world.sole_owner() == "b");
         assert_eq!((world.is_marked(), world.bench.committed("t", 0)), (false, 100));
         world.commit("b", log_offset(offset + 10));
         assert!(world.is_marked(), "{offset}");
