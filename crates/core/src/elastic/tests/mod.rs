@@ -50,6 +50,7 @@ mod restore;
 mod retention;
 mod returning;
 mod revoke;
+mod second_groups;
 mod seeks_during_moves;
 mod sharers;
 mod sibling_fixture;

@@ -9,15 +9,15 @@ use crate::cursor::SliceOffset;
 use crate::elastic::How;
 use crate::group::elastic::Screening;
 use crate::group::model::braked_parts::write;
-use crate::group::tests::fixture::{Bench, alive, modern, t};
-use crate::group::{CommitPartition, ConsumerHeartbeat, OffsetCommit, OffsetLookup, Part, PartBrake};
+use crate::group::tests::fixture::Bench;
+use crate::group::{OffsetLookup, Part, PartBrake};
 use crate::ids::Offset;
 use crate::limits::SLICE_ID_QUARANTINE_MS;
 
-const END: Offset = 20_000;
+pub(super) const END: Offset = 20_000;
 
 impl World {
-    fn close_fetch_connection(&mut self, member: &str) {
+    pub(super) fn close_fetch_connection(&mut self, member: &str) {
         self.bench
             .coordinator
             .connection_closed(fetcher(member).connection);
@@ -60,31 +60,6 @@ impl World {
         self.live(3);
     }
 
-    /// Gives the partition to the only member of another group, which has the client id and address of all members.
-    pub(super) fn add_second_group(&mut self) {
-        let in_second = |request| ConsumerHeartbeat {
-            group_id: "second".to_owned(),
-            ..request
-        };
-        let joined = self.bench.consumer(&in_second(modern("other", &["t"]))).unwrap();
-        let request = in_second(alive("other", joined.member_epoch, joined.assignment));
-        self.bench.consumer(&request).unwrap();
-        let second = self.bench.coordinator.model().view("second");
-        assert!(second.is_owner(self.key(), "other"));
-    }
-
-    /// Keeps the member of that group alive, if there is one.
-    pub(super) fn second_group_heartbeat(&mut self) {
-        let second = self.bench.coordinator.model().view("second");
-        if let Some(epoch) = second.member("other").map(|state| state.current.epoch) {
-            let request = ConsumerHeartbeat {
-                group_id: "second".to_owned(),
-                ..alive("other", epoch, None)
-            };
-            self.bench.consumer(&request).unwrap();
-        }
-    }
-
     /// Gives both members a new assignment.
     fn move_some_slots_from(&mut self, owner: &str) {
         self.move_some_slots_between(owner, if owner == "a" { "b" } else { "a" });
@@ -97,7 +72,7 @@ impl World {
         self.calm();
     }
 
-    fn fetch_position(&mut self, member: &str) -> Screening {
+    pub(super) fn fetch_position(&mut self, member: &str) -> Screening {
         let at = self.position(member);
         self.screened(member, at.to_wire())
     }
@@ -233,14 +208,6 @@ fn beside_a_suspended_key_a_new_connection_gets_the_log_only_when_all_members_ha
     assert_eq!(world.screened("other", 90), Screening::Serve);
 }
 
-#[test]
-fn a_second_group_reads_on_beside_a_member_without_a_connection() {
-    let mut world = at_work();
-    world.add_second_group();
-    world.close_fetch_connection("b");
-    assert_eq!(world.screened("other", 40), Screening::Serve);
-}
-
 /// Returns a member that waits for a partition without a commit, since a key is suspended.
 fn without_commit() -> World {
     let mut world = World::on(Bench::new(&[("t", 2)]), &["a"]);
@@ -261,7 +228,7 @@ fn a_suspension_commits_the_first_offset_of_a_member_and_not_that_of_a_stranger(
 }
 
 /// Returns a split in which a reads its slice, and b has not fetched its own.
-fn with_one_reader() -> World {
+pub(super) fn with_one_reader() -> World {
     let mut world = just_split();
     world.fetch_position("a");
     world.work("a", 200);
@@ -387,71 +354,6 @@ fn a_member_that_seeks_to_a_stored_offset_beside_a_slice_gets_the_log_only_with_
 }
 
 #[test]
-fn a_second_group_without_a_commit_starts_at_the_end_once_the_members_have_fetched_their_slices() {
-    let mut world = with_one_reader();
-    world.add_second_group();
-    assert_eq!(world.screened("earliest", 0), Screening::Serve);
-    world.look_up("latest", OffsetLookup::End(END));
-    assert_eq!(world.screened("latest", END), WITHHELD, "it may be b");
-    world.fetch_position("b");
-    assert_eq!(world.screened("latest", END), Screening::Serve);
-}
-
-/// A split in which b has yet to fetch its slice, beside a second group that has committed offset 700.
-fn beside_second_group() -> World {
-    let mut world = with_one_reader();
-    world.add_second_group();
-    let second = world.bench.coordinator.model().view("second");
-    let partition = CommitPartition {
-        offset: 700,
-        ..CommitPartition::default()
-    };
-    let request = OffsetCommit {
-        version: 9,
-        group_id: "second".to_owned(),
-        member_id: "other".to_owned(),
-        generation_or_epoch: second.member("other").unwrap().current.epoch,
-        retention_ms: -1,
-        topics: vec![(t(), vec![partition])],
-        ..OffsetCommit::default()
-    };
-    assert!(world.bench.send_commit(&request)[0].1[0].1.is_ok());
-    world
-}
-
-#[test]
-fn a_second_group_does_not_hide_a_seek_to_the_end() {
-    let mut world = beside_second_group();
-    assert_eq!(world.screened("other", 700), Screening::Serve);
-    world.look_up("b", OffsetLookup::End(END));
-    assert_eq!(world.screened("b", END), WITHHELD);
-}
-
-#[test]
-fn a_second_group_does_not_hide_a_seek_to_the_end_after_a_restart() {
-    let mut world = beside_second_group();
-    world.restart();
-    world.calm();
-    world.second_group_heartbeat();
-    world.fetch_position("a");
-    assert_eq!(world.screened("other", 700), Screening::Serve);
-    assert_eq!(world.screened("b", 5_000), WITHHELD);
-    assert_eq!(world.screened("other", 750), Screening::Serve);
-}
-
-#[test]
-fn a_second_group_does_not_end_the_wait_of_a_seek_to_the_end() {
-    let mut world = beside_second_group();
-    world.look_up("b", OffsetLookup::End(5_000));
-    for second in 0..10 {
-        assert_eq!(world.screened("b", 5_000), WITHHELD, "{second}");
-        world.bench.pass(1_000);
-        world.calm();
-        world.second_group_heartbeat();
-    }
-}
-
-#[test]
 fn a_seek_to_the_end_is_undone_although_a_fetch_from_before_the_assignment_got_records() {
     let mut world = at_work();
     world.look_up("b", OffsetLookup::End(END - 10));
@@ -490,25 +392,5 @@ fn an_offset_reset_that_meets_a_new_slice_marks_no_group_and_a_second_seek_there
             assert_eq!(world.bench.committed("t", 0), 50);
             assert_eq!(world.is_marked(), is_marked, "{is_in_slice}");
         }
-    }
-}
-
-#[test]
-fn a_second_group_does_not_hide_the_pause_of_an_owner() {
-    let mut world = World::revoking(&["a", "b"], 100).by_number(1_000);
-    world.add_second_group();
-    world.live(1);
-    world.paused.push("a");
-    world.live(1);
-    let key = world.key();
-    world.bench.topics.ends.insert(key, END);
-    for is_paused in [true, false] {
-        for _ in 0..10 {
-            world.screened("other", END);
-            world.second_group_heartbeat();
-            world.live(1);
-        }
-        assert_eq!(world.is_plain(), is_paused);
-        world.paused.clear();
     }
 }
