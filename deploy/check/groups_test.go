@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"helm.sh/helm/v3/pkg/strvals"
 )
 
 // The hook that applies the value `groups`.
@@ -23,7 +25,7 @@ type job struct {
 	Metadata struct{ Annotations map[string]string }
 	Spec     struct {
 		Template struct {
-			Metadata struct{ Labels map[string]string }
+			Metadata struct{ Labels, Annotations map[string]string }
 			Spec     podSpec
 		}
 	}
@@ -165,5 +167,67 @@ func TestTheHookNeedsALoginAndAPod(t *testing.T) {
 	}
 	if jobs := mustRender(t, "{replicas: 0, "+someGroups+"}").of("Job"); len(jobs) > 0 {
 		t.Errorf("a release without pods has %v", jobs)
+	}
+}
+
+func TestTheHookTakesAValueInEverySpelling(t *testing.T) {
+	release := mustRender(t, `groups: {billing: {elastic.order: key, elastic.merge.delay.ms: "21600000", elastic.split.standing: "true",
+  elastic.accept: "client, compacted", errors.deadletterqueue.topic.name: 2026, vouch: "true"}}`)
+	file := parse[object](release.of("ConfigMap")["events-anabranch-groups"]).Data["groups.toml"]
+	if !strings.Contains(file, `"errors.deadletterqueue.topic.name" = "2026"`) {
+		t.Error(file)
+	}
+	release = mustRender(t, `groups: {billing: {elastic.order: key, elastic.merge.delay.ms: "21600000", elastic.split.standing: "true",
+  elastic.accept: "client, compacted", vouch: "true"}}`)
+	broker := startedAt(t, release, "127.0.0.1:0", "--advertise", "none")
+	printed := strings.Join(strings.Fields(runHook(t, release, broker, "http")), " ")
+	for _, part := range []string{"delay.ms (default) 21600000", "standing (default) true", "accept (default) client,compacted"} {
+		if !strings.Contains(printed, part) {
+			t.Errorf("no %q in %s", part, printed)
+		}
+	}
+}
+
+func TestThePodsOfHooksGetTheirOwnAnnotationsAndLabels(t *testing.T) {
+	const key = "sidecar.istio.io/inject"
+	own := `{podAnnotations: {` + key + `: "false"}, podLabels: {` + key + `: "false", app.kubernetes.io/name: other}}`
+	release := mustRender(t, "{podAnnotations: {scrape: me}, groupsHook: "+own+", test: "+own+", "+someGroups+"}")
+	type metadata struct{ Labels, Annotations map[string]string }
+	for _, pod := range []metadata{
+		parse[job](release.only(t, "Job")).Spec.Template.Metadata,
+		parse[struct{ Metadata metadata }](release.only(t, "Pod")).Metadata,
+	} {
+		hasOwn := pod.Annotations[key] == "false" && pod.Labels[key] == "false"
+		if !hasOwn || pod.Annotations["scrape"] != "" || pod.Labels["app.kubernetes.io/name"] != "anabranch-test" {
+			t.Error(pod)
+		}
+	}
+}
+
+func TestHelmDropsNoSettingWhoseNameBeginsWithAnother(t *testing.T) {
+	renderSet := func(arguments ...string) (rendered, error) {
+		values, err := strvals.Parse(strings.Join(arguments, ","))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return render(loadChart(t), "events", values)
+	}
+	for _, names := range []struct{ place, short, long string }{
+		{"groups.b.", "elastic.order", "elastic.order.by"},
+		{"settings.", "max.connections", "max.connections.per.ip"},
+	} {
+		first := names.place + names.long + "=first"
+		dotted := names.place + strings.ReplaceAll(names.short, ".", `\.`)
+		if _, err := renderSet(first, names.place+names.short+"=second"); err == nil || !strings.Contains(err.Error(), "--set '"+dotted+"=VALUE'") {
+			t.Errorf("%s: %v", names.short, err)
+		}
+		release, err := renderSet(first, dotted+"=second")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files := strings.Join(slices.Collect(maps.Values(release.of("ConfigMap"))), "")
+		if !strings.Contains(files, `= "first"`) || !strings.Contains(files, `= "second"`) {
+			t.Errorf("%s: %s", names.short, files)
+		}
 	}
 }

@@ -96,7 +96,8 @@ http:
 # Any setting of `anabranch config list`, by its dotted name, or of Kafka's server.properties as far as it means something:
 #   num.partitions: 6
 #   log.retention.ms: 86400000
-# Nested names mean the same, so `--set settings.elastic.mode=off` works.
+# Nested names mean the same, so `--set settings.elastic.mode=off` works. A name with which another begins, such as
+# max.connections, must be dotted: --set 'settings.max\.connections=500'
 settings: {}
 
 # The settings of groups, which a hook applies with `anabranch group apply`. No group is split until it is enabled:
@@ -105,6 +106,9 @@ groups: {}
 groupsHook:
   # Also disable the enabled groups that `groups` lacks.
   prune: false
+  # Of the hook's pod. It does not get the brokers', since a mesh's sidecar may keep it from ending.
+  podAnnotations: {}
+  podLabels: {}
   # Secret with the client properties of its login. Required with upstream.auth=relay or security.usersSecret; else it is `admin`.
   configSecret: {name: "", key: client.properties}
 
@@ -125,9 +129,11 @@ resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 1536Mi}
 
-# The pod of `helm test`, and that of the hook for `groups`.
+# The pod of `helm test`.
 test:
-  # Empty: the broker's requests, up to 500m of CPU and 512Mi of memory, as requests and as limits.
+  podAnnotations: {}
+  podLabels: {}
+  # Also of the hook for `groups`. Empty: the broker's requests, up to 500m of CPU and 512Mi of memory, as requests and as limits.
   resources: {}
 
 # Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not read their responses.

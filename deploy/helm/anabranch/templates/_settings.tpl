@@ -22,6 +22,7 @@
       {{- end -}}
       {{- $value = "off" -}}
     {{- end -}}
+    {{- include "anabranch.checkNesting" (dict "place" "settings" "prefix" $.prefix "name" $name) -}}
     {{- $json := toJson $value -}}
     {{- $other := get $.into $name -}}
     {{- if and $other (ne $other $json) -}}
@@ -29,5 +30,17 @@
     {{- end -}}
     {{- $_ := set $.into $name $json -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Fails for a nested name with which other names begin. In `--set a.b.c=1 --set a.b=2` Helm replaces the first value before
+the chart sees it, so only the dotted name is safe. Longer names that have no effect here do not count.
+*/}}
+{{- define "anabranch.checkNesting" -}}
+{{- $longer := dict "elastic.order" "elastic.order.by" "max.connections" "max.connections.per.ip" -}}
+{{- if and .prefix (hasKey $longer .name) -}}
+{{- $argument := printf "%s.%s=VALUE" .place (replace "." "\\." .name) | replace "'" "'\\''" -}}
+{{- fail (printf "%s.%s is nested, so Helm would drop %s without an error. Write `%s: VALUE` in the values, or --set '%s'" .place .name (get $longer .name) .name $argument) -}}
 {{- end -}}
 {{- end -}}

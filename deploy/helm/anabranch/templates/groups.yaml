@@ -37,11 +37,12 @@ spec:
         onExitCodes: {operator: In, values: [1, 2, 3]}
   template:
     metadata:
-      labels:
-        # Those of the pod of `helm test`: no Service leads here, and the NetworkPolicy admits it.
-        app.kubernetes.io/name: {{ include "anabranch.name" . }}-test
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        app.kubernetes.io/component: groups
+      {{- $labels := dict "app.kubernetes.io/name" (printf "%s-test" (include "anabranch.name" .)) "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "groups" }}
+      # Those of the pod of `helm test`: no Service leads here, and the NetworkPolicy admits it.
+      labels: {{- merge $labels $hook.podLabels | toYaml | nindent 8 }}
+      {{- with $hook.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false

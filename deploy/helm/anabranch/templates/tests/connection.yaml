@@ -4,13 +4,12 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "anabranch.fullname" . }}-test
-  labels:
-    # Not those of the broker's pod: its Services must not lead here.
-    app.kubernetes.io/name: {{ include "anabranch.name" . }}-test
-    app.kubernetes.io/instance: {{ .Release.Name }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $test := get .Values "test" | default dict }}
+  {{- $labels := dict "app.kubernetes.io/name" (printf "%s-test" (include "anabranch.name" .)) "app.kubernetes.io/instance" .Release.Name }}
+  {{- $annotations := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  # Not those of the broker's pod: its Services must not lead here.
+  labels: {{- merge $labels (get $test "podLabels" | default dict) | toYaml | nindent 4 }}
+  annotations: {{- merge $annotations (get $test "podAnnotations" | default dict) | toYaml | nindent 4 }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
