@@ -217,12 +217,16 @@ impl Relay {
         Ok(())
     }
 
-    /// Adds an administrative operation to what [`Self::learn`] has found of a group, or removes it. Kafka logs each
-    /// denial, so only a client that attempts the operation is checked.
-    pub(super) async fn learn_on_group(&self, operation: Operation, group: &str) -> Result<(), Close> {
-        let is_allowed = self.allows_on_group(operation, group).await;
+    /// Adds an administrative operation to what [`Self::learn`] has found of a group or the cluster, or removes it. Kafka
+    /// logs each denial, so only a client that attempts the operation is checked.
+    pub(super) async fn learn_operation(
+        &self,
+        operation: Operation,
+        resource: &Resource,
+    ) -> Result<(), Close> {
+        let is_allowed = self.allows_now(operation, resource.0, &resource.1).await;
         let is_allowed = is_allowed.map_err(|failure| Close::Upstream(failure.to_string()))?;
-        if let Some((operations, _)) = lock(&self.rights).get_mut(&(ResourceType::Group, group.to_owned())) {
+        if let Some((operations, _)) = lock(&self.rights).get_mut(resource) {
             *operations &= !bit(operation);
             *operations |= i32::from(is_allowed) * bit(operation);
         }

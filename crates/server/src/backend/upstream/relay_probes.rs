@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_client::ErrorKind;
-use anabranch_core::security::Operation;
+use anabranch_core::security::{Operation, ResourceType};
 use anabranch_upstream::cluster::{TIMEOUT, metadata_request};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode::{
@@ -24,7 +24,8 @@ use super::relay::{Relay, bit};
 pub(super) const GROUP_KEY: i8 = 0;
 pub(super) const TRANSACTION_KEY: i8 = 1;
 
-/// The type of a group among the resources that have a configuration.
+/// Types of the resources that have a configuration.
+const BROKER_RESOURCE: i8 = 4;
 const GROUP_RESOURCE: i8 = 32;
 
 /// What a client may do with a topic.
@@ -43,6 +44,7 @@ fn finds_coordinator(code: i16) -> bool {
 }
 
 impl Relay {
+    /// Returns the operations that Metadata reports, as bits. It reports none to a client that lacks Describe.
     pub(super) async fn cluster_operations(&self) -> Result<i32, Failure> {
         let mut request = metadata_request(&[]);
         request.include_cluster_authorized_operations = true;
@@ -129,20 +131,50 @@ impl Relay {
         ))
     }
 
-    /// Asks whether the client may do one thing with a group.
+    /// Asks whether the client may do one thing with a group, or with the cluster.
+    pub(super) async fn allows_now(
+        &self,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> Result<bool, Failure> {
+        match resource_type {
+            ResourceType::Group => self.allows_on_group(operation, name).await,
+            ResourceType::Cluster => self.allows_on_cluster(operation).await,
+            _ => Ok(false),
+        }
+    }
+
+    async fn allows_on_cluster(&self, operation: Operation) -> Result<bool, Failure> {
+        let reported = self.cluster_operations().await?;
+        // The empty name stands for the defaults of all brokers.
+        let code = match operation {
+            _ if reported != 0 => return Ok(reported & bit(operation) != 0),
+            Operation::DescribeConfigs => self.describe_configs(BROKER_RESOURCE, "").await?,
+            Operation::AlterConfigs => self.alter_no_config(BROKER_RESOURCE, "").await?,
+            _ => return Ok(false),
+        };
+        // A broker validates its own settings before the controller checks the permission, so no error is a verdict.
+        Ok(code == Some(0))
+    }
+
     pub(super) async fn allows_on_group(&self, operation: Operation, id: &str) -> Result<bool, Failure> {
         match operation {
             Operation::Describe => self.describes(GROUP_KEY, id).await,
             Operation::Read => self.reads_group(id).await,
             Operation::Delete => self.deletes_group(id).await,
-            Operation::DescribeConfigs => match self.describes_group_configs(id).await? {
-                Some(is_allowed) => Ok(is_allowed),
-                None => self.describes(GROUP_KEY, id).await,
-            },
-            Operation::AlterConfigs => match self.alters_group_configs(id).await? {
-                Some(is_allowed) => Ok(is_allowed),
-                None => self.deletes_group(id).await,
-            },
+            Operation::DescribeConfigs => {
+                match verdict_on_configs(self.describe_configs(GROUP_RESOURCE, id).await?)? {
+                    Some(is_allowed) => Ok(is_allowed),
+                    None => self.describes(GROUP_KEY, id).await,
+                }
+            }
+            Operation::AlterConfigs => {
+                match verdict_on_configs(self.alter_no_config(GROUP_RESOURCE, id).await?)? {
+                    Some(is_allowed) => Ok(is_allowed),
+                    None => self.deletes_group(id).await,
+                }
+            }
             _ => Ok(false),
         }
     }
@@ -182,32 +214,32 @@ impl Relay {
         ))
     }
 
-    /// Returns `None` if Kafka has no group settings.
-    async fn describes_group_configs(&self, id: &str) -> Result<Option<bool>, Failure> {
+    /// Asks for the settings of a resource. Returns the error code of its result.
+    async fn describe_configs(&self, resource_type: i8, name: &str) -> Result<Option<i16>, Failure> {
         let request = DescribeConfigsRequest {
             resources: vec![describe_configs::DescribeConfigsResource {
-                resource_type: GROUP_RESOURCE,
-                resource_name: id.to_owned(),
+                resource_type,
+                resource_name: name.to_owned(),
                 configuration_keys: None,
             }],
             ..Default::default()
         };
         let response = self.forward(1..=4, &request, TIMEOUT).await?;
-        verdict_on_configs(response.results.first().map(|result| result.error_code))
+        Ok(response.results.first().map(|result| result.error_code))
     }
 
-    /// Validates a change of none of the group's settings. Returns `None` if Kafka has no group settings.
-    async fn alters_group_configs(&self, id: &str) -> Result<Option<bool>, Failure> {
+    /// Validates a change of none of a resource's settings. Returns the error code of its result.
+    async fn alter_no_config(&self, resource_type: i8, name: &str) -> Result<Option<i16>, Failure> {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![incremental_alter_configs::AlterConfigsResource {
-                resource_type: GROUP_RESOURCE,
-                resource_name: id.to_owned(),
+                resource_type,
+                resource_name: name.to_owned(),
                 configs: Vec::new(),
             }],
             validate_only: true,
         };
         let response = self.forward(0..=1, &request, TIMEOUT).await?;
-        verdict_on_configs(response.responses.first().map(|result| result.error_code))
+        Ok(response.responses.first().map(|result| result.error_code))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Upstream mode in front of a secured cluster: a client can do no more through the node than it could directly.
 
+mod cluster_settings;
 mod http_port;
 mod share;
 

@@ -324,7 +324,7 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
     let resources = resources(&request);
     check_partitions([resources.len()].into_iter())?;
     let on_settings = match R::KEY {
-        ApiKey::DescribeConfigs => Some(Operation::DescribeConfigs),
+        ApiKey::DescribeConfigs | ApiKey::ListConfigResources => Some(Operation::DescribeConfigs),
         ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs => Some(Operation::AlterConfigs),
         _ => None,
     };
@@ -336,8 +336,8 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
         let resources = BTreeSet::from_iter(resources);
         relay.learn(resources.clone()).await?;
         if let Some(operation) = on_settings {
-            for (_, id) in resources.iter().filter(|(kind, _)| *kind == ResourceType::Group) {
-                relay.learn_on_group(operation, id).await?;
+            for resource in resources.iter().filter(|(kind, _)| *kind != ResourceType::Topic) {
+                relay.learn_operation(operation, resource).await?;
             }
         }
         authorized(call.call(), request, handle)

@@ -218,7 +218,7 @@ async fn learn_deletion(call: &OwnedCall, id: &str) -> Result<(), Close> {
     match &call.relay {
         Some(relay) => {
             super::Relay::of(relay)
-                .learn_on_group(Operation::Delete, id)
+                .learn_operation(Operation::Delete, &group(id))
                 .await
         }
         None => Ok(()),
