@@ -42,7 +42,11 @@ public class Application {
         // Without a cache every count is written, so one that is repeated or skipped shows.
         settings.put("statestore.cache.max.bytes", 0);
         settings.put("state.dir", "state-" + ProcessHandle.current().pid());
-        settings.put("session.timeout.ms", 10_000);
+        if (System.getenv("APPLICATION").equals("word-count-kip1071")) {
+            settings.put("group.protocol", "streams");
+        } else {
+            settings.put("session.timeout.ms", 10_000);
+        }
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
         streams.setStateListener((state, before) -> {
             if (state == KafkaStreams.State.ERROR) {

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from .. import frameworks
 from ..application import Application
@@ -114,9 +114,28 @@ def transactions(context: Context) -> None:
 @scenario("framework-word-count", who=("streams",), short=False, own_broker=True, others=("librdkafka",))
 def word_count(context: Context) -> None:
     """Kafka Streams with exactly_once_v2 emits each count once, while an instance and the broker die."""
-    with _application(context, "word-count") as (application, output):
+    _count_words(context, "word-count", Application.is_formed)
+
+
+@scenario(
+    "upstream-word-count-kip1071", who=("streams",), short=False, own_broker=True, others=("librdkafka",)
+)
+def word_count_kip1071(context: Context) -> None:
+    """The word count is exact with group.protocol=streams too, which the node forwards to Kafka."""
+
+    def is_formed(application: Application) -> bool:
+        application.check_alive()
+        with contextlib.suppress(KeyError):
+            return bool(context.broker.metric("anabranch_group_members") == MEMBERS)
+        return False
+
+    _count_words(context, "word-count-kip1071", is_formed)
+
+
+def _count_words(context: Context, name: str, is_formed: Callable[[Application], bool]) -> None:
+    with _application(context, name) as (application, output):
         application.start(3_000)
-        context.until(START_SECONDS, f"the group has {MEMBERS} members", application.is_formed)
+        context.until(START_SECONDS, f"the group has {MEMBERS} members", lambda: is_formed(application))
         application.write(RECORDS)
         output.reach(RECORDS // 3)
         # The instance loses its state directory too, so its counts come back from the changelog.

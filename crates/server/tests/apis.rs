@@ -131,6 +131,9 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
         DescribeShareGroupOffsetsRequest::default(),
         AlterShareGroupOffsetsRequest::default(),
         DeleteShareGroupOffsetsRequest::default(),
+        StreamsGroupHeartbeatRequest::default(),
+        StreamsGroupDescribeRequest::default(),
+        StreamsGroupTopologyDescriptionUpdateRequest::default(),
         ListConfigResourcesRequest::default(),
         DescribeTopicPartitionsRequest::default(),
     );

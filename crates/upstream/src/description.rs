@@ -1,10 +1,12 @@
-//! Who is in a group in Kafka, in either group protocol.
+//! Who is in a group in Kafka, in any group protocol.
 
 use anabranch_client::ErrorKind;
 use anabranch_core::ids::TopicId;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::leave_group::MemberIdentity;
-use anabranch_wire::msg::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, LeaveGroupRequest};
+use anabranch_wire::msg::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, LeaveGroupRequest, StreamsGroupDescribeRequest,
+};
 
 use crate::Failure;
 use crate::apis;
@@ -17,14 +19,14 @@ pub(crate) const PLACEHOLDER_PREFIX: &str = "anabranch-";
 pub(crate) struct DescribedMember {
     pub(crate) id: String,
     pub(crate) instance: Option<String>,
-    /// Empty in a classic group.
+    /// Empty except in the consumer protocol.
     pub(crate) assignment: Vec<(TopicId, Vec<i32>)>,
 }
 
 /// A group as its coordinator describes it. One that does not exist has no members.
 #[derive(Default)]
 pub(crate) struct Description {
-    /// The assignor of a classic group, which may be empty during a rebalance. `None` in the consumer protocol.
+    /// The assignor of a classic group, which may be empty during a rebalance. `None` in the other protocols.
     pub(crate) protocol: Option<String>,
     pub(crate) is_stable: bool,
     pub(crate) members: Vec<DescribedMember>,
@@ -43,7 +45,11 @@ impl Description {
         if let Some(classic) = Self::of_classic(cluster, group).await? {
             return Ok(classic);
         }
-        match Self::of_consumers(cluster, group).await {
+        let described = match Self::of_consumers(cluster, group).await {
+            Ok(consumers) if consumers.members.is_empty() => Self::of_streams(cluster, group).await,
+            described => described,
+        };
+        match described {
             Err(failure) if is_unsupported(&failure) => Ok(Self::default()),
             described => described,
         }
@@ -96,6 +102,31 @@ impl Description {
                 instance: one.instance_id,
                 assignment: Vec::from_iter(topics.map(|topic| (TopicId(topic.topic_id), topic.partitions))),
             }
+        });
+        Ok(Self {
+            protocol: None,
+            is_stable: found.group_state == "Stable",
+            members: members.collect(),
+        })
+    }
+
+    /// Describes a group of the streams protocol. Any other group has no members in the result.
+    async fn of_streams(cluster: &Cluster, group: &str) -> Result<Self, Failure> {
+        let request = StreamsGroupDescribeRequest {
+            group_ids: vec![group.to_owned()],
+            ..Default::default()
+        };
+        let mut response = cluster
+            .call(Target::Group(group), 0..=0, &request, TIMEOUT)
+            .await?;
+        let found = response.groups.pop().unwrap_or_default();
+        if found.error_code != ErrorCode::GroupIdNotFound.code() {
+            cluster.check(Target::Group(group), found.error_code)?;
+        }
+        let members = found.members.into_iter().map(|member| DescribedMember {
+            id: member.member_id,
+            instance: member.instance_id,
+            assignment: Vec::new(),
         });
         Ok(Self {
             protocol: None,

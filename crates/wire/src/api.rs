@@ -2,7 +2,8 @@
 //!
 //! One table, [`Api`] per line: key, name, first flexible version, versions served. The highest versions
 //! are those of Kafka 4.3, so that clients which infer the broker's release from the ranges (kafka-python does) find one that
-//! exists. Old versions stay as long as Kafka 4 keeps them: kafkajs, aiokafka and sarama live there.
+//! exists. Old versions stay as long as Kafka 4 keeps them: kafkajs, aiokafka and sarama live there. The streams
+//! protocol has the versions of Kafka 4.4.
 //!
 //! APIs without served versions have structs only and are not advertised. [`crate::unserved`] rejects their requests.
 
@@ -120,9 +121,12 @@ apis! {
     77 ShareGroupDescribe 0 (1 1)
     78 ShareFetch 0 (1 2)
     79 ShareAcknowledge 0 (1 2)
+    88 StreamsGroupHeartbeat 0 (0 1)
+    89 StreamsGroupDescribe 0 (0 1)
     90 DescribeShareGroupOffsets 0 (0 1)
     91 AlterShareGroupOffsets 0 (0 0)
     92 DeleteShareGroupOffsets 0 (0 0)
+    93 StreamsGroupTopologyDescriptionUpdate 0 (0 0)
 }
 
 /// Every API with structs here, served or not, ascending by key.
@@ -180,6 +184,16 @@ impl ApiKey {
     /// The number on the wire.
     pub const fn number(self) -> i16 {
         self as i16
+    }
+
+    /// Returns whether the API belongs to the streams protocol (KIP-1071), which only a node advertises.
+    pub const fn is_of_streams(self) -> bool {
+        matches!(
+            self,
+            Self::StreamsGroupHeartbeat
+                | Self::StreamsGroupDescribe
+                | Self::StreamsGroupTopologyDescriptionUpdate
+        )
     }
 
     /// The line of the table.

@@ -6,7 +6,6 @@
 //! An error response has almost no content, so each API is one row with the layout of that response. APIs between
 //! brokers have no row: they close the connection.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -14,11 +13,8 @@ use bytes::Bytes;
 use crate::ErrorCode;
 use crate::chunks::Chunks;
 use crate::frame::PREFIX_LEN;
-use crate::prim::{DecodeError, EncodeError, Field, Nullable, Reader, Writer};
-use Part::{Code, Each, Empty, Name, NullStruct, Reason, Since, Text, Zeros};
-
-/// Most names in a request that gets a response: each is repeated there, with the reason.
-const NAMES_MAX: usize = 10_000;
+use crate::prim::{EncodeError, Field, Nullable, Reader, Writer};
+use Part::{Code, Empty, Reason, Since, Text, Zeros};
 
 /// The response to a request of an API that is not served.
 #[derive(Debug)]
@@ -46,19 +42,9 @@ enum Part {
     Text,
     /// An empty array, or no bytes.
     Empty,
-    NullStruct,
     /// A field that exists from this version on.
     Since(i16, &'static Part),
-    /// An array with one struct for each subject that the function finds in the request.
-    Each(ReadSubjects, &'static [Part]),
-    /// In such a struct: the name of its subject.
-    Name,
 }
-
-/// A group or user that a request names.
-type Subject = String;
-
-type ReadSubjects = fn(&mut Reader, i16) -> Result<Vec<Subject>, DecodeError>;
 
 /// The error code and message of a missing feature.
 type Missing = (ErrorCode, &'static str);
@@ -87,7 +73,6 @@ const TELEMETRY: Missing = (
     ErrorCode::UnsupportedVersion,
     "this broker collects no client metrics",
 );
-const STREAMS: Missing = (ErrorCode::UnsupportedVersion, "this broker has no streams groups");
 
 const THROTTLE: Part = Zeros(4);
 
@@ -105,10 +90,6 @@ const ROWS: &[Row] = &[
     Row(72, "PushTelemetry", 0..=0, 0, TELEMETRY, &[THROTTLE, Code]),
     Row(80, "AddRaftVoter", 0..=1, 0, NODES, &[THROTTLE, Code, Reason]),
     Row(81, "RemoveRaftVoter", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
-    Row(88, "StreamsGroupHeartbeat", 0..=0, 0, STREAMS,
-        &[THROTTLE, Code, Reason, Text, Zeros(16), Empty, Empty, Empty, Empty, Zeros(4), Empty]),
-    Row(89, "StreamsGroupDescribe", 0..=0, 0, STREAMS,
-        &[THROTTLE, Each(group_ids, &[Code, Reason, Name, Text, Zeros(8), NullStruct, Empty, Zeros(4)])]),
 ];
 
 /// Builds the response to a request frame (without its length prefix) of an API that is not served. Returns `None`
@@ -123,14 +104,6 @@ pub fn reject(frame: Bytes) -> Option<Rejection> {
     String::read_or_null(&mut request, 0).ok()?;
     request.set_flexible(version >= flexible);
     request.skip_tags().ok()?;
-    let subjects = parts.iter().find_map(|part| match part {
-        Each(read, _) => Some(read(&mut request, version)),
-        _ => None,
-    });
-    let subjects = subjects.transpose().ok()?.unwrap_or_default();
-    if subjects.len() > NAMES_MAX {
-        return None;
-    }
     let mut w = Writer::new();
     w.put(&[0; PREFIX_LEN]);
     w.put(&correlation_id.to_be_bytes());
@@ -140,9 +113,12 @@ pub fn reject(frame: Bytes) -> Option<Rejection> {
         version,
         error,
         reason,
-        subjects,
     };
-    response.write_struct(&mut w, parts, &Subject::default()).ok()?;
+    parts
+        .iter()
+        .try_for_each(|part| response.write(&mut w, *part))
+        .ok()?;
+    w.no_tags();
     let length = i32::try_from(w.length() - PREFIX_LEN).ok()?;
     w.patch(0, length.to_be_bytes());
     Some(Rejection {
@@ -158,17 +134,10 @@ struct Response {
     version: i16,
     error: ErrorCode,
     reason: &'static str,
-    subjects: Vec<Subject>,
 }
 
 impl Response {
-    fn write_struct(&self, w: &mut Writer, parts: &[Part], subject: &Subject) -> Result<(), EncodeError> {
-        parts.iter().try_for_each(|part| self.write(w, *part, subject))?;
-        w.no_tags();
-        Ok(())
-    }
-
-    fn write(&self, w: &mut Writer, part: Part, subject: &Subject) -> Result<(), EncodeError> {
+    fn write(&self, w: &mut Writer, part: Part) -> Result<(), EncodeError> {
         let (version, error_code) = (self.version, self.error.code());
         match part {
             Zeros(bytes) => (0..bytes).try_for_each(|_| 0_i8.write(w, version)),
@@ -176,27 +145,10 @@ impl Response {
             Reason => self.reason.to_owned().write(w, version),
             Text => String::new().write(w, version),
             Empty => Vec::<i8>::new().write(w, version),
-            NullStruct => (-1_i8).write(w, version),
-            Since(first, part) if version >= first => self.write(w, *part, subject),
+            Since(first, part) if version >= first => self.write(w, *part),
             Since(..) => Ok(()),
-            Each(_, parts) => {
-                w.put_length(Some(self.subjects.len()), false, version)?;
-                let mut subjects = self.subjects.iter();
-                subjects.try_for_each(|subject| self.write_struct(w, parts, subject))
-            }
-            Name => subject.write(w, version),
         }
     }
-}
-
-/// Makes one subject of each distinct name.
-fn named(names: impl IntoIterator<Item = String>) -> Vec<Subject> {
-    let names: BTreeSet<String> = names.into_iter().collect();
-    names.into_iter().collect()
-}
-
-fn group_ids(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
-    Vec::<String>::read(r, version).map(named)
 }
 
 #[cfg(test)]

@@ -62,10 +62,12 @@ pub(crate) fn most_telling(mut all: Vec<FailedCall>) -> FailedCall {
 
 /// Returns whether a request only reads, so that it may be sent again when its response is lost.
 fn is_read_only(key: ApiKey) -> bool {
-    use ApiKey::{ConsumerGroupDescribe, Fetch, FindCoordinator, Metadata, OffsetFetch};
+    use ApiKey::{
+        ConsumerGroupDescribe, Fetch, FindCoordinator, Metadata, OffsetFetch, StreamsGroupDescribe,
+    };
     matches!(
         key,
-        ConsumerGroupDescribe | Fetch | FindCoordinator | Metadata | OffsetFetch
+        ConsumerGroupDescribe | Fetch | FindCoordinator | Metadata | OffsetFetch | StreamsGroupDescribe
     ) || key.name().starts_with("Describe")
         || key.name().starts_with("List")
 }

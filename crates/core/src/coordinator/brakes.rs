@@ -338,8 +338,7 @@ impl Coordinator {
         if topics.is_share_group(group) {
             return Some("it is a share group, and brakes are for consumer groups");
         }
-        (self.has_members(group) && self.model().view(group).members().next().is_none())
-            .then_some("only its clients know its assignor, so the broker does not see what its members read")
+        self.protocol_obstacle(group)
     }
 
     /// Checks the brakes that new settings of a group would add.

@@ -11,7 +11,7 @@ use crate::elastic::{self, MemberState, Mode, Plan, Snapshot};
 use crate::group::model::TopicPartition;
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
-use crate::group::{Counts, Effects, GroupChange, Observed, Topics, Uncounted};
+use crate::group::{Counts, Effects, GroupChange, Observed, STREAMS, Topics, Uncounted};
 use crate::ids::{Now, Offset, TopicId};
 
 /// The mark of a group that stays Kafka's. It is stored, so its text must not change.
@@ -164,6 +164,21 @@ impl Coordinator {
             Some(Kind::Classic(generation)) => generation.members.contains_key(member_id),
             Some(Kind::Simple) | None => false,
         }
+    }
+
+    /// Returns whether the copy of a group has members of the streams protocol.
+    pub fn has_streams_members(&self, group: &str) -> bool {
+        let kind = self.groups().get(group).map(|state| &state.kind);
+        matches!(kind, Some(Kind::Classic(copy)) if copy.protocol_type == STREAMS && !copy.members.is_empty())
+    }
+
+    /// Returns why the broker cannot assign a group whose members are not consumers; `None` for any other group.
+    pub fn protocol_obstacle(&self, group: &str) -> Option<&'static str> {
+        if self.has_streams_members(group) {
+            return Some("it has group.protocol=streams, so Kafka assigns its tasks");
+        }
+        (self.has_members(group) && self.model().view(group).members().next().is_none())
+            .then_some("only its clients know its assignor, so the broker does not see what its members read")
     }
 
     /// Returns whether the members of a group are known to work on no partition.

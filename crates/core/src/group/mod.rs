@@ -75,7 +75,7 @@ pub use model::braked_parts::{Part, PartBrake};
 pub use model::brakes::{Brakes, RateLimit};
 pub use model::change::GroupChange;
 pub use model::state;
-pub use passed::Observed;
+pub use passed::{Observed, STREAMS};
 pub use queues::{QueueReader, QueueReaders};
 pub use settings::GroupSettings;
 pub use state::Kind;

@@ -26,6 +26,9 @@ use super::step::Step;
 use crate::cursor::{Cursor, Plain};
 use crate::ids::TopicId;
 
+/// The protocol type of a group of the streams protocol (KIP-1071), in Kafka's lists and in its copy.
+pub const STREAMS: &str = "streams";
+
 /// What Kafka's coordinator has accepted or reported.
 #[derive(Clone, Copy, Debug)]
 pub enum Observed<'a> {
@@ -177,6 +180,12 @@ impl<H: Hooks> GroupCoordinator<H> {
     fn copy_join(&mut self, step: &mut Step<'_>, caller: &Caller, request: &JoinGroup) {
         let (group, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         if request.protocol_type != CONSUMER {
+            // Kafka admits this member only after it has removed all consumers.
+            let consumers = self.model.view(group).members();
+            let gone = BTreeSet::from_iter(consumers.map(|state| state.member.member_id.clone()));
+            if !gone.is_empty() {
+                self.remove_members(step, group, &gone);
+            }
             let member = GenerationMember {
                 instance_id: request.instance_id.clone(),
                 client_id: caller.client_id.clone(),
@@ -237,6 +246,10 @@ impl<H: Hooks> GroupCoordinator<H> {
         instance_id: Option<&str>,
         make: impl FnOnce(Option<&Member>) -> Member,
     ) {
+        // Kafka admits a consumer only after it has removed all members of other types.
+        if self.consumer(group).is_none() && self.has_members(group) {
+            self.edit_generation(step, group, |generation| generation.members.clear());
+        }
         self.ensure_consumer(step, group);
         self.take_instance(step, group, member_id, instance_id);
         let member = make(self.member(group, member_id).map(|state| &state.member));

@@ -23,6 +23,7 @@ pub(crate) mod rules;
 pub(crate) mod sasl;
 pub(crate) mod share;
 pub(crate) mod slice_offsets;
+pub(crate) mod streams;
 pub(crate) mod topics;
 pub(crate) mod transaction_admin;
 pub(crate) mod transactions;

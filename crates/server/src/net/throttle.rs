@@ -183,4 +183,5 @@ have_throttle_time! {
     DescribeTransactionsResponse AddPartitionsToTxnResponse AddOffsetsToTxnResponse TxnOffsetCommitResponse EndTxnResponse
     ShareGroupHeartbeatResponse ShareGroupDescribeResponse ShareFetchResponse ShareAcknowledgeResponse
     DescribeShareGroupOffsetsResponse AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse
+    StreamsGroupHeartbeatResponse StreamsGroupDescribeResponse StreamsGroupTopologyDescriptionUpdateResponse
 }

@@ -33,7 +33,8 @@ with_one_error_code!(
     JoinGroupResponse,
     SyncGroupResponse,
     HeartbeatResponse,
-    LeaveGroupResponse
+    LeaveGroupResponse,
+    StreamsGroupHeartbeatResponse
 );
 
 impl GroupResponse for OffsetCommitResponse {

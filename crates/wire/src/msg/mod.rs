@@ -72,6 +72,9 @@ pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
+pub mod streams_group_topology_description_update;
 pub mod sync_group;
 pub mod txn_offset_commit;
 
@@ -147,9 +150,12 @@ macro_rules! with_messages {
             share_group_describe: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
             share_fetch: ShareFetchRequest => ShareFetchResponse;
             share_acknowledge: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+            streams_group_heartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+            streams_group_describe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
             describe_share_group_offsets: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
             alter_share_group_offsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
             delete_share_group_offsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
+            streams_group_topology_description_update: StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse;
         }
     };
 }

@@ -11,6 +11,13 @@ use crate::broker::progress;
 
 pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
     let group = &health.group;
+    // It is no consumer group, so enabling it changes nothing and is not proposed.
+    if node.groups().has_streams_members(group) {
+        health
+            .summary
+            .push_str(" It has group.protocol=streams, so it is never split.");
+        return;
+    }
     let is_enabled = node.is_enabled(group);
     health.enabled = Some(is_enabled);
     // Under `elastic.mode=off` the offsets fall once the slices have merged.

@@ -73,7 +73,8 @@ reads_group!(
     JoinGroupRequest => JoinGroupResponse,
     SyncGroupRequest => SyncGroupResponse,
     HeartbeatRequest => HeartbeatResponse,
-    LeaveGroupRequest => LeaveGroupResponse
+    LeaveGroupRequest => LeaveGroupResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse
 );
 
 /// The coordinator matches a pattern only against the topics that the member may describe.

@@ -14,6 +14,7 @@ mod groups;
 mod offset_fetch;
 mod records;
 pub(crate) mod share;
+mod streams;
 mod topics;
 mod transactions;
 

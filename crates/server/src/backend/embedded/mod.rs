@@ -27,6 +27,8 @@ use anabranch_engine::slices::{self, FromDisk, InMemory};
 use anabranch_engine::undated::UndatedBatches;
 use anabranch_store::{Space, Store};
 use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::msg::ApiVersionsResponse;
 use bytes::Bytes;
 
 use crate::broker::EngineHost;
@@ -62,6 +64,11 @@ impl Backend for Embedded {
             instance: fresh_id().into(),
             hidden_prefix: None,
         }
+    }
+
+    fn restrict_apis(&self, response: &mut ApiVersionsResponse) {
+        let is_of_streams = |key| ApiKey::from_i16(key).is_some_and(ApiKey::is_of_streams);
+        response.api_keys.retain(|api| !is_of_streams(api.api_key));
     }
 
     fn records(&self) -> Box<dyn Records + '_> {

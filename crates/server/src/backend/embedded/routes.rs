@@ -9,7 +9,7 @@ use super::{Embedded, log_dirs, produce};
 use crate::api::dispatch::{Call, route_common, run};
 use crate::api::{
     cluster, configs, consumer_groups, groups, list_offsets, metadata, offsets, partitions, producers,
-    quorum, share, topics, transaction_admin, transactions,
+    quorum, share, streams, topics, transaction_admin, transactions,
 };
 use crate::net::connection::{Close, Pending};
 
@@ -36,6 +36,9 @@ pub(super) fn route(broker: &Arc<Embedded>, call: Call<'_>, incoming: &Incoming)
         Key::DescribeShareGroupOffsets => run(call, incoming, share::offsets::describe),
         Key::AlterShareGroupOffsets => run(call, incoming, share::offsets::alter),
         Key::DeleteShareGroupOffsets => run(call, incoming, share::offsets::delete),
+        Key::StreamsGroupHeartbeat => run(call, incoming, streams::heartbeat),
+        Key::StreamsGroupDescribe => run(call, incoming, streams::describe),
+        Key::StreamsGroupTopologyDescriptionUpdate => run(call, incoming, streams::update_description),
         Key::CreateTopics => run(call, incoming, topics::create),
         Key::DeleteTopics => run(call, incoming, topics::delete),
         Key::CreatePartitions => run(call, incoming, topics::create_partitions),

@@ -13,8 +13,8 @@ use anabranch_wire::ErrorCode::{
     UnknownMemberId, UnsupportedVersion,
 };
 use anabranch_wire::msg::{
-    DescribeConfigsRequest, EndTxnRequest, FindCoordinatorRequest, HeartbeatRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, OffsetDeleteRequest, describe_configs,
+    CreateTopicsRequest, DescribeConfigsRequest, EndTxnRequest, FindCoordinatorRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, OffsetDeleteRequest, create_topics, describe_configs,
     incremental_alter_configs,
 };
 
@@ -129,6 +129,33 @@ impl Relay {
             error_code(self.forward(0..=3, &request, TIMEOUT).await?.error_code),
             NotCoordinator | InvalidProducerIdMapping | CoordinatorLoadInProgress | CoordinatorNotAvailable
         ))
+    }
+
+    /// Returns whether the client may create a topic, by a dry run. Kafka checks that before the topic's settings.
+    pub(super) async fn creates_topic(&self, name: &str) -> Result<bool, Failure> {
+        use ErrorCode::{InvalidPartitions, InvalidReplicationFactor, TopicAlreadyExists};
+        let request = CreateTopicsRequest {
+            topics: vec![create_topics::CreatableTopic {
+                name: name.to_owned(),
+                num_partitions: -1,
+                replication_factor: -1,
+                ..Default::default()
+            }],
+            validate_only: true,
+            ..Default::default()
+        };
+        let result = self.forward(4..=7, &request, TIMEOUT).await?.topics.pop();
+        match result.map_or(ErrorCode::UnknownServerError, |topic| {
+            error_code(topic.error_code)
+        }) {
+            ErrorCode::None
+            | TopicAlreadyExists
+            | InvalidPartitions
+            | InvalidReplicationFactor
+            | PolicyViolation => Ok(true),
+            TopicAuthorizationFailed | ClusterAuthorizationFailed => Ok(false),
+            other => Err(Failure::Rejected(other)),
+        }
     }
 
     /// Asks whether the client may do one thing with a group, or with the cluster.

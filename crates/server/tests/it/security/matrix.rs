@@ -149,7 +149,11 @@ async fn every_api_needs_the_rights_that_it_needs_on_kafka() {
             apis: BTreeSet::new(),
         };
         send_all(&mut table, topic_id).await;
-        for api in api::all().iter().filter(|api| api.served.is_some()) {
+        // Only a node has the streams protocol. `relayed::streams` checks its rules.
+        for api in api::all()
+            .iter()
+            .filter(|api| api.served.is_some() && !api.key.is_of_streams())
+        {
             let is_login = matches!(api.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
             assert!(
                 is_login || table.apis.contains(&api.key),

@@ -3,12 +3,14 @@
 mod cluster_settings;
 mod http_port;
 mod share;
+mod streams;
 
 use std::io::Write;
 
 use anabranch_core::security::Operation::{self, Describe, Read};
 use anabranch_core::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
+use anabranch_server::Advertised;
 use anabranch_server::security::{ListenerSecurity, SaslConfig, SaslMechanism};
 use anabranch_server::upstream::{Auth, Checked, Node, UpstreamConfig, check};
 use anabranch_wire::msg::*;
@@ -45,8 +47,16 @@ async fn relaying() -> (TestServer, Node) {
 
 /// Returns a cluster with the topic `t`, the settings of a node in front of it, and the file that those name.
 async fn secured_kafka(of_kafka: ListenerSecurity) -> (TestServer, UpstreamConfig, tempfile::NamedTempFile) {
+    secured_kafka_at(of_kafka, None).await
+}
+
+async fn secured_kafka_at(
+    of_kafka: ListenerSecurity,
+    advertised: Option<Advertised>,
+) -> (TestServer, UpstreamConfig, tempfile::NamedTempFile) {
     let users = file(&format!("ann={PASSWORD}\nnode=node-secret"));
     let kafka = secured::start(|config| {
+        config.listeners[1].advertise = advertised;
         config.security.initial_users_file = Some(users.path().to_owned());
         config.security.listeners.insert(1, of_kafka);
         config

@@ -68,6 +68,8 @@ pub(crate) struct Faults {
     pub(super) newest: Option<(ApiKey, i16)>,
     /// Groups have no settings, as before Kafka 4.0.
     pub(crate) has_no_group_settings: bool,
+    /// Its groups of KIP-848 appear as groups of the streams protocol.
+    pub(crate) has_streams_groups: bool,
     /// The `default.replication.factor` that CreateTopics reports, as if brokers were registered and down.
     pub(super) default_replicas: Option<i16>,
     /// Returns whether a topic policy allows a new topic.
@@ -77,28 +79,44 @@ pub(crate) struct Faults {
 pub(crate) struct Link {
     /// Tests reach it directly, and nodes through the relay.
     pub(crate) kafka: TestServer,
-    pub(super) address: SocketAddr,
+    pub(crate) address: SocketAddr,
     faults: Arc<Mutex<Faults>>,
 }
 
 impl Link {
     pub(crate) async fn start() -> Self {
+        let start = async |advertised| {
+            let kafka = TestServer::with(|config| {
+                config.broker.insert("elastic.mode".to_owned(), "off".to_owned());
+                config.listeners.push(config.listeners[0].clone());
+                config.listeners[0].advertise = Some(advertised);
+            });
+            (kafka.await, ())
+        };
+        Self::in_front_of(0, start).await.0
+    }
+
+    /// Relays to a listener of the broker that `start` returns. That listener must advertise the given address.
+    pub(crate) async fn in_front_of<T>(
+        index: usize,
+        start: impl AsyncFnOnce(Advertised) -> (TestServer, T),
+    ) -> (Self, T) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let kafka = TestServer::with(|config| {
-            config.broker.insert("elastic.mode".to_owned(), "off".to_owned());
-            let (host, port) = (address.ip().to_string(), address.port());
-            config.listeners.push(config.listeners[0].clone());
-            config.listeners[0].advertise = Some(Advertised { host, port });
-        })
-        .await;
+        let (host, port) = (address.ip().to_string(), address.port());
+        let (kafka, rest) = start(Advertised { host, port }).await;
         let faults = Arc::default();
-        tokio::spawn(accept(listener, kafka.address(), Arc::clone(&faults)));
-        Self {
+        tokio::spawn(accept(
+            listener,
+            kafka.running.addresses()[index],
+            Arc::clone(&faults),
+        ));
+        let link = Self {
             kafka,
             address,
             faults,
-        }
+        };
+        (link, rest)
     }
 
     pub(crate) async fn node(&self) -> Node {
@@ -256,6 +274,11 @@ async fn exchange<R: Request<Response: std::fmt::Debug>>(
 
 /// Returns the response to a request that the faults concern.
 async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Option<Bytes> {
+    if faults.has_streams_groups
+        && let Some(response) = streams_kafka::respond(kafka, incoming).await
+    {
+        return Some(response);
+    }
     Some(match (incoming.header.api_key, faults.election) {
         (ApiKey::OffsetCommit, _) => {
             let request: OffsetCommitRequest = incoming.decode().unwrap();

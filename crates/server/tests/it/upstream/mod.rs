@@ -28,6 +28,8 @@ pub(crate) mod spread;
 mod standing;
 mod start;
 mod state_topics;
+pub(crate) mod streams;
+mod streams_kafka;
 mod truncation;
 mod writes;
 

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use anabranch_core::ids::Now;
 use anabranch_upstream::Failure;
 use anabranch_upstream::kafka::{Kafka, Mutant, Task};
+use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -55,6 +56,10 @@ impl Link {
 
 impl Kafka for Link {
     fn call(&self, key: ApiKey, version: i16, body: Bytes) -> Task<Result<Bytes, Failure>> {
+        // The model lacks that protocol, which a node knows from ApiVersions without a request.
+        if key.is_of_streams() {
+            return Box::pin(async { Err(Failure::Rejected(ErrorCode::UnsupportedVersion)) });
+        }
         let (reply, response) = oneshot::channel();
         let request = Request::decode(key, version, body);
         lock(&self.mailbox)

@@ -7,6 +7,7 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `classic`, `consumer`, `commits` | the requests of both group protocols, and committed offsets |
+//! | `streams` | the heartbeats of the streams protocol, whose groups are never taken |
 //! | `commit_queue` | the commits that a connection has in flight |
 //! | `watch` | the group's task: direct members, their offsets, and when to take the group |
 //! | `taking` | moving the members from Kafka's coordinator to the shard's |
@@ -22,6 +23,7 @@ mod commits;
 mod consumer;
 mod released;
 mod silent;
+mod streams;
 mod suspended;
 mod taking;
 mod unanswered;
@@ -44,6 +46,7 @@ use tokio::time::Instant;
 pub use commit_queue::await_commits;
 pub(super) use commits::copy_offsets;
 pub use commits::{commit_in_transaction, note_offset_fetch};
+pub use streams::streams_refusal;
 pub use taking::take_before_join;
 pub use urgent::{awaited_by_takeover, take_urgently};
 

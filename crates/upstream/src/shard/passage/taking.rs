@@ -154,9 +154,10 @@ impl<H: Host> Mirror<H> {
             if groups.is_transactional(id) {
                 return obstacle("it commits offsets in transactions");
             }
-            if (groups.has_members(id) && members.is_empty())
-                || assignors.any(|name| Assignor::of_protocol(name).is_none())
-            {
+            if let Some(why) = groups.protocol_obstacle(id) {
+                return obstacle(why);
+            }
+            if assignors.any(|name| Assignor::of_protocol(name).is_none()) {
                 return obstacle("only its clients know its assignor");
             }
             let is_ready = match urgency {

@@ -66,7 +66,7 @@ with_messages!(compare_all);
 fn both_codecs_agree_on_every_message_and_version() {
     let versions = compare_all(&mut Rng::new(11));
     // All of ours but the request InitProducerId 6, which Kafka 4.4 calls unstable.
-    assert_eq!(versions, 500 - 1);
+    assert_eq!(versions, 510 - 1);
 }
 
 #[test]

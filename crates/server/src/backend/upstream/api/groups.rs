@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use anabranch_core::group::Kind;
+use anabranch_core::group::{Kind, STREAMS};
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_upstream::shard::group_lock::{self, Entered};
@@ -16,10 +16,11 @@ use crate::api::{self, check_names};
 use crate::net::connection::Close;
 
 /// Lists the groups that the shard knows. Kafka lists them all.
-pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) -> Handled {
+pub(super) fn list(shard: &Shard, call: Call<'_>, mut request: ListGroupsRequest) -> Handled {
     if !shard.is_owner {
         return call.now(&ListGroupsResponse::default());
     }
+    let types = std::mem::take(&mut request.types_filter);
     call.prepare(|mut call| async move {
         let (known, _) = call.broker.group_read(|groups, _| groups.list(&[], &[]));
         let shares = api::share::members::listed(&call.broker, &request);
@@ -29,7 +30,20 @@ pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) ->
             .chain(shares.iter().map(|listed| group(&listed.group_id)))
             .chain([configured(0, "")]);
         learn(&call, resources.collect()).await?;
-        api::groups::list(call.call(), request)
+        let mut call = call.call();
+        // The copy of a streams group is stored as a classic one.
+        call.amend(move |response: &mut ListGroupsResponse| {
+            response.groups.retain_mut(|listed| {
+                if listed.protocol_type == STREAMS {
+                    "Streams".clone_into(&mut listed.group_type);
+                }
+                types.is_empty()
+                    || types
+                        .iter()
+                        .any(|wanted| wanted.eq_ignore_ascii_case(&listed.group_type))
+            });
+        });
+        api::groups::list(call, request)
     })
 }
 

@@ -16,6 +16,7 @@ mod produce;
 mod records;
 mod resets;
 mod share;
+mod streams;
 mod topics;
 mod transactions;
 mod unserved;
@@ -55,7 +56,7 @@ pub(super) fn is_queue_mode(value: &str) -> bool {
 pub(crate) fn newest_version(shard: &Shard, key: ApiKey) -> Option<i16> {
     use ApiKey::*;
     match key {
-        _ if share::serves(key) => Some(i16::MAX),
+        _ if share::serves(key) || key.is_of_streams() => Some(i16::MAX),
         // Later versions belong to the transactions of KIP-890, which Kafka may lack.
         Produce => Some(11),
         EndTxn | TxnOffsetCommit => Some(4),
@@ -213,6 +214,17 @@ fn handle(routed: Routed<'_, '_>) -> Handled {
             routed,
             |r: &ConsumerGroupDescribeRequest| r.group_ids.iter().map(|id| group(id)).collect(),
             groups::describe_consumers,
+        ),
+        Key::StreamsGroupHeartbeat => served(routed, streams::heartbeat_resources, streams::heartbeat),
+        Key::StreamsGroupDescribe => served(
+            routed,
+            |r: &StreamsGroupDescribeRequest| r.group_ids.iter().map(|id| group(id)).collect(),
+            streams::describe,
+        ),
+        Key::StreamsGroupTopologyDescriptionUpdate => served(
+            routed,
+            |r: &StreamsGroupTopologyDescriptionUpdateRequest| vec![group(&r.group_id)],
+            streams::update_description,
         ),
         Key::OffsetCommit => served(routed, offsets::commit_resources, resets::commit),
         Key::OffsetFetch => served(routed, offsets::fetch_resources, offsets::fetch),

@@ -196,6 +196,7 @@ pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Hand
                 | ConsumerGroupHeartbeat
                 | ShareGroupHeartbeat
                 | ShareFetch
+                | StreamsGroupHeartbeat
         )
     {
         tenure.note_client(gate.1.1.peer.listener);
@@ -230,6 +231,11 @@ pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Hand
         ShareGroupHeartbeat => with_one_error!(ShareGroupHeartbeatRequest),
         AlterShareGroupOffsets => with_one_error!(AlterShareGroupOffsetsRequest),
         DeleteShareGroupOffsets => with_one_error!(DeleteShareGroupOffsetsRequest),
+        StreamsGroupHeartbeat => with_one_error!(StreamsGroupHeartbeatRequest),
+        StreamsGroupTopologyDescriptionUpdate => {
+            with_one_error!(StreamsGroupTopologyDescriptionUpdateRequest)
+        }
+        StreamsGroupDescribe => with_an_error_each!(StreamsGroupDescribeRequest, group_ids, groups),
         DescribeGroups => with_an_error_each!(DescribeGroupsRequest, groups, groups),
         ConsumerGroupDescribe => with_an_error_each!(ConsumerGroupDescribeRequest, group_ids, groups),
         ShareGroupDescribe => with_an_error_each!(ShareGroupDescribeRequest, group_ids, groups),
