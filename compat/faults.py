@@ -28,9 +28,9 @@ from runner.rounds import PHASES, Pauses, Round
 ROOT = Path(__file__).resolve().parent.parent
 FAULTS = (*NODE_FAULTS, *KAFKA_FAULTS)
 # The drivers of these take a list of bootstrap addresses.
-CLIENTS = ("librdkafka", "java-4.3")
+CLIENTS = ("librdkafka", "java-4.4")
 # The part of the set-up that has each release of Kafka.
-KAFKAS = {"4.3": "tools", "3.9": "kafka-3.9"}
+KAFKAS = {"4.4": "tools", "3.9": "kafka-3.9"}
 PROTOCOLS = {
     "eager": {"assignor": "range"},
     "cooperative": {"assignor": "cooperative-sticky"},
@@ -45,7 +45,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, metavar="N", help="the first round's number")
     parser.add_argument("--fault", action="append", choices=FAULTS, help="only this one (repeatable)")
     parser.add_argument("--phase", action="append", choices=PHASES, help="only this one (repeatable)")
-    parser.add_argument("--kafka", choices=KAFKAS, default="4.3", help="the brokers' release (default 4.3)")
+    parser.add_argument("--kafka", choices=KAFKAS, default="4.4", help="the brokers' release (default 4.4)")
     parser.add_argument("--tls", action="store_true", help="between the nodes and Kafka")
     parser.add_argument("--client", action="append", choices=CLIENTS, help="only this one (repeatable)")
     parser.add_argument(
@@ -69,7 +69,7 @@ def arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if min(options.rounds, options.first) < 1 or min(options.outage, options.seconds) <= 0:
         parser.error("--rounds, --first, --outage and --seconds must be above 0")
-    if options.operators and (options.fault or options.phase or options.tls or options.kafka != "4.3"):
+    if options.operators and (options.fault or options.phase or options.tls or options.kafka != "4.4"):
         parser.error("--operators does not go with --fault, --phase, --kafka and --tls")
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is no program: build it, or name one with --binary")

@@ -25,7 +25,7 @@ from runner.workers import Workers, now_us
 ROOT = Path(__file__).resolve().parent.parent
 # The client and its options, by the group's protocol.
 GROUPS = {
-    "eager": ("java-4.3", {"assignor": "range"}),
+    "eager": ("java-4.4", {"assignor": "range"}),
     "cooperative": ("librdkafka", {"assignor": "cooperative-sticky"}),
     "kip848": ("librdkafka", {"protocol": "consumer"}),
 }

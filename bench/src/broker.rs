@@ -335,11 +335,15 @@ pub(crate) fn parallel_consumer_jars() -> Result<PathBuf> {
     jars("../compat/frameworks/parallel-consumer", "parallel-consumer-jars")
 }
 
-/// Fetches the dependencies of the POM in the directory `project` with Maven, once.
+/// Fetches the dependencies of the POM in the directory `project` with Maven, once for each version of that POM.
 fn jars(project: &str, name: &str) -> Result<PathBuf> {
     let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
     let jars = bench.join(".work").join(name);
-    if !jars.join(".complete").exists() {
+    let pom = fs::read(bench.join(project).join("pom.xml"))?;
+    if !fs::read(jars.join(".complete")).is_ok_and(|fetched| fetched == pom) {
+        if jars.exists() {
+            fs::remove_dir_all(&jars)?;
+        }
         let status = Command::new("mvn")
             .args(["-q", "-B", "dependency:copy-dependencies"])
             .arg(format!("-DoutputDirectory={}", jars.display()))
@@ -347,7 +351,7 @@ fn jars(project: &str, name: &str) -> Result<PathBuf> {
             .status()
             .context("cannot start mvn; Java and Maven are needed to run Apache Kafka")?;
         ensure!(status.success(), "mvn ended with {status}");
-        File::create(jars.join(".complete"))?;
+        fs::write(jars.join(".complete"), pom)?;
     }
     Ok(jars)
 }

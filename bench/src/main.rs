@@ -35,7 +35,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The version of Apache Kafka in `kafka/pom.xml`.
-const KAFKA: &str = "4.3.1";
+const KAFKA: &str = "4.4.0";
 
 /// What a quick run measures if nothing is named: all but elastic groups, which take as long again.
 const QUICK: [&str; 7] = ["P", "C", "L", "S", "M", "U", "R"];

@@ -95,7 +95,7 @@ _NO_STATIC = "has no static members"
 
 CLIENTS_TABLE = [
     Client(
-        "java-4.3",
+        "java-4.4",
         "library",
         "java",
         _java(JAVA_CLIENT_VERSIONS[0]),
@@ -289,7 +289,7 @@ def _oldest(name, library, part, command, lacks=None, only=oldest.SCENARIOS):
 _CLASSIC = "python-oldest-classic"
 CLIENTS_TABLE += [
     _oldest("java", "java-3.9", "java-oldest", _java(oldest.JAVA_VERSIONS[0], "java-oldest"), {"kip848": _NO_848}),
-    _oldest("java-848", "java-4.3", "java-oldest", _java(oldest.JAVA_VERSIONS[1], "java-oldest")),
+    _oldest("java-848", "java-4.4", "java-oldest", _java(oldest.JAVA_VERSIONS[1], "java-oldest")),
     _oldest("librdkafka", "librdkafka", _CLASSIC, _python(_CLASSIC, "confluent_driver.py"), {"kip848": _NO_848}),
     _oldest("librdkafka-848", "librdkafka", "python-oldest", _python("python-oldest", "confluent_driver.py")),
     _oldest(

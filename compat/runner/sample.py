@@ -23,7 +23,7 @@ CORE = (
     "elastic-split",
 )
 # The pairs of `--gate`. A new pair goes into the sample, unless it replaces one of these.
-GATE = tuple((client, scenario) for client in ("java-4.3", "librdkafka") for scenario in CORE)
+GATE = tuple((client, scenario) for client in ("java-4.4", "librdkafka") for scenario in CORE)
 # The programs of docs/standalone/first-split.md have one scenario, and each of them runs it.
 CORE_OF_GUIDES = ("guide-first-split",)
 # How the names of drills begin. The default run drills in `upstream-runbook` and in the CLI's tests.

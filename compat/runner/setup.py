@@ -21,8 +21,8 @@ FRAMEWORKS_DIRECTORY = os.path.join(HERE, "frameworks")
 # Spring Kafka, by major version. The asynchronous acknowledgements of 3.3.4 wait for consecutive offsets.
 SPRING_VERSIONS = {3: "3.3.4", 4: "4.2.1"}
 # The release that Kafka's own tools, and the real Kafka of `--target kafka`, come from.
-KAFKA_VERSION = "4.3.1"
-JAVA_CLIENT_VERSIONS = ("4.3.1", "3.9.1", "2.8.2")
+KAFKA_VERSION = "4.4.0"
+JAVA_CLIENT_VERSIONS = ("4.4.0", "3.9.1", "2.8.2")
 # What the driver is compiled against: the oldest that has all of its calls. An older one is not asked for those that it lacks.
 JAVA_DRIVER_VERSION = "3.9.1"
 # One whose versions of requests are served, and one that is too old; the driver needs newer ones, these have a small program.

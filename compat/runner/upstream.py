@@ -18,8 +18,8 @@ PREFIX = "upstream-"
 GATE = (
     ("librdkafka", "elastic-split"),
     ("librdkafka", "upstream-move"),
-    ("java-4.3", "elastic-split"),
-    ("java-4.3", "upstream-move-kip848"),
+    ("java-4.4", "elastic-split"),
+    ("java-4.4", "upstream-move-kip848"),
 )
 # The pairs of `--sample`.
 SAMPLE = (

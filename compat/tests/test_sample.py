@@ -51,7 +51,7 @@ class Sample(unittest.TestCase):
         self.assertCountEqual(listed("--gate", "--target", "upstream"), upstream.GATE)
         for gate in (sample.GATE, upstream.GATE):
             splitting = {client for client, scenario in gate if scenario == "elastic-split"}
-            self.assertEqual(splitting, {"java-4.3", "librdkafka"})
+            self.assertEqual(splitting, {"java-4.4", "librdkafka"})
 
     def test_every_client_runs(self):
         left_out = {client.name for client in self.clients} - {client for client, _ in self.sample}

@@ -1,7 +1,7 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>anabranch.compat</groupId><artifactId>java-driver</artifactId><version>1</version><packaging>pom</packaging>
-  <properties><kafka.version>4.3.1</kafka.version></properties>
+  <properties><kafka.version>4.4.0</kafka.version></properties>
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>${kafka.version}</version></dependency>
     <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.23.1</version></dependency>

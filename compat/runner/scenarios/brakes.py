@@ -128,7 +128,7 @@ def rate_limit(context: Context) -> None:
     crew.check()
 
 
-@scenario("group-rate-limit-prefetched", who=("java-4.3", "librdkafka"), beyond_kafka=NO_BRAKES)
+@scenario("group-rate-limit-prefetched", who=("java-4.4", "librdkafka"), beyond_kafka=NO_BRAKES)
 def rate_limit_prefetched(context: Context) -> None:
     """A new limit also slows a member that is still in its first response, with 40 s of work."""
     crew = _unsplit(context, 100)

@@ -11,7 +11,7 @@ from ..guide import ROOT
 from . import console
 from .registry import check, scenario
 
-WHO = ("librdkafka", "java-4.3")
+WHO = ("librdkafka", "java-4.4")
 BEYOND_KAFKA = "its consumer groups have no dead letters"
 PARTITIONS, RECORDS, POISON = 2, 900, 400
 FAILURES_MAX = 10
@@ -23,7 +23,7 @@ def _program(context: Context) -> list[str]:
     if context.client.name == "librdkafka":
         python = context.environment.path("python", "bin", "python")
         return [python, "-B", f"{ROOT}/compat/clients/python/fragile.py"]
-    jars, classes = context.environment.path("java", "jars-4.3.1", "*"), context.file("classes")
+    jars, classes = context.environment.path("java", "jars-4.4.0", "*"), context.file("classes")
     source, quick = f"{ROOT}/compat/clients/java/Fragile.java", "-XX:TieredStopAtLevel=1"
     subprocess.run(["javac", f"-J{quick}", "-cp", jars, "-d", classes, source], check=True, timeout=120)
     return ["java", "-Xmx128m", quick, "-cp", f"{jars}:{classes}", "Fragile"]
@@ -79,7 +79,7 @@ def _park(context: Context, ending: str) -> None:
 def close(context: Context) -> None:
     """A record at which members close is parked within 10 failures, alone, and can be sent back."""
     _park(context, "close")
-    if context.client.name == "java-4.3":
+    if context.client.name == "java-4.4":
         # An exception ends the process without closing the consumer.
         _park(context, "throw")
 

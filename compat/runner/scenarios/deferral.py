@@ -23,7 +23,7 @@ def _check_roles(crew: Workers, boundary: int, since_us: int) -> None:
     check(not old, lambda: f"the keeper worked on {len(old)} records of the backlog, first {old[0]}")
 
 
-@elastic("defer", short=("",), few=("java-4.3", "librdkafka", "franz-go", "sarama", "kafkajs"))
+@elastic("defer", short=("",), few=("java-4.4", "librdkafka", "franz-go", "sarama", "kafkajs"))
 def defer(context: Context, **options: Any) -> None:
     """After `group defer` one member gets the new records while two drain the backlog, until that is gone."""
     crew = Workers(context, enabled=False, **options)

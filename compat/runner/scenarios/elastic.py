@@ -133,7 +133,7 @@ def grow(context, **options):
     check("split" in kinds, f"decisions {kinds}")
 
 
-@elastic("stream", few=("java-4.3", "sarama"))
+@elastic("stream", few=("java-4.4", "sarama"))
 def stream(context, **options):
     """Records keep coming while members join, share, and leave: each comes to somebody, in order, and no offset is out of range."""
     crew = Workers(context, **_no_reset(context), **options)

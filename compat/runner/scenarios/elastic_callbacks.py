@@ -32,7 +32,7 @@ def _come_and_go(crew: Workers) -> None:
     check(changes > 32, lambda: f"keys changed owner only {changes} times: {crew.story()}")
 
 
-@elastic("key-cache", few=("librdkafka", "java-4.3"))
+@elastic("key-cache", few=("librdkafka", "java-4.4"))
 def key_cache(context: Context, **options: Any) -> None:
     """A cache by key that the callbacks clear is never stale: no key changes owner between them."""
     _come_and_go(Workers(context, **options))

@@ -8,7 +8,7 @@ from .elastic import PLAIN, RECORDS
 from .registry import check, scenario
 
 RAW = ("raw",)
-MIXED = ("librdkafka", "java-4.3", "kafkajs")
+MIXED = ("librdkafka", "java-4.4", "kafkajs")
 
 
 def several(context, count, **options):
@@ -109,13 +109,13 @@ def few_keys(context):
     crew.check()
 
 
-@scenario("elastic-own-assignor", who=("java-4.3",), beyond_kafka=PLAIN)
+@scenario("elastic-own-assignor", who=("java-4.4",), beyond_kafka=PLAIN)
 def own_assignor(context):
     """An assignor that the broker does not know, without user data: it assigns, as on Kafka, and the group is not split."""
     _plain(context, "own-silent", [0, 2])
 
 
-@scenario("elastic-client-led", who=("java-4.3",), beyond_kafka=PLAIN)
+@scenario("elastic-client-led", who=("java-4.4",), beyond_kafka=PLAIN)
 def client_led(context):
     """An assignor with data of its own: a client deals the partitions, the group stays plain and works as on Kafka."""
     _plain(context, "own", [0, 2])
@@ -177,12 +177,12 @@ def _described(crew):
         check(end == len(crew.written) and lag == end - current >= 0, f"described as {said}")
 
 
-@scenario("elastic-writers", who=RAW, others=("librdkafka", "java-4.3"), beyond_kafka=PLAIN)
+@scenario("elastic-writers", who=RAW, others=("librdkafka", "java-4.4"), beyond_kafka=PLAIN)
 def writers(context):
     """Two libraries write the same keys, each with its own hash: the broker's own divides, so that order holds for both."""
     # One member more than partitions: a steal at the end of so short a backlog would not pay for its revocations.
     crew, names = several(context, 5, partitions=4, record_us=1000)
-    drivers = [context.driver_of(named(name)) for name in ("librdkafka", "java-4.3")]
+    drivers = [context.driver_of(named(name)) for name in ("librdkafka", "java-4.4")]
 
     def more() -> None:
         for driver in drivers:

@@ -135,6 +135,6 @@ def kip848(context: Context) -> None:
     _split_together(context, protocol="consumer")
 
 
-_WHO = ("librdkafka", "java-4.3")
+_WHO = ("librdkafka", "java-4.4")
 scenario("elastic-join", who=_WHO, needs=("shares",), beyond_kafka=PLAIN)(eager)
 scenario("elastic-join-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(kip848)

@@ -17,7 +17,7 @@ from .elastic_users import FINE
 from .records import TIME
 from .registry import check, scenario
 
-WRITERS = ("java-4.3", "librdkafka", "kafkajs")
+WRITERS = ("java-4.4", "librdkafka", "kafkajs")
 
 
 @scenario("elastic-hashes", who=RAW, others=WRITERS, short=False, beyond_kafka=PLAIN)
@@ -33,13 +33,13 @@ def hashes(context):
             key = f"k{number}"
             chosen[name, key] = crew.append([(key, 120, None)] * 80, producer="p", driver=driver)
     check(all(len(partitions) == 1 for partitions in chosen.values()), "records of one key and writer are in several partitions")
-    moved = [number for number in range(100) if chosen["librdkafka", f"k{number}"] != chosen["java-4.3", f"k{number}"]]
+    moved = [number for number in range(100) if chosen["librdkafka", f"k{number}"] != chosen["java-4.4", f"k{number}"]]
     check(len(moved) > 50, f"librdkafka and Java differ only about the keys {moved}")
     # Members of one speed are done at about the same time, with nothing left that is worth a division: one of them is slow.
     crew.gather(*names[:-1])
     crew.join(names[-1], record_us=10_000)
     rows = [(f"k{number % 100}", 120, None) for number in range(8000)]
-    more = lambda: crew.append(rows, producer="p", driver=drivers["java-4.3"])
+    more = lambda: crew.append(rows, producer="p", driver=drivers["java-4.4"])
     crew.feed_until("a partition is split", crew.moves, more)
     crew.drain()
     crew.check()
@@ -47,7 +47,7 @@ def hashes(context):
 
 LARGE = 5_000_000
 # Those of the case; the others read what is larger than their limit in `fetch-limit`.
-FIVE = ("java-4.3", "librdkafka", "kafka-python-3", "kafkajs", "franz-go")
+FIVE = ("java-4.4", "librdkafka", "kafka-python-3", "kafkajs", "franz-go")
 
 
 @scenario("elastic-large", who=FIVE, short=False, beyond_kafka=PLAIN)

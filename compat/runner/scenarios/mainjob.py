@@ -16,7 +16,7 @@ FOLDERS = ("/usr/share/common-licenses", "/usr/share/doc", sysconfig.get_paths()
 LINES_OF_FOLDER = 40_000
 # Records in one request to a driver.
 CHUNK = 5_000
-READERS = ("java-4.3", "librdkafka", "kafkajs")
+READERS = ("java-4.4", "librdkafka", "kafkajs")
 
 
 def _texts(folder):

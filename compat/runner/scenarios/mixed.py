@@ -9,7 +9,7 @@ from .registry import check, scenario
 
 RAW = ("raw",)
 # Five libraries that all know the range assignor, so that a real Kafka lets them into one group.
-RANGE = ("java-4.3", "librdkafka", "franz-go", "sarama", "kafka-python-3")
+RANGE = ("java-4.4", "librdkafka", "franz-go", "sarama", "kafka-python-3")
 # As above, and two that know only assignors of their own: the broker then assigns, and takes them too.
 ALL_KINDS = ("java-3.9", "librdkafka", "franz-go", "sarama", "aiokafka", "kafkajs", "platformatic")
 
@@ -69,11 +69,11 @@ def assignors(context):
     crew.check(duplicates=True)
 
 
-@scenario("mixed-protocols", who=RAW, others=("java-4.3", "java-3.9", "librdkafka", "franz-go"))
+@scenario("mixed-protocols", who=RAW, others=("java-4.4", "java-3.9", "librdkafka", "franz-go"))
 def protocols(context):
     """Classic and KIP-848 members share one group, and the group changes its kind while it runs."""
     crew = Crew(context, 8, keys=8, rough=True, session_ms=10_000)
-    plan = (("java-3.9", {}), ("java-4.3", {"protocol": "consumer"}), ("librdkafka", {"protocol": "consumer"}), ("franz-go", {}))
+    plan = (("java-3.9", {}), ("java-4.4", {"protocol": "consumer"}), ("librdkafka", {"protocol": "consumer"}), ("franz-go", {}))
     drivers = {}
     for name, options in plan:
         drivers[name] = context.driver_of(named(name))
@@ -81,7 +81,7 @@ def protocols(context):
         crew.settle(40)
         crew.write(16, driver=drivers["java-3.9"])
         crew.drain(40)
-    for name in ("java-4.3", "librdkafka"):
+    for name in ("java-4.4", "librdkafka"):
         crew.leave(name)
         crew.settle(40)
         crew.write(16, driver=drivers["java-3.9"])

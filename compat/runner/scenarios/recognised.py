@@ -7,7 +7,7 @@ from .registry import check, scenario
 # What the log says of each client in the classic protocol; the version follows where the library tells one. `None`: by
 # the client's id or manners alone.
 TITLES = {
-    "java-4.3": "the Java consumer (classic protocol)",
+    "java-4.4": "the Java consumer (classic protocol)",
     "java-3.9": "the Java consumer (classic protocol)",
     "java-2.8": "the Java consumer (classic protocol)",
     "librdkafka": "librdkafka",
@@ -21,7 +21,7 @@ TITLES = {
     "kafka-go": "segmentio/kafka-go",
 }
 # The same in the consumer protocol, where it differs.
-CONSUMER_TITLES = {"java-4.3": "the Java consumer (consumer protocol)"}
+CONSUMER_TITLES = {"java-4.4": "the Java consumer (consumer protocol)"}
 # Libraries that tell their version neither by name nor by client id.
 WITHOUT_VERSION = {"kafkajs", "kafka-go"}
 

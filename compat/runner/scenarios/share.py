@@ -10,7 +10,7 @@ from ..guide import ROOT
 from . import tools
 from .registry import check, scenario
 
-WHO = ("librdkafka", "java-4.3", "franz-go", "spring-share")
+WHO = ("librdkafka", "java-4.4", "franz-go", "spring-share")
 RECORDS, KEYS, PARTITIONS, MEMBERS = 600, 20, 2, 2
 # Each has its key, its number, and what the programs do with it.
 PAYMENTS = [
@@ -41,7 +41,7 @@ def _program(context: Context) -> list[str]:
 
 
 def _java(context: Context, source: str) -> list[str]:
-    jars = context.environment.path("java", "jars-4.3.1", "*")
+    jars = context.environment.path("java", "jars-4.4.0", "*")
     return ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", jars, f"{ROOT}/{source}"]
 
 
@@ -80,7 +80,7 @@ def unordered(context: Context) -> None:
     check(booked == valid, f"missing: {list(valid - booked)}; extra: {list(booked - valid)}")
 
 
-@scenario("share-rules", who=("java-4.3",), short=False)
+@scenario("share-rules", who=("java-4.4",), short=False)
 def rules(context: Context) -> None:
     """Delivery limit, isolation, record limit, renewal, close, an expired lock and fetch.min.bytes."""
     settings = {"share.isolation.level": "read_committed", "share.record.lock.duration.ms": "15000"}

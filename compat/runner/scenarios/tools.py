@@ -17,7 +17,7 @@ WHO = ("kafka-tools",)
 CLASSES = {
     "topics": "org.apache.kafka.tools.TopicCommand",
     "groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
-    "configs": "kafka.admin.ConfigCommand",
+    "configs": "org.apache.kafka.tools.ConfigCommand",
     "producer": "org.apache.kafka.tools.ConsoleProducer",
     "consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "share-consumer": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",

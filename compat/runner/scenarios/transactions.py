@@ -12,7 +12,7 @@ from . import console
 from .registry import check, scenario
 
 # The clients whose drivers have the transactional operations.
-WRITERS = ("librdkafka", "franz-go", "java-4.3", "java-3.9")
+WRITERS = ("librdkafka", "franz-go", "java-4.4", "java-3.9")
 KEYS = 50
 PLAIN = "Kafka gives a partition to one member"
 
@@ -175,7 +175,7 @@ def pipeline(context: Context) -> None:
     _pipeline(context, 1, "classic", False)
 
 
-@scenario("transactions-pipeline-kip848", who=("librdkafka", "java-4.3"), short=False, own_broker=True)
+@scenario("transactions-pipeline-kip848", who=("librdkafka", "java-4.4"), short=False, own_broker=True)
 def pipeline_848(context: Context) -> None:
     """The same by KIP-848, on two partitions and through a kill of the broker."""
     _pipeline(context, 2, "consumer", True)
@@ -195,7 +195,7 @@ def split(context: Context) -> None:
 
 @scenario(
     "transactions-split-restart",
-    who=("librdkafka", "java-4.3"),
+    who=("librdkafka", "java-4.4"),
     short=False,
     own_broker=True,
     beyond_kafka=PLAIN,

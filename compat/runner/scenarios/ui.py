@@ -15,7 +15,7 @@ from ..workers import Workers
 from .queues import SETTINGS, Readers
 from .registry import check, scenario
 
-LIBRARIES = ("java-4.3", "java-3.9", "franz-go")
+LIBRARIES = ("java-4.4", "java-3.9", "franz-go")
 RECORDS = 20_000
 # Error numbers of the protocol.
 UNKNOWN_MEMBER_ID, NON_EMPTY_GROUP, GROUP_SUBSCRIBED_TO_TOPIC, INVALID_CONFIG = 25, 68, 86, 40

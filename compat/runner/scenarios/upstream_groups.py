@@ -305,7 +305,7 @@ def _fail_over(context: Context, **options: Any) -> None:
 
 LONG_SESSIONS = {"group.consumer.session.timeout.ms": "45000"}
 FAIL_OVER: dict[str, Any] = {
-    "who": ("librdkafka", "java-4.3"),
+    "who": ("librdkafka", "java-4.4"),
     "settings": {**LONG_SESSIONS, "upstream.shards": "1"},
 }
 

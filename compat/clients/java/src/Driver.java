@@ -3,6 +3,8 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
@@ -22,7 +24,6 @@ import org.apache.kafka.common.errors.ApiException;
 import org.apache.kafka.common.header.internals.RecordHeader;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
-import org.apache.kafka.common.utils.AppInfoParser;
 
 /** Speaks for Kafka's own Java client: reads requests, answers them one after the other. */
 public final class Driver {
@@ -32,11 +33,20 @@ public final class Driver {
     private final Map<String, Member> members = new HashMap<>();
     private final AdminOperations admin = new AdminOperations();
 
+    /** Returns the version of the library. The class that reads it is internal, and has moved in 4.4. */
+    private static String version() throws IOException {
+        try (InputStream file = KafkaProducer.class.getResourceAsStream("/kafka/kafka-version.properties")) {
+            Properties properties = new Properties();
+            properties.load(file);
+            return properties.getProperty("version");
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         // Standard output belongs to the protocol alone.
         PrintStream out = new PrintStream(System.out, true, StandardCharsets.UTF_8);
         System.setOut(System.err);
-        out.println(JSON.createObjectNode().put("ready", true).put("version", AppInfoParser.getVersion()));
+        out.println(JSON.createObjectNode().put("ready", true).put("version", version()));
         Driver driver = new Driver();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8), 1 << 20);
         for (String line = in.readLine(); line != null; line = in.readLine()) {
