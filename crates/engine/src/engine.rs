@@ -320,6 +320,12 @@ impl<J: Appender> Update<'_, J> {
         &mut self.engine.node
     }
 
+    /// Applies and journals the change of settings that `decide` drafts.
+    pub fn change_settings(&mut self, decide: impl FnOnce(&mut anabranch_core::node::SettingsDraft<'_>)) {
+        let ((), change) = self.engine.node.draft_settings(decide);
+        self.run(change.commands);
+    }
+
     /// Applies and journals what was decided.
     pub fn run(&mut self, commands: Vec<Command>) {
         for command in &commands {

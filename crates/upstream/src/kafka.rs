@@ -66,6 +66,10 @@ pub enum Mutant {
     ArrivalNotDurable,
     /// Every commit without an epoch is a tool's.
     MemberTakenForTool,
+    /// A change of settings is written although a later request has asked for the same setting.
+    OvertakenChangeWritten,
+    /// A request that repeats a stored setting succeeds without a write.
+    RepetitionNotWritten,
 }
 
 /// Time and tasks. The default is tokio's.

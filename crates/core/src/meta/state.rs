@@ -114,6 +114,11 @@ impl State {
         &self.security
     }
 
+    /// Undoes the changes of a draft.
+    pub(crate) fn restore_security(&mut self, security: SecurityState) {
+        self.security = security;
+    }
+
     /// Partitions of all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count

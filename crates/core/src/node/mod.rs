@@ -47,6 +47,7 @@ mod recovery;
 mod reporting;
 mod restore;
 mod retention_clock;
+mod settings_draft;
 mod shared_settings;
 mod shares;
 mod snapshot;
@@ -63,7 +64,10 @@ pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;
 pub use recovery::RestoreError;
 pub(crate) use restore::restored_at_ms;
-pub use shared_settings::SharedSettings;
+pub use settings_draft::{Requested, SettingsChange, SettingsDraft};
+pub use shared_settings::{
+    Difference, FIRST_GROUP_KEY, SharedSettings, Subjects, differences, is_covered, subjects_between,
+};
 pub use snapshot::SnapshotDraft;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 

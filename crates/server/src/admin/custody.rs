@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anabranch_core::Refused;
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::meta::{Command, Resource};
-use anabranch_core::node::{AlterConfig, AlterOp, Node};
+use anabranch_core::node::{AlterConfig, AlterOp, Node, Requested};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -72,26 +72,32 @@ pub(super) async fn store(
 ) -> Result<(), Rejection> {
     let changes = changes_of(settings);
     let resource = Resource::Group(group.to_owned());
-    store_with(broker, |node| node.incremental_alter_configs(&resource, &changes)).await?;
+    let requested = Requested::Settings(&resource, &changes);
+    store_with(broker, requested, |node| {
+        node.incremental_alter_configs(&resource, &changes)
+    })
+    .await?;
     tracing::info!(group, ?settings, "group configured through the HTTP API");
     Ok(())
 }
 
-/// Stores the change of settings that `decide` returns, and waits until it is durable and every node can read it.
+/// Stores the change of settings that `decide` returns, and waits until it is durable and every node can read it. At a node
+/// `decide` may run several times. Call this also for a request that changes nothing, so that no earlier one undoes it.
 pub(super) async fn store_with(
     broker: &Arc<Broker>,
-    decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused>,
+    requested: Requested<'_>,
+    decide: impl Fn(&Node) -> Result<Vec<Command>, Refused> + Sync,
 ) -> Result<(), Rejection> {
-    let refreshed = broker.backend.refresh_settings().await;
-    refreshed.map_err(|why| unavailable("unavailable", &why))?;
-    let (result, after) = broker.update(|update| {
-        update.run(decide(update.node())?);
+    let stored = broker.change_settings(super::nodes::arrival(), |draft| {
+        let commands = decide(draft.node())?;
+        draft.run(requested, commands);
         Ok::<_, Refused>(())
     });
+    let (result, after) = stored
+        .await
+        .map_err(|why| unavailable("unavailable", why.message()))?;
     durable(broker, after).await?;
-    result?;
-    let published = broker.backend.publish_settings().await;
-    published.map_err(|why| unavailable("unavailable", &why).into())
+    Ok(result?)
 }
 
 /// Starts a release. Responds with the custody just before it, whose repeats are the price of a forced one.

@@ -101,18 +101,28 @@ pub(super) async fn route(
     let sent = granted(&origin);
     let requester = origin.requester();
     let is_unchanged = Box::new(move || granted(&origin) == sent);
-    Arc::clone(&broker.backend)
-        .route_http(
-            Addressed {
-                subject,
-                requester,
-                is_valid,
-                is_unchanged,
-            },
-            request,
-            next,
-        )
-        .await
+    let routed = Arc::clone(&broker.backend).route_http(
+        Addressed {
+            subject,
+            requester,
+            is_valid,
+            is_unchanged,
+        },
+        request,
+        next,
+    );
+    ARRIVAL.scope(tokio::time::Instant::now(), routed).await
+}
+
+tokio::task_local! {
+    static ARRIVAL: tokio::time::Instant;
+}
+
+/// Returns when the request that this task serves has reached the broker. Outside a request it returns the present time.
+pub(super) fn arrival() -> tokio::time::Instant {
+    ARRIVAL
+        .try_with(|arrived_at| *arrived_at)
+        .unwrap_or_else(|_| tokio::time::Instant::now())
 }
 
 /// Serves the requests that other nodes pass on.
@@ -143,7 +153,9 @@ impl Relayed {
         }
         extensions.insert(ConnectInfo(requester.peer));
         extensions.insert(requester);
-        let Ok(response) = self.0.call(request).await;
+        let Ok(response) = ARRIVAL
+            .scope(tokio::time::Instant::now(), self.0.call(request))
+            .await;
         response
     }
 }

@@ -7,6 +7,7 @@ use anabranch_core::Refused;
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::{ACL_FILTERS_MAX, ACLS_MAX, reached};
 use anabranch_core::meta::Command;
+use anabranch_core::node::Requested;
 use anabranch_core::security::{Acl, AclFields, Authorizer, SecurityChange};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::create_acls::{AclCreation, AclCreationResult};
@@ -16,24 +17,16 @@ use anabranch_wire::msg::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
     DescribeAclsResponse,
 };
+use tokio::time::Instant;
 
 use super::{absent, check_partitions};
 use crate::api::dispatch::Call;
-use crate::broker::Update;
 use crate::net::connection::{Close, Pending};
 
 /// Returns the rules, and the entry that a response about them waits for.
 fn current(call: &Call<'_>) -> (Arc<Authorizer>, Lsn) {
     call.broker
         .update(|update| Arc::clone(update.node().state().security().authorizer()))
-}
-
-/// Journals changes and puts them in force.
-fn apply(call: &Call<'_>, update: &mut Update<'_>, changes: impl Iterator<Item = SecurityChange>) {
-    update.run(changes.map(Command::Security).collect());
-    call.broker
-        .rights
-        .publish(update.node().state().security().authorizer());
 }
 
 fn audit(call: &Call<'_>, verb: &str, acls: &BTreeSet<Acl>) {
@@ -66,42 +59,84 @@ pub(crate) fn create(call: Call<'_>, request: CreateAclsRequest) -> Result<Pendi
         fields.into_acl()
     };
     let checked: Vec<_> = request.creations.into_iter().map(check).collect();
-    let mut added: BTreeSet<Acl> = checked.iter().flatten().cloned().collect();
-    let (fits, after) = call.broker.update(|update| {
-        let authorizer = update.node().state().security().authorizer();
-        added.retain(|acl| !authorizer.contains(acl));
-        // All or none: a permission must not come into force without the denial that was sent with it.
-        let fits = !reached::ACLS_MAX.when(authorizer.count() + added.len() > ACLS_MAX);
-        if fits {
-            apply(&call, update, added.iter().cloned().map(SecurityChange::AddAcl));
+    let wanted: BTreeSet<Acl> = checked.iter().flatten().cloned().collect();
+    call.prepare(|mut call| async move {
+        let stored = call.broker.change_settings(Instant::now(), |draft| {
+            let authorizer = draft.node().state().security().authorizer();
+            let added = BTreeSet::from_iter(wanted.iter().filter(|acl| !authorizer.contains(acl)).cloned());
+            // All or none: a permission must not come into force without the denial that was sent with it.
+            if reached::ACLS_MAX.when(authorizer.count() + added.len() > ACLS_MAX) {
+                let why =
+                    format!("the broker would have more than {ACLS_MAX} ACLs; delete some, or use prefixes");
+                return Err(Refused::new(ErrorCode::PolicyViolation, why));
+            }
+            let changes = added.iter().cloned().map(SecurityChange::AddAcl);
+            draft.run(Requested::Acls(&wanted), changes.map(Command::Security).collect());
+            Ok(added)
+        });
+        let (added, after) = stored.await.unwrap_or_else(|refused| (Err(refused), Lsn(0)));
+        let call = call.call();
+        call.broker.enforce_security();
+        if let Ok(added) = &added {
+            audit(&call, "created", added);
         }
-        fits
-    });
-    if fits {
-        audit(&call, "created", &added);
-    }
-    let why = format!("the broker would have more than {ACLS_MAX} ACLs; delete some, or use prefixes");
-    let too_many = (!fits).then(|| Refused::new(ErrorCode::PolicyViolation, why));
-    let result = |checked: &Result<Acl, Refused>| {
-        let (error_code, error_message) = error(&call, checked.as_ref().err().or(too_many.as_ref()));
-        AclCreationResult {
-            error_code,
-            error_message,
-        }
-    };
-    let response = CreateAclsResponse {
-        results: checked.iter().map(result).collect(),
-        ..Default::default()
-    };
-    call.after(&response, after)
+        let result = |checked: &Result<Acl, Refused>| {
+            let (error_code, error_message) = error(&call, checked.as_ref().err().or(added.as_ref().err()));
+            AclCreationResult {
+                error_code,
+                error_message,
+            }
+        };
+        let response = CreateAclsResponse {
+            results: checked.iter().map(result).collect(),
+            ..Default::default()
+        };
+        call.after(&response, after)
+    })
 }
 
 pub(crate) fn delete(call: Call<'_>, request: DeleteAclsRequest) -> Result<Pending, Close> {
     if call.access.is_none() {
         return absent::delete_acls(call, request);
     }
+    call.prepare(|mut call| async move {
+        let arrived_at = Instant::now();
+        let refreshed = call.broker.backend.refresh_settings().await;
+        refreshed.map_err(Close::Upstream)?;
+        let (mut response, removed) = search(&call.call(), request);
+        let has_valid_filter = response
+            .filter_results
+            .iter()
+            .any(|result| result.error_code == 0);
+        let stored = call.broker.change_settings(arrived_at, |draft| {
+            if has_valid_filter {
+                let changes = removed.iter().cloned().map(SecurityChange::RemoveAcl);
+                draft.run(Requested::AclFilter, changes.map(Command::Security).collect());
+            }
+        });
+        let stored = stored.await;
+        let call = call.call();
+        call.broker.enforce_security();
+        if let Err(refused) = &stored {
+            for result in response
+                .filter_results
+                .iter_mut()
+                .filter(|result| result.error_code == 0)
+            {
+                (result.error_code, result.error_message) = error(&call, Some(refused));
+                result.matching_acls.clear();
+            }
+        } else {
+            audit(&call, "deleted", &removed);
+        }
+        call.after(&response, stored.map_or(Lsn(0), |((), after)| after))
+    })
+}
+
+/// Returns the response to a deletion, and the rules that it removes.
+fn search(call: &Call<'_>, request: DeleteAclsRequest) -> (DeleteAclsResponse, BTreeSet<Acl>) {
     // Searched without the lock. A rule that is created meanwhile counts as created afterwards.
-    let (authorizer, _) = current(&call);
+    let (authorizer, _) = current(call);
     let (mut removed, mut listed) = (BTreeSet::new(), 0);
     let count = request.filters.len();
     let result = |one: DeleteAclsFilter| {
@@ -131,7 +166,7 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteAclsRequest) -> Result<Pendi
                 Ok(found)
             }
         });
-        let (error_code, error_message) = error(&call, found.as_ref().err());
+        let (error_code, error_message) = error(call, found.as_ref().err());
         let found = found.unwrap_or_default();
         removed.extend(found.iter().copied().cloned());
         DeleteAclsFilterResult {
@@ -144,10 +179,7 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteAclsRequest) -> Result<Pendi
         filter_results: request.filters.into_iter().map(result).collect(),
         ..Default::default()
     };
-    let changes = removed.iter().cloned().map(SecurityChange::RemoveAcl);
-    let ((), after) = call.broker.update(|update| apply(&call, update, changes));
-    audit(&call, "deleted", &removed);
-    call.after(&response, after)
+    (response, removed)
 }
 
 fn matching(acl: &Acl) -> DeleteAclsMatchingAcl {

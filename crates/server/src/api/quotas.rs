@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
+use anabranch_core::ids::Lsn;
 use anabranch_core::meta::{Command, Topic};
-use anabranch_core::node::Node;
+use anabranch_core::node::{Node, Requested, SettingsDraft};
 use anabranch_core::security::{QuotaEntity, QuotaFilter, QuotaKind, QuotaRate, SecurityChange};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
@@ -15,14 +16,18 @@ use anabranch_wire::msg::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
     DescribeClientQuotasResponse,
 };
+use tokio::time::Instant;
 
 use super::check_names;
 use crate::api::dispatch::Call;
 use crate::broker::Update;
 use crate::net::connection::{Close, Pending};
 
-pub(crate) fn alter(call: Call<'_>, request: AlterClientQuotasRequest) -> Result<Pending, Close> {
-    check_names(request.entries.len())?;
+/// Drafts the changes of a request. Returns those of each entity.
+fn draft_quotas(
+    draft: &mut SettingsDraft<'_>,
+    request: &AlterClientQuotasRequest,
+) -> Vec<Result<Vec<SecurityChange>, Refused>> {
     let entity = |entry: &alter::EntryData| {
         let parts = entry.entity.iter();
         QuotaEntity::from_parts(parts.map(|part| (part.entity_type.as_str(), part.entity_name.as_deref())))
@@ -32,41 +37,44 @@ pub(crate) fn alter(call: Call<'_>, request: AlterClientQuotasRequest) -> Result
     for entity in entities.iter().flatten() {
         *counts.entry(entity).or_default() += 1;
     }
-    let mut made = Vec::new();
-    let (outcomes, after) = call.broker.update(|update| {
-        let apply = |(entry, entity): (&alter::EntryData, &Result<QuotaEntity, Refused>)| {
-            let entity = entity.as_ref().map_err(Refused::clone)?;
-            if counts.get(entity) > Some(&1) {
-                return Err(Refused::new(
-                    ErrorCode::InvalidRequest,
-                    "the request names this entity twice",
-                ));
-            }
-            let values = entry
-                .ops
-                .iter()
-                .map(|op| (op.key.as_str(), (!op.remove).then_some(op.value)));
-            let changes = update.node().state().security().quotas().alter(entity, values)?;
-            if !request.validate_only {
-                update.run(changes.iter().cloned().map(Command::Security).collect());
-                made.extend(changes);
-            }
-            Ok(())
-        };
-        let outcomes: Vec<_> = request.entries.iter().zip(&entities).map(apply).collect();
-        call.broker
-            .throttle
-            .publish(update.node().state().security().quotas());
-        outcomes
-    });
-    for change in made {
+    let apply = |(entry, entity): (&alter::EntryData, &Result<QuotaEntity, Refused>)| {
+        let entity = entity.as_ref().map_err(Refused::clone)?;
+        if counts.get(entity) > Some(&1) {
+            return Err(Refused::new(
+                ErrorCode::InvalidRequest,
+                "the request names this entity twice",
+            ));
+        }
+        let values = entry
+            .ops
+            .iter()
+            .map(|op| (op.key.as_str(), (!op.remove).then_some(op.value)));
+        let changes = draft.node().state().security().quotas().alter(entity, values)?;
+        if request.validate_only {
+            return Ok(Vec::new());
+        }
+        let commands = changes.iter().cloned().map(Command::Security).collect();
+        draft.run(Requested::Quotas(entity), commands);
+        Ok(changes)
+    };
+    request.entries.iter().zip(&entities).map(apply).collect()
+}
+
+pub(crate) fn alter(call: Call<'_>, request: AlterClientQuotasRequest) -> Result<Pending, Close> {
+    check_names(request.entries.len())?;
+    call.prepare(|mut call| async move {
+    let stored = call.broker.change_settings(Instant::now(), |draft| draft_quotas(draft, &request));
+    let (outcomes, after) = stored.await.unwrap_or_else(|refused| (vec![Err(refused); request.entries.len()], Lsn(0)));
+    let call = call.call();
+    call.broker.enforce_security();
+    for change in outcomes.iter().flatten().flatten() {
         if let SecurityChange::SetQuota { entity, kind, rate } = change {
             let value = rate.map_or_else(|| "none".to_owned(), |rate| rate.value().to_string());
             let (principal, peer) = (&call.peer.principal, call.peer.addr);
             tracing::info!(target: "audit", %principal, %peer, "set {} of {entity} to {value}", kind.name());
         }
     }
-    let result = |(entry, outcome): (alter::EntryData, Result<(), Refused>)| {
+    let result = |(entry, outcome): (alter::EntryData, Result<_, Refused>)| {
         let refused = outcome.err();
         EntryResult {
             error_code: call.code(refused.as_ref().map_or(ErrorCode::None, Refused::code)),
@@ -79,6 +87,7 @@ pub(crate) fn alter(call: Call<'_>, request: AlterClientQuotasRequest) -> Result
         ..Default::default()
     };
     call.after(&response, after)
+    })
 }
 
 pub(crate) fn describe(call: Call<'_>, request: DescribeClientQuotasRequest) -> Result<Pending, Close> {

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::Refused;
+use anabranch_core::ids::Lsn;
 use anabranch_core::limits::USER_NAME_BYTES_MAX;
 use anabranch_core::meta::Command;
+use anabranch_core::node::Requested;
 use anabranch_core::security::{ScramMechanism, UserAlteration, Users};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_user_scram_credentials::{
@@ -17,6 +19,7 @@ use anabranch_wire::msg::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 };
+use tokio::time::Instant;
 
 use super::check_names;
 use crate::api::dispatch::Call;
@@ -60,21 +63,20 @@ pub(crate) fn alter(call: Call<'_>, request: AlterUserScramCredentialsRequest) -
             .and_modify(|first| *first = Err(Refused::new(ErrorCode::DuplicateResource, twice)))
             .or_insert(alteration);
     }
-    let (outcomes, after) = call.broker.update(|update| {
+    call.prepare(|mut call| async move {
+    let stored = call.broker.change_settings(Instant::now(), |draft| {
         let mut apply = |alteration: UserAlteration| {
             let mechanism = alteration.mechanism;
             let is_deletion = alteration.credential.is_none();
-            let change = update.node().state().security().users().alter(alteration)?;
-            update.run(vec![Command::Security(change)]);
+            let change = draft.node().state().security().users().alter(alteration)?;
+            draft.run(Requested::Changed, vec![Command::Security(change)]);
             Ok::<_, Refused>((mechanism, if is_deletion { "deleted" } else { "set" }))
         };
-        let outcomes = by_user
-            .into_iter()
-            .map(|(user, one)| (user, one.and_then(&mut apply)));
-        let outcomes = Vec::from_iter(outcomes);
-        call.broker.logins.follow(update.node().state().security());
-        outcomes
+        Vec::from_iter(by_user.values().map(|alteration| alteration.clone().and_then(&mut apply)))
     });
+    let (outcomes, after) = stored.await.unwrap_or_else(|refused| (vec![Err(refused); by_user.len()], Lsn(0)));
+    let call = call.call();
+    call.broker.enforce_security();
     let result = |(user, outcome): (String, Result<(ScramMechanism, &str), Refused>)| {
         if let Ok((mechanism, verb)) = outcome {
             let (principal, peer) = (&call.peer.principal, call.peer.addr);
@@ -88,10 +90,11 @@ pub(crate) fn alter(call: Call<'_>, request: AlterUserScramCredentialsRequest) -
         }
     };
     let response = AlterUserScramCredentialsResponse {
-        results: outcomes.into_iter().map(result).collect(),
+        results: by_user.into_keys().zip(outcomes).map(result).collect(),
         ..Default::default()
     };
     call.after(&response, after)
+    })
 }
 
 fn mechanism(code: i8) -> Result<ScramMechanism, Refused> {

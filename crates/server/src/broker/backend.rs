@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anabranch_core::Refused;
 use anabranch_core::cursor::Plain;
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
-use anabranch_core::node::Node;
+use anabranch_core::node::{Node, SettingsDraft};
 use anabranch_core::share::TimeTask;
 use anabranch_engine::compaction::Work;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
@@ -25,6 +25,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::EngineHost;
 use super::bottleneck::Bottleneck;
 use super::cluster::{Addressed, Cluster, Custody, Requester};
 use super::retention::RetentionLimits;
@@ -217,9 +218,14 @@ pub(crate) trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
-    /// Waits until other brokers can read the settings that were changed in the engine.
-    fn publish_settings(&self) -> Later<'_, ()> {
-        Box::pin(async { Ok(()) })
+    /// Stores the change that `decide` drafts where all brokers read it, and gives it to the engine of `host`.
+    fn change_settings<'a>(
+        &'a self,
+        host: &'a EngineHost,
+        _arrived_at: Instant,
+        decide: &'a mut (dyn FnMut(&mut SettingsDraft<'_>) + Send + 'a),
+    ) -> Later<'a, Lsn, Refused> {
+        Box::pin(async move { Ok(host.update(|update| update.change_settings(decide)).1) })
     }
 
     /// Gives a group whose mode is `off` back to its other coordinator at once. Returns the entry to wait for.

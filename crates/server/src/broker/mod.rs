@@ -17,6 +17,7 @@ mod queues;
 pub(crate) mod recalling;
 pub(crate) mod retention;
 pub(crate) mod scan_pool;
+mod settings;
 #[expect(
     clippy::redundant_closure_for_method_calls,
     reason = "a method path is not generic over its type's lifetime"

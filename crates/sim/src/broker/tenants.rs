@@ -279,14 +279,14 @@ impl Process {
         };
         let resource = Resource::Group(group.to_owned());
         self.store_settings(ctx, move |node| {
-            node.incremental_alter_configs(&resource, &[change])
+            node.incremental_alter_configs(&resource, std::slice::from_ref(&change))
         });
     }
 
     fn store_settings(
         &mut self,
         ctx: &Ctx<'_>,
-        decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
+        decide: impl Fn(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
     ) {
         if let Some(owner) = &self.owner {
             self.tenant_commands.running = Some(owner.configure(decide));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::codec::{CodecError, Decoder, Encoder};
+use anabranch_core::node::{Subjects, differences, subjects_between};
 use bytes::{Buf, BufMut};
 
 use super::table::{Change, Table};
@@ -12,6 +13,22 @@ const MAGIC: &[u8; 4] = b"anbd";
 
 const SNAPSHOT: u8 = 1;
 const LAST: u8 = 2;
+
+/// The version that a write was decided on, and its node and checksum.
+pub(super) type WriteId = (u64, u64);
+
+/// A write of settings that has counted.
+pub(super) struct SettingsWrite {
+    pub(super) id: WriteId,
+    /// The subjects that its request has asked for.
+    pub(super) subjects: Subjects,
+}
+
+/// Returns the write that a record of [`encode`] belongs to.
+pub(super) fn id_of(record: &[u8]) -> WriteId {
+    let mut numbers = &record[MAGIC.len() + 2..];
+    (numbers.get_u64(), numbers.get_u64())
+}
 
 /// Returns the records of one write by `node`, on the table of version `base`.
 pub(super) fn encode(node: i32, base: u64, is_snapshot: bool, changes: &[Change]) -> Vec<Vec<u8>> {
@@ -60,6 +77,8 @@ pub(super) struct Reader {
     bytes_since_snapshot: usize,
     /// The records below this offset are no longer needed, even by a reader that lags.
     pub(super) trim_to: Option<i64>,
+    /// Those that have counted since the owner of the reader last took them.
+    pub(super) settings_writes: Vec<SettingsWrite>,
 }
 
 impl Reader {
@@ -140,14 +159,39 @@ impl Reader {
                 .snapshot
                 .replace((*first, payload.len()))
                 .map(|(before, _)| before);
-            (self.table, self.bytes_since_snapshot) = (Table::default(), 0);
+            self.bytes_since_snapshot = 0;
             self.needs_snapshot = false;
         }
         if !self.needs_snapshot {
-            changes.into_iter().for_each(|change| self.table.apply(change));
+            self.apply((base, write), flags & SNAPSHOT != 0, changes);
         }
         self.table.version = base.saturating_add(1);
         self.open.clear();
         Ok(())
+    }
+
+    /// Applies a write that counts. One that lists no subjects, as of 0.9.0, has asked for those that it changes.
+    fn apply(&mut self, id: WriteId, is_snapshot: bool, changes: Vec<Change>) {
+        let requested = changes.iter().find_map(|change| match change {
+            Change::Requested(subjects) => Some(subjects.clone()),
+            _ => None,
+        });
+        let replaced = is_snapshot.then(|| std::mem::take(&mut self.table).settings);
+        let mut changed = Subjects::new();
+        for change in changes {
+            if let (Change::Setting(key, new), None, None) = (&change, &requested, &replaced) {
+                let old = self.table.settings.get(key).map(Vec::as_slice);
+                changed.extend(subjects_between(key, old, new.as_deref()));
+            }
+            self.table.apply(change);
+        }
+        if let (None, Some(replaced)) = (&requested, &replaced) {
+            for (key, old, new) in differences(replaced.iter(), self.table.settings.iter()) {
+                changed.extend(subjects_between(key, old, new));
+            }
+        }
+        let subjects = requested.or((!changed.is_empty()).then_some(changed));
+        self.settings_writes
+            .extend(subjects.map(|subjects| SettingsWrite { id, subjects }));
     }
 }

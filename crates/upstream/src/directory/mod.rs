@@ -7,6 +7,7 @@
 //! | `standing` | what nodes announce, and which get work; pure |
 //! | `routes` | the table as clients and operators see it |
 //! | `log` | which writes count; pure |
+//! | `writes` | writing; which requests to change settings come too late |
 //! | `mailbox` | requests between nodes, which pass through Kafka |
 //!
 //! [`crate::shard::spread`] makes a node act on it.
@@ -20,6 +21,7 @@ pub(crate) mod standing;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,11 +40,12 @@ pub use table::Item;
 use self::log::Reader;
 use self::rules::Live;
 use self::table::{Change, Phase, Table};
-use crate::Failure;
+use self::writes::RecentWrites;
 use crate::journal::{Error, Follower, Medium, NO_SNAPSHOT, Partition, TopicSpec};
-use crate::kafka::{Runtime, unless};
+use crate::kafka::Runtime;
 use crate::nodes::View;
 use crate::shard::{RESERVED_PREFIX, Settings};
+use crate::{Failure, lock};
 
 /// The most nodes that serve at a time. Further ones wait for a shard.
 pub(crate) const SHARDS_MAX: u16 = 32;
@@ -98,7 +101,8 @@ pub struct Directory {
     /// The offset at which the latest snapshot begins.
     snapshot_offset: watch::Sender<Option<i64>>,
     /// Two writes of one node would only make each other void.
-    turn: Mutex<()>,
+    pub(crate) turn: Mutex<()>,
+    recent: std::sync::Mutex<RecentWrites>,
 }
 
 impl Directory {
@@ -139,6 +143,7 @@ impl Directory {
             is_snapshot_due: AtomicBool::new(false),
             snapshot_offset: watch::Sender::default(),
             turn: Mutex::default(),
+            recent: std::sync::Mutex::default(),
         });
         directory.read_all().await?;
         Ok(Some(directory))
@@ -164,13 +169,14 @@ impl Directory {
             }
         }
         *reader = fresh;
-        self.publish(&reader)
+        lock(&self.recent).note_gap(self.runtime.now());
+        self.publish(&mut reader)
     }
 
     async fn read(&self) -> Result<(), Error> {
         let mut reader = self.reader.lock().await;
         self.read_into(&mut reader).await?;
-        self.publish(&reader)
+        self.publish(&mut reader)
     }
 
     async fn read_into(&self, reader: &mut Reader) -> Result<(), Error> {
@@ -182,13 +188,22 @@ impl Directory {
         Ok(())
     }
 
-    fn publish(&self, reader: &Reader) -> Result<(), Error> {
+    fn publish(&self, reader: &mut Reader) -> Result<(), Error> {
         if reader.needs_snapshot {
             return Err(self.partition.corrupt(NO_SNAPSHOT));
         }
         let is_due = reader.is_snapshot_due(self.settings.snapshot_after_bytes);
         self.is_snapshot_due.store(is_due, Ordering::Relaxed);
         self.snapshot_offset.send_replace(reader.snapshot_offset());
+        if !reader.settings_writes.is_empty() {
+            // Before the table, so that whoever decides on a table knows its writes.
+            let mut recent = lock(&self.recent);
+            let now = self.runtime.now();
+            recent.forget_old(now);
+            for write in reader.settings_writes.drain(..) {
+                recent.note(write, now);
+            }
+        }
         if reader.table.version > self.table().version {
             self.table.send_replace(Arc::new(reader.table.clone()));
         }
@@ -232,7 +247,8 @@ impl Directory {
             let is_old = |interval| seen_at.is_none_or(|at| self.runtime.now() >= at + interval);
             if kept.has_lost(offset) || interval.is_some_and(is_old) {
                 let _turn = self.turn.lock().await;
-                self.write(&self.table(), Vec::new(), true).await;
+                let table = self.table();
+                self.write(&table, &self.records(&table, Vec::new(), true)).await;
             } else {
                 let pause = interval.map_or(PATIENCE, |interval| interval / 2);
                 self.runtime.within(pause, watched.changed()).await;
@@ -294,55 +310,6 @@ impl Directory {
             .wait_for(|table| is_met(table))
             .await
             .map(drop);
-    }
-
-    /// Writes the changes that `decide` finds necessary, until it finds none. If it is cancelled, the last may still count.
-    pub(crate) async fn update(&self, mut decide: impl FnMut(&Table) -> Vec<Change>) {
-        if decide(&self.table()).is_empty() {
-            return;
-        }
-        let _turn = self.turn.lock().await;
-        loop {
-            let table = self.table();
-            let changes = decide(&table);
-            if changes.is_empty() {
-                return;
-            }
-            let is_snapshot = self.is_snapshot_due.load(Ordering::Relaxed);
-            self.write(&table, changes, is_snapshot).await;
-        }
-    }
-
-    /// Writes changes to `table`, and waits until they or another node's have counted.
-    async fn write(&self, table: &Table, mut changes: Vec<Change>, is_snapshot: bool) {
-        if is_snapshot {
-            changes.splice(..0, table.clone().into_changes());
-        }
-        for record in log::encode(self.settings.node_id, table.version, is_snapshot, &changes) {
-            self.append(table.version, &record).await;
-        }
-        self.wait_for(|next| next.version > table.version).await;
-    }
-
-    /// Repeats a record until Kafka has it, or its version is outdated.
-    async fn append(&self, version: u64, record: &[u8]) {
-        let mut warned_at = self.runtime.now();
-        while self.table().version == version
-            && let Err(failure) = self.partition.append(record).await
-        {
-            if self.runtime.now() >= warned_at + PATIENCE {
-                tracing::warn!(
-                    "cannot write to {}, trying again: {failure}",
-                    self.partition.topic.name
-                );
-                warned_at = self.runtime.now();
-            }
-            unless(
-                self.wait_for(|next| next.version > version),
-                self.runtime.wait(RETRY),
-            )
-            .await;
-        }
     }
 
     fn journal_partition(&self, shard: u16) -> Partition {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anabranch_core::codec::{CodecError, Decoder, Encoder};
 use anabranch_core::data_format::AUTOMATIC;
-use anabranch_core::node::{Parcel, SharedSettings};
+use anabranch_core::node::{Parcel, SharedSettings, Subjects};
 
 use super::standing::NodeEntry;
 
@@ -113,6 +113,8 @@ pub(crate) enum Change {
     Node(i32, Option<Box<NodeEntry>>),
     Ties(String, Option<Names>),
     Finalized(u32),
+    /// Changes no entry. It lists the subjects that the request of this write has asked for.
+    Requested(Subjects),
 }
 
 /// Which node has which shard, which shard has which topics and groups, and the settings of all.
@@ -150,6 +152,7 @@ impl Table {
             Change::Node(key, value) => set(&mut self.nodes, key, value.map(|entry| *entry)),
             Change::Ties(key, value) => set(&mut self.ties, key, value),
             Change::Finalized(format) => self.finalized = Some(format),
+            Change::Requested(_) => {}
         }
     }
 
@@ -288,6 +291,9 @@ type Read<T> = Result<T, CodecError>;
 const NODE_KEY: u8 = 64;
 const TIES_KEY: u8 = 65;
 
+/// Subjects are stored as the removal of a setting that never exists, which means nothing to a node of 0.9.0.
+const SUBJECTS_KEY: u8 = 66;
+
 /// Returns the key of a setting.
 pub(crate) fn setting_key(kind: u8, resource: &[u8], name: &str) -> Vec<u8> {
     let mut e = Encoder::new();
@@ -317,6 +323,10 @@ fn from_setting(key: &[u8], value: Option<&[u8]>) -> Option<Change> {
             String::from_utf8(id.to_vec()).ok()?,
             parse(value).ok()?,
         )),
+        (SUBJECTS_KEY, list) => {
+            let subjects = Decoder::new(list).list(|d| d.bytes().map(<[u8]>::to_vec));
+            Some(Change::Requested(subjects.ok()?.into_iter().collect()))
+        }
         _ => None,
     }
 }
@@ -381,6 +391,11 @@ impl Change {
             }
             Self::Node(id, entry) => as_setting(NODE_KEY, &id.to_be_bytes(), entry.as_ref()).put(e),
             Self::Ties(id, topics) => as_setting(TIES_KEY, id.as_bytes(), topics.as_ref()).put(e),
+            Self::Requested(subjects) => {
+                let mut list = Encoder::new();
+                list.list(subjects, |e, subject| e.bytes(subject));
+                Self::Setting(setting_key(SUBJECTS_KEY, &list.into_bytes(), ""), None).put(e);
+            }
             Self::Finalized(format) => {
                 e.u8(6);
                 e.uvar((*format).into());

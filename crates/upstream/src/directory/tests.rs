@@ -3,7 +3,7 @@ mod standing;
 
 use anabranch_core::codec::{Decoder, Encoder};
 
-use super::log::{Reader, encode};
+use super::log::{Reader, encode, id_of};
 use super::table::*;
 
 fn setting(node: i32, base: u64, is_snapshot: bool, bytes: usize) -> Vec<Vec<u8>> {
@@ -131,4 +131,49 @@ fn nodes_and_ties_are_stored_as_settings_that_no_engine_has() {
     let later = setting_bytes(stored[0].0, r#"{"hindrance":{"cause":"new","text":""},"new":1}"#);
     let change = Change::get(&mut Decoder::new(&later));
     assert!(matches!(change, Ok(Change::Node(9, Some(entry))) if !entry.takes_work()));
+}
+
+#[test]
+fn subjects_are_stored_as_the_removal_of_a_setting_that_never_exists() {
+    let requested = Change::Requested([b"ab".to_vec(), b"c".to_vec()].into());
+    let [bytes, as_setting] = [
+        requested.clone(),
+        Change::Setting(b"\x42\x06\x02\x02ab\x01c\0".to_vec(), None),
+    ]
+    .map(|change| {
+        let mut e = Encoder::new();
+        change.put(&mut e);
+        e.into_bytes()
+    });
+    assert_eq!(bytes, as_setting);
+    assert_eq!(Change::get(&mut Decoder::new(&bytes)).unwrap(), requested);
+}
+
+#[test]
+fn a_write_has_asked_for_the_subjects_that_it_lists_or_else_for_those_that_it_changes() {
+    let set = |key: u8, value: u8| Change::Setting(vec![key], Some(vec![value]));
+    let listed = Change::Requested([vec![9]].into());
+    let writes = [
+        (0, false, vec![set(1, 1), set(2, 1)]),
+        // Void: it is late.
+        (0, false, vec![set(3, 1), listed.clone()]),
+        (1, true, vec![set(1, 1), set(2, 1), set(2, 2)]),
+        (2, true, vec![set(1, 1), set(2, 2)]),
+        (3, true, vec![set(1, 1), set(2, 2), listed]),
+    ];
+    let records = writes.map(|(base, is_snapshot, changes)| encode(1, base, is_snapshot, &changes).remove(0));
+    let mut reader = Reader::default();
+    for (offset, record) in (0..).zip(&records) {
+        reader.take(offset, record).unwrap();
+    }
+    let found = reader.settings_writes.iter();
+    let found = found.map(|write| (write.id, Vec::from_iter(write.subjects.iter().map(|key| key[0]))));
+    assert_eq!(
+        Vec::from_iter(found),
+        [
+            (id_of(&records[0]), vec![1, 2]),
+            (id_of(&records[2]), vec![2]),
+            (id_of(&records[4]), vec![9]),
+        ]
+    );
 }

@@ -264,9 +264,12 @@ impl<H: Host> Shard<H> {
             .with(|core| core.group(|groups, topics, now| groups.note(now, topics, group, event)));
     }
 
-    fn update(&self, work: impl FnOnce(&mut Update<'_, H::Journal>)) {
-        self.host
-            .with(|core| core.outcomes.push(core.engine.update(core.now, work).1));
+    fn update<T>(&self, work: impl FnOnce(&mut Update<'_, H::Journal>) -> T) -> T {
+        self.host.with(|core| {
+            let (result, outcome) = core.engine.update(core.now, work);
+            core.outcomes.push(outcome);
+            result
+        })
     }
 
     /// Starts a task that ends with the lease, or when its group leaves the shard.

@@ -243,7 +243,9 @@ pub(super) async fn add_all(shard: &Shard<impl Host>, news: News) -> Result<(), 
                 }
             }
         }
-        shard.tenure().into_iter().for_each(|tenure| tenure.merge_settings(update));
+        if let Some(tenure) = shard.tenure() {
+            tenure.merge_settings(update);
+        }
     });
     Ok(())
 }
@@ -293,6 +295,9 @@ pub(super) fn add(
 pub fn delete(shard: &Shard<impl Host>, update: &mut Update<'_, impl Appender>, id: TopicId) {
     lock(&shard.topics.deleted_at).insert(id, shard.now());
     remove(shard, update, id);
+    if let Some(tenure) = shard.tenure() {
+        tenure.merge_settings(update);
+    }
 }
 
 /// Removes a topic from the state and the caches.

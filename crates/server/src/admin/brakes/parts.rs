@@ -223,7 +223,8 @@ impl<'a> PartRequest<'a> {
     }
 
     async fn commit(&self, change: PartChange) -> Result<(), Rejection> {
-        store_with(self.broker, |node| self.commands(node, change)).await?;
+        let requested = anabranch_core::node::Requested::Parts(self.group, std::slice::from_ref(&self.part));
+        store_with(self.broker, requested, |node| self.commands(node, change)).await?;
         let part = match &self.part {
             Part::Key(_) => "a key".to_owned(),
             _ => self.text(),
@@ -247,9 +248,8 @@ impl<'a> PartRequest<'a> {
             self.part = shown.clone();
         }
         let mut notes = Vec::new();
-        if change.concerns(before.part(&self.part)) {
-            self.commit(change).await?;
-        } else {
+        self.commit(change).await?;
+        if !change.concerns(before.part(&self.part)) {
             notes.push(format!(
                 "{} is not {}, so nothing was changed",
                 self.text(),

@@ -5,10 +5,12 @@
 //! another message.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
+use anabranch_core::node::Requested;
 use anabranch_core::ordering::{MessageType, OrderingKey};
 use anabranch_registry::Registry;
 
@@ -51,7 +53,7 @@ enum Verdict {
 
 impl Approvals {
     /// Judges the messages that are new. May block.
-    pub(super) fn review(&mut self, broker: &Broker, registry: Option<&Registry>) -> Vec<Discovery> {
+    pub(super) fn review(&mut self, broker: &Arc<Broker>, registry: Option<&Registry>) -> Vec<Discovery> {
         let topics = broker.with(|core| {
             let all = core.node().groups().message_types();
             Vec::from_iter(all.filter_map(|(group, id, messages)| {
@@ -120,13 +122,27 @@ impl Approvals {
     }
 }
 
-/// Stores an approval. A node publishes it to the others by itself, and judges the message again if it was lost.
-fn approve(broker: &Broker, group: &str, topic: &str, key: &OrderingKey, message: &MessageType) {
-    broker.update(|update| {
-        let commands = update.node().record_trial(group, |settings| {
-            settings.approve(topic, key, std::slice::from_ref(message));
+/// Starts to store an approval. Until that has succeeded, each review judges the message again.
+fn approve(broker: &Arc<Broker>, group: &str, topic: &str, key: &OrderingKey, message: &MessageType) {
+    let broker = Arc::clone(broker);
+    let group = group.to_owned();
+    let topic = topic.to_owned();
+    let key = key.clone();
+    let message = message.clone();
+    tokio::spawn(async move {
+        let stored = broker.change_settings(tokio::time::Instant::now(), |draft| {
+            let commands = draft.node().record_trial(&group, |settings| {
+                settings.approve(&topic, &key, std::slice::from_ref(&message));
+            });
+            draft.run(Requested::Nothing, commands);
         });
-        update.run(commands);
+        if let Err(why) = stored.await {
+            tracing::warn!(
+                group,
+                topic,
+                "slices merge at {message} until its approval is stored: {why}"
+            );
+        }
     });
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anabranch_advice::survey::{Evidence, Log, SAMPLE_BYTES, TopicTrial};
 use anabranch_core::elastic::SignKind;
 use anabranch_core::group::Topics;
-use anabranch_core::node::DueTrial;
+use anabranch_core::node::{DueTrial, Requested};
 use anabranch_core::ordering::{
     MessageType, OrderBy, OrderSettings, OrderingKey, TrialResult, rejection_text,
 };
@@ -213,7 +213,9 @@ async fn store(broker: &Arc<Broker>, due: &Due, decision: &Decision) -> bool {
             settings.approve(topic, key, &messages);
         }
     };
-    let stored = store_with(broker, |node| Ok(node.record_trial(&due.group, record)));
+    let stored = store_with(broker, Requested::Nothing, |node| {
+        Ok(node.record_trial(&due.group, record))
+    });
     stored.await.is_ok()
 }
 

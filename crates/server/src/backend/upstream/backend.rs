@@ -331,12 +331,13 @@ impl Backend for Shard {
         Box::pin(spread::refresh_settings(self))
     }
 
-    fn publish_settings(&self) -> Later<'_, ()> {
-        Box::pin(async {
-            let published = timeout(KAFKA_WAIT_MAX, spread::publish_settings(self)).await;
-            let late = "Kafka has not stored the change in time; it may still take effect. Try again";
-            (published == Ok(true)).then_some(()).ok_or(late.to_owned())
-        })
+    fn change_settings<'a>(
+        &'a self,
+        _: &'a crate::broker::EngineHost,
+        arrived_at: tokio::time::Instant,
+        decide: &'a mut spread::Decide<'a>,
+    ) -> Later<'a, Lsn, anabranch_core::Refused> {
+        Box::pin(spread::change_settings(self, arrived_at, decide))
     }
 
     fn force_release<'a>(&'a self, group: &'a str) -> Later<'a, Lsn> {

@@ -288,12 +288,7 @@ impl Instance {
 /// Enforces the users, ACLs and quotas that were changed at other nodes.
 async fn follow_security(broker: Arc<Broker>, mut changes: watch::Receiver<()>) {
     loop {
-        broker.with(|core| {
-            let security = core.node().state().security();
-            broker.rights.publish(security.authorizer());
-            broker.throttle.publish(security.quotas());
-            broker.logins.follow(security);
-        });
+        broker.enforce_security();
         if changes.changed().await.is_err() {
             return;
         }

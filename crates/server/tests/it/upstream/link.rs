@@ -49,6 +49,9 @@ pub(crate) struct Faults {
     pub(super) write_lag: Option<Duration>,
     /// Each Produce loses its connection.
     pub(super) rejects_writes: bool,
+    /// Each write to the directory with this text loses its connection, and is counted.
+    pub(super) lost_write: Option<&'static str>,
+    lost_writes: usize,
     /// The pause before each 100 bytes of a Fetch response.
     pub(super) fetch_pause: Option<Duration>,
     /// The pause before each Fetch response, on the connections that are opened while it is set.
@@ -151,6 +154,10 @@ impl Link {
         self.faults.lock().unwrap().held_requests
     }
 
+    pub(super) fn lost_writes(&self) -> usize {
+        self.faults.lock().unwrap().lost_writes
+    }
+
     pub(super) fn consumer_heartbeats(&self) -> usize {
         self.faults.lock().unwrap().consumer_heartbeats
     }
@@ -221,6 +228,11 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
         let faults = *faults.lock().unwrap();
         let is_write = incoming.header.api_key == ApiKey::Produce;
         if faults.is_down || (faults.rejects_writes && is_write) {
+            return None;
+        }
+        let has = |text: &str| frame.windows(text.len()).any(|part| part == text.as_bytes());
+        if is_write && faults.lost_write.is_some_and(|text| has(text) && has("anbd")) {
+            shared.lock().unwrap().lost_writes += 1;
             return None;
         }
         if let Some(lag) = faults.write_lag.filter(|_| is_write) {

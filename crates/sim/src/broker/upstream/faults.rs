@@ -35,6 +35,8 @@ pub(crate) enum Outage {
     Uninformed,
     /// Its writes to the directory are stored and not acknowledged. All else works, the nodes' group too.
     Unacknowledged,
+    /// Its writes to the directory reach Kafka only at the end of the outage. All else works.
+    Delayed,
 }
 
 /// One node. Times are milliseconds since the start of the run.
@@ -49,6 +51,7 @@ pub(super) struct Machine {
     without_state_until_ms: u64,
     without_rest_until_ms: u64,
     unacknowledged_until_ms: u64,
+    delayed_until_ms: u64,
 }
 
 impl Machine {
@@ -77,6 +80,7 @@ impl Machine {
             }
             Outage::Uninformed => self.without_directory_until_ms = until_ms,
             Outage::Unacknowledged => return self.unacknowledged_until_ms = until_ms,
+            Outage::Delayed => return self.delayed_until_ms = until_ms,
         }
         self.without_group_until_ms = until_ms;
     }
@@ -203,6 +207,12 @@ impl Cluster {
                 Some(delay_us),
                 delay_us + unacknowledged_ms * 1_000,
             );
+        }
+        let delayed_ms = machine.delayed_until_ms.saturating_sub(world.elapsed_ms());
+        if delayed_ms > 0 && !self.is_calm && request.writes_directory() {
+            let arrival_us = delay_us + delayed_ms * 1_000;
+            let timeout_us = delay_us + delayed_ms.min(TIMEOUT_MS) * 1_000;
+            return time_out(world, (request, ticket), Some(arrival_us), timeout_us);
         }
         if self.is_calm || (cut_off_ms == 0 && !world.rng.percent(self.upstream.failing_percent)) {
             return Step::Arrive(request, ticket).after_us(world, delay_us);

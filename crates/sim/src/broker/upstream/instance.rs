@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use anabranch_core::group::{Caller, FetchAnswer, InheritedOffsets, OffsetFetch, SyncGroup, TopicRef};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::Resource;
-use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_core::node::{AlterConfig, AlterOp, Requested, SettingsDraft};
 use anabranch_upstream::directory::Item;
+use anabranch_upstream::kafka::Kafka as _;
 use anabranch_upstream::placeholder::Partitions;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
 use anabranch_upstream::shard::passage::{self, Forwarder};
@@ -312,10 +313,13 @@ async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Res
                 op: value.as_ref().map_or(AlterOp::Delete, |_| AlterOp::Set),
                 value,
             };
-            let refreshed = anabranch_upstream::shard::spread::refresh_settings(shard).await;
-            refreshed.or(Err(ErrorCode::RequestTimedOut))?;
-            match spread::configure(shard, |node| node.incremental_alter_configs(&resource, &[change])).await
-            {
+            let decide = |draft: &mut SettingsDraft<'_>| {
+                let changes = std::slice::from_ref(&change);
+                let commands = draft.node().incremental_alter_configs(&resource, changes)?;
+                draft.run(Requested::Settings(&resource, changes), commands);
+                Ok::<_, anabranch_core::Refused>(())
+            };
+            match spread::change_settings(shard, shard.host.link.now().0, decide).await {
                 Some(Ok(())) => Ok(Prepared::Respond(Answer::Done { low_watermark: None }, Lsn(0))),
                 Some(Err(refused)) => Err(refused.code()),
                 None => Ok(Prepared::InDoubt),

@@ -5,7 +5,7 @@ use anabranch_core::elastic::SignKind;
 use anabranch_core::meta::{Command, Resource};
 use anabranch_upstream::directory::Item;
 use anabranch_upstream::kafka::Kafka as _;
-use anabranch_upstream::shard::{Host, group_lock, release};
+use anabranch_upstream::shard::{group_lock, release};
 
 use super::kafka::{Commit, Kafka};
 use super::spread::{self, Location};
@@ -273,11 +273,7 @@ impl Cluster {
                     .map(|(key, value)| (key.to_owned(), value.to_owned()))
                     .collect(),
             };
-            shard.host.with(|core| {
-                core.outcomes
-                    .push(core.engine.update(core.now, |update| update.run(vec![command])).1);
-            });
-            spread::publish_later(&shard);
+            spread::configure_soon(&shard, command);
         }
         // Only members of the consumer protocol leave Kafka's group empty, so that it takes a commit without an epoch.
         let force_percent = match self.upstream.protocol {

@@ -414,13 +414,12 @@ impl Owner {
     /// Changes settings as a request of the HTTP API does. The result says whether that has succeeded.
     pub(in crate::broker) fn configure(
         &self,
-        decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
+        decide: impl Fn(&Node) -> Result<Vec<Command>, Refused> + Send + 'static,
     ) -> oneshot::Receiver<bool> {
         let shard = self.shard.clone();
-        self.shard.host.prepare(async move {
-            shard::spread::refresh_settings(&shard).await.is_ok()
-                && matches!(spread::configure(&shard, decide).await, Some(Ok(())))
-        })
+        self.shard
+            .host
+            .prepare(async move { matches!(spread::configure(&shard, decide).await, Some(Ok(()))) })
     }
 
     /// Returns a response that may leave as it is. Otherwise it comes back through `state`, since the check locks the engine.

@@ -124,7 +124,7 @@ impl ShareNodes {
         let mut done = self.later(self.owner().context("start: no owner")?, |shard| async move {
             let names = [TOPIC_NAME, LETTERS_NAME].map(str::to_owned);
             spread::describe_topics(&shard, &names).await.ok()?;
-            spread::configure(&shard, |_| Ok(commands)).await?.ok()
+            spread::configure(&shard, |_| Ok(commands.clone())).await?.ok()
         });
         self.pass(3_000)?;
         done.try_recv()

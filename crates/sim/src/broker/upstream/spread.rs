@@ -3,7 +3,7 @@
 
 use anabranch_core::Refused;
 use anabranch_core::meta::Command;
-use anabranch_core::node::Node;
+use anabranch_core::node::{Node, Requested, SettingsDraft};
 use anabranch_engine::fetch::{Fetch, Reads};
 use anabranch_engine::rights::Denied;
 use anabranch_upstream::Failure;
@@ -14,6 +14,7 @@ use anabranch_upstream::shard::spread::{self, Peers};
 pub(crate) use anabranch_upstream::shard::spread::{Location, Stay};
 use anabranch_upstream::shard::{Driver, Host, Settings, Shard, topics};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::kafka::FIRST_JOURNAL;
 use super::node::Handle;
@@ -97,23 +98,35 @@ pub(crate) async fn admit(shard: &Shard<Handle>, group: &str, names: &[String], 
     spread::admit(shard, group, names, is_tied).await.ok()
 }
 
-/// Changes settings, and waits until the directory and the journal have them. Returns `None` if the shard is lost first.
+/// Makes the change that `decide` drafts, and waits until the directory and the journal have it. Returns `None` if that
+/// has failed, or is in doubt.
+pub(crate) async fn change_settings<T: Send>(
+    shard: &Shard<Handle>,
+    arrived_at: Instant,
+    mut decide: impl FnMut(&mut SettingsDraft<'_>) -> T + Send,
+) -> Option<T> {
+    let mut result = None;
+    let mut decide = |draft: &mut SettingsDraft<'_>| {
+        shard.host.configured();
+        result = Some(decide(draft));
+    };
+    let after = spread::change_settings(shard, arrived_at, &mut decide).await;
+    shard.host.configured();
+    shard.host.durable(&shard.lease, after.ok()?).await?;
+    result
+}
+
+/// Changes settings by [`change_settings`], for a request that arrives now.
 pub(crate) async fn configure(
     shard: &Shard<Handle>,
-    decide: impl FnOnce(&Node) -> Result<Vec<Command>, Refused>,
+    mut decide: impl FnMut(&Node) -> Result<Vec<Command>, Refused> + Send,
 ) -> Option<Result<(), Refused>> {
-    let (result, after) = shard.host.with(|core| {
-        let (result, outcome) = core.engine.update(core.now, |update| {
-            decide(update.node()).map(|commands| update.run(commands))
-        });
-        let after = outcome.after;
-        core.outcomes.push(outcome);
-        (result, after)
-    });
-    shard.host.configured();
-    spread::publish_settings(shard).await.then_some(())?;
-    shard.host.durable(&shard.lease, after).await?;
-    Some(result)
+    let decide = |draft: &mut SettingsDraft<'_>| {
+        let commands = decide(draft.node())?;
+        draft.run(Requested::Changed, commands);
+        Ok(())
+    };
+    change_settings(shard, shard.host.link.now().0, decide).await
 }
 
 /// Returns a number that rises whenever topics and groups leave the shard.
@@ -143,14 +156,18 @@ pub(crate) fn is_hindered(shard: &Shard<Handle>) -> bool {
     routes.is_some_and(|routes| routes.hindrance(shard.host.link.node as i32).is_some())
 }
 
-/// Has the directory take the settings that were changed in a shard's engine.
-pub(super) fn publish_later(shard: &Shard<Handle>) {
-    if is_placed(shard) {
-        let own = shard.clone();
-        shard.host.link.spawn(Box::pin(async move {
-            spread::publish_settings(&own).await;
-        }));
+/// Runs a command that sets settings: at once on fixed shards, and otherwise as a task.
+pub(super) fn configure_soon(shard: &Shard<Handle>, command: Command) {
+    if !is_placed(shard) {
+        return shard.host.with(|core| {
+            let ((), outcome) = core.engine.update(core.now, |update| update.run(vec![command]));
+            core.outcomes.push(outcome);
+        });
     }
+    let own = shard.clone();
+    shard.host.link.spawn(Box::pin(async move {
+        configure(&own, |_| Ok(vec![command.clone()])).await;
+    }));
 }
 
 /// Returns whether a shard is one of a directory.

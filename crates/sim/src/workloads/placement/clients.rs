@@ -1,4 +1,4 @@
-//! The clients: two members for each group, and an operator. They are tasks on the nodes' executor.
+//! The clients: two members for each group, and operators. They are tasks on the nodes' executor.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,6 +9,7 @@ use anabranch_upstream::kafka::{Kafka, Task};
 use anabranch_upstream::shard::{Host, Shard};
 use tokio::sync::oneshot;
 
+use super::operators::{Expectation, OPERATORS, operate};
 use super::{FAULTS_END_MS, Group, KEPT, NODES};
 use crate::broker::{Handle, Link, lock, spread};
 use crate::rng::Rng;
@@ -18,7 +19,7 @@ const TIMEOUT_MS: u64 = 5_000;
 
 /// What the clients see and have been told.
 pub(super) struct Seen {
-    rng: Rng,
+    pub(super) rng: Rng,
     /// Milliseconds since the start of the run.
     pub(super) now_ms: u64,
     /// The shards that take connections, by node.
@@ -27,6 +28,9 @@ pub(super) struct Seen {
     pub(super) positions: BTreeMap<String, BTreeMap<i64, u64>>,
     /// Whether a group has its setting; no entry if a request's outcome is unknown.
     pub(super) settings: BTreeMap<String, bool>,
+    pub(super) expectations: [Expectation; OPERATORS],
+    /// The commands of those operators that have reached a node, and have not succeeded.
+    pub(super) failed_commands: u64,
     pub(super) violation: Option<String>,
     pub(super) redirects: u64,
 }
@@ -45,6 +49,8 @@ impl Clients {
             shards: BTreeMap::new(),
             positions: BTreeMap::new(),
             settings: BTreeMap::new(),
+            expectations: std::array::from_fn(Expectation::of),
+            failed_commands: 0,
             violation: None,
             redirects: 0,
         };
@@ -56,6 +62,9 @@ impl Clients {
             link.spawn(Box::pin(clients.clone().member(group.clone())));
         }
         link.spawn(Box::pin(clients.clone().operator()));
+        for operator in 0..OPERATORS {
+            link.spawn(Box::pin(operate(clients.clone(), operator)));
+        }
         clients
     }
 
@@ -63,13 +72,13 @@ impl Clients {
         lock(&self.seen)
     }
 
-    fn pause(&self, least_ms: u64, most_ms: u64) -> Task<()> {
+    pub(super) fn pause(&self, least_ms: u64, most_ms: u64) -> Task<()> {
         let time = Duration::from_millis(self.seen().rng.between(least_ms, most_ms));
         self.link.wait_until(self.link.now().0 + time)
     }
 
-    /// Runs a request as a task of a node.
-    async fn request<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+    /// Runs a request as a task of a node. Once begun, it goes on after its client has given up.
+    pub(super) async fn request<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
         &self,
         node: usize,
         work: impl FnOnce(Shard<Handle>) -> F,
@@ -78,7 +87,11 @@ impl Clients {
         let shard = shard.filter(|shard| !shard.host.is_closed())?;
         let (reply, response) = oneshot::channel();
         let (link, work) = (shard.host.link.clone(), work(shard));
-        link.spawn(Box::pin(async move { drop(reply.send(work.await)) }));
+        link.spawn(Box::pin(async move {
+            if !reply.is_closed() {
+                drop(reply.send(work.await));
+            }
+        }));
         let timeout = self.pause(TIMEOUT_MS, TIMEOUT_MS);
         tokio::select! {
             biased;
@@ -167,5 +180,7 @@ async fn configure(shard: Shard<Handle>, group: String, is_set: bool) -> Option<
         resource: Resource::Group(group),
         configs: setting.into_iter().collect(),
     };
-    spread::configure(&shard, |_| Ok(vec![command])).await?.ok()
+    spread::configure(&shard, |_| Ok(vec![command.clone()]))
+        .await?
+        .ok()
 }

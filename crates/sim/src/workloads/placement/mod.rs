@@ -4,6 +4,7 @@
 //! A group's state is a counter that two clients raise, so every lost or forked copy shows.
 
 mod clients;
+mod operators;
 mod policy;
 
 use std::io::Write;
@@ -123,7 +124,10 @@ impl Run {
             return;
         }
         let node = moving.map_or_else(|| rng.index(NODES), |shard| shard.host.link.node);
-        let (kind, for_ms) = (rng.below(8), rng.between(500, 12_000).min(FAULTS_END_MS - now_ms));
+        let (kind, for_ms) = (
+            rng.below(10),
+            rng.between(500, 12_000).min(FAULTS_END_MS - now_ms),
+        );
         match kind {
             _ if !self.nodes.is_running(node) => self.nodes.start_node(node),
             0 | 1 => self.nodes.stop_node(node),
@@ -135,7 +139,8 @@ impl Run {
             4 => self.nodes.impair(node, Outage::Frozen, for_ms),
             5 => self.nodes.impair(node, Outage::CutOff, for_ms),
             6 => self.nodes.impair(node, Outage::Unacknowledged, for_ms),
-            _ => self.nodes.impair(node, Outage::Uninformed, for_ms),
+            7 => self.nodes.impair(node, Outage::Uninformed, for_ms),
+            _ => self.nodes.impair(node, Outage::Delayed, for_ms),
         }
     }
 
@@ -189,6 +194,10 @@ impl Run {
         }
         policy::check_load(&serving)?;
         for shard in &serving {
+            for expectation in &seen.expectations {
+                let checked = shard.host.with(|core| expectation.check(core.engine.node()));
+                checked.map_err(anyhow::Error::msg)?;
+            }
             for (group, is_set) in &seen.settings {
                 let found = shard
                     .host
@@ -231,14 +240,15 @@ impl Run {
         bail!("{SETTLES}: the nodes {hindered:?} still get no work")
     }
 
-    /// Returns the counts of acknowledged changes, of a client's changes of node, and of trims of the directory.
-    fn finish(mut self) -> Result<[u64; 3]> {
+    /// Returns the counts of acknowledged changes, of a client's changes of node, of trims of the directory, and of failed commands.
+    fn finish(mut self) -> Result<[u64; 4]> {
         self.settle()?;
         let seen = self.clients.seen();
         Ok([
             seen.positions.values().map(|all| all.len() as u64).sum(),
             seen.redirects,
             self.nodes.sights.count(Sight::DirectoryTrimmed),
+            seen.failed_commands,
         ])
     }
 }
@@ -248,12 +258,14 @@ impl Run {
 /// # Errors
 /// `out` cannot be written.
 pub fn run(out: &mut impl Write, seeds: Range<u64>, has_mutants: bool) -> Result<bool> {
-    let (mut failures, mut totals) = (0, [0; 3]);
+    let (mut failures, mut totals) = (0, [0; 4]);
     if has_mutants {
         for mutant in [
             Mutant::ServedWhileLeaving,
             Mutant::ArrivalNotDurable,
             Mutant::LeaseNotAwaited,
+            Mutant::OvertakenChangeWritten,
+            Mutant::RepetitionNotWritten,
         ] {
             match seeds
                 .clone()
@@ -285,10 +297,11 @@ pub fn run(out: &mut impl Write, seeds: Range<u64>, has_mutants: bool) -> Result
             }
         }
     }
-    let [changes, redirects, trims] = totals;
+    let [changes, redirects, trims, failed] = totals;
     writeln!(
         out,
-        "{} seeds of placement: {changes} changes, {redirects} changes of node, {trims} trims, {failures} violations",
+        "{} seeds of placement: {changes} changes, {redirects} changes of node, {trims} trims, {failed} failed commands, \
+         {failures} violations",
         seeds.count()
     )?;
     Ok(failures == 0)

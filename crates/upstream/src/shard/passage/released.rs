@@ -3,9 +3,10 @@
 //! A single commit does not show that: members commit as they stop after a release, and so does a brief visitor.
 
 use anabranch_core::group::history::EventKind;
+use anabranch_core::node::{Requested, SettingsDraft};
 
 use super::Passage;
-use crate::shard::{Host, Shard};
+use crate::shard::{Host, Shard, spread};
 
 /// A commit removes the mark once the released group has had members here for so long, in milliseconds.
 const STAY_MS_MIN: u64 = 30_000;
@@ -27,15 +28,22 @@ pub(super) fn note_commit(shard: &Shard<impl Host>, group: &str, passage: &mut P
         return;
     }
     passage.released_since_ms = None;
-    shard.update(|update| {
-        let commands = Vec::from_iter(update.node().unmark_released(group));
-        update.run(commands);
-        if let Some(tenure) = shard.tenure() {
-            tenure.merge_settings(update);
+    let arrived_at = shard.now();
+    let own = shard.clone();
+    let id = group.to_owned();
+    shard.spawn_for(group, async move {
+        let mut is_marked = false;
+        let mut unmark = |draft: &mut SettingsDraft<'_>| {
+            let command = draft.node().unmark_released(&id);
+            is_marked = command.is_some();
+            draft.run(Requested::Nothing, Vec::from_iter(command));
+        };
+        // After a failure the mark stays, and a later commit tries again.
+        if spread::change_settings(&own, arrived_at, &mut unmark).await.is_ok() && is_marked {
+            let text = "members still commit through the node, so it removed elastic.released and reports the group \
+                        again; elastic.mode stays off";
+            tracing::info!(group = id, "{text}");
+            own.note(&id, EventKind::Pause, text);
         }
     });
-    let text = "members still commit through the node, so it removed elastic.released and reports the group again; \
-                elastic.mode stays off";
-    tracing::info!(group, "{text}");
-    shard.note(group, EventKind::Pause, text);
 }

@@ -45,7 +45,7 @@ use tokio::sync::watch;
 pub use import::check_successor;
 pub(super) use requests::admit_early;
 pub use requests::{admit, gather, moved_during, place_topics};
-pub use settings::{publish_settings, refresh_settings};
+pub use settings::{Decide, change_settings, refresh_settings};
 pub use stay::Stay;
 pub(super) use suspects::note_members;
 pub(super) use tenure::Seat;

@@ -84,7 +84,7 @@ impl Seat {
             process: Arc::clone(&self.process),
             wishes: Mutex::default(),
             local: Mutex::default(),
-            replica: Mutex::new(Replica::of(state.node())),
+            replica: Mutex::new(Replica::of(&table.settings)),
             security_changed: watch::Sender::default(),
             departures: AtomicU64::new(0),
         }))

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::departures::{self, Departures};
 use super::traffic::Traffic;
-use super::{Location, Tenure, fitness, moves, publish_settings, suspects, ties};
+use super::{Location, Tenure, fitness, moves, suspects, ties};
 use crate::directory::table::{Bundle, Change, GroupEntry, Names, Phase, Table, TopicEntry};
 use crate::directory::{Item, rules, standing};
 use crate::lock;
@@ -28,7 +28,10 @@ const TOPIC_LINGER: Duration = Duration::from_secs(300);
 pub(in crate::shard) fn start(shard: &Shard<impl Host>) {
     let Some(tenure) = shard.tenure() else { return };
     shard.host.with(|core| moves::set_led_topics(tenure, core));
-    shard.update(|update| tenure.merge_settings(update));
+    shard.update(|update| {
+        tenure.note_first_settings(update.node());
+        tenure.merge_settings(update);
+    });
     shard.spawn(follow(shard.clone(), Arc::clone(tenure)));
     shard.spawn(fitness::run(shard.clone(), Arc::clone(tenure)));
     shard.spawn(suspects::run(shard.clone(), Arc::clone(tenure)));
@@ -198,9 +201,7 @@ impl<H: Host> Upkeep<H> {
         };
         tenure.update(decide).await;
         lock(&tenure.local).leaving = Bundle::default();
-        if tenure.has_unpublished_settings() {
-            publish_settings(&self.shard).await;
-        }
+        tenure.publish_settings(&self.shard).await;
     }
 
     fn review_groups(&mut self, table: &Table) -> Vec<Change> {

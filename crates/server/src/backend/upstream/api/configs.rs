@@ -7,7 +7,8 @@ use anabranch_core::Refused;
 use anabranch_core::config::{Scope, find};
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::CONFIG_VALUE_BYTES_MAX;
-use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_core::meta::{self, Command};
+use anabranch_core::node::{AlterConfig, AlterOp, Node, Requested};
 use anabranch_core::ordering::{self, OrderBy};
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_upstream::shard::{spread, topics};
@@ -15,6 +16,7 @@ use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
 use super::identity::call_any;
 use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, versions};
@@ -123,14 +125,13 @@ pub(super) fn check_new(changes: &[AlterConfig]) -> Result<(), Refused> {
     })
 }
 
-/// Changes the shard's settings of a resource. `replaces` removes those that are not named.
-pub(super) fn change(
-    broker: &Broker,
+/// Decides about a change of the shard's settings of a resource. `replaces` removes those that are not named.
+fn decide(
+    node: &Node,
     (kind, name): (i8, &str),
     changes: &[AlterConfig],
     replaces: bool,
-    validate_only: bool,
-) -> Result<Lsn, Refused> {
+) -> Result<(meta::Resource, Vec<Command>), Refused> {
     check_mode(changes)?;
     let has_effect = |key: &str| {
         let prefixes = ["group.", "offset", "metrics.group."];
@@ -143,32 +144,74 @@ pub(super) fn change(
         );
         return Err(Refused::new(ErrorCode::InvalidConfig, text));
     }
-    let (changed, after) = broker.update(|update| {
-        let (node, resource) = (update.node(), update.node().resource(kind, name)?);
-        node.check_off(&resource, changes, replaces)?;
-        let commands = if replaces {
-            let kept = node
-                .topic_by_name(name)
-                .filter(|_| kind == TOPIC)
-                .into_iter()
-                .flat_map(|topic| &topic.configs);
-            let kept = kept
-                .filter(|(key, _)| !is_elastic(key))
-                .map(|(key, value)| (key.clone(), Some(value.clone())));
-            let all = changes
-                .iter()
-                .map(|one| (one.name.clone(), one.value.clone()))
-                .chain(kept);
-            node.alter_configs(&resource, &all.collect::<Vec<_>>())?
-        } else {
-            node.incremental_alter_configs(&resource, changes)?
-        };
-        if !validate_only {
-            update.run(commands);
-        }
-        Ok(())
+    let resource = node.resource(kind, name)?;
+    node.check_off(&resource, changes, replaces)?;
+    let commands = if replaces {
+        let kept = node
+            .topic_by_name(name)
+            .filter(|_| kind == TOPIC)
+            .into_iter()
+            .flat_map(|topic| &topic.configs);
+        let kept = kept
+            .filter(|(key, _)| !is_elastic(key))
+            .map(|(key, value)| (key.clone(), Some(value.clone())));
+        let all = changes
+            .iter()
+            .map(|one| (one.name.clone(), one.value.clone()))
+            .chain(kept);
+        node.alter_configs(&resource, &all.collect::<Vec<_>>())?
+    } else {
+        node.incremental_alter_configs(&resource, changes)?
+    };
+    Ok((resource, commands))
+}
+
+fn check(
+    broker: &Broker,
+    resource: (i8, &str),
+    changes: &[AlterConfig],
+    replaces: bool,
+) -> Result<(), Refused> {
+    broker.with(|core| decide(core.node(), resource, changes, replaces).map(drop))
+}
+
+/// The changes of one resource in a request, or the reason why it has none.
+pub(super) struct Alteration {
+    pub(super) kind: i8,
+    pub(super) name: String,
+    pub(super) changes: Result<Vec<AlterConfig>, Refused>,
+}
+
+/// Stores the shard's settings of all resources that it accepts in one step. Returns the result of each, and the entry to
+/// wait for.
+pub(super) async fn store(
+    broker: &Broker,
+    arrived_at: Instant,
+    alterations: &[&Alteration],
+    replaces: bool,
+) -> (Vec<Result<(), Refused>>, Lsn) {
+    let stored = broker.change_settings(arrived_at, |draft| {
+        let results = alterations.iter().map(|alteration| {
+            let changes = alteration.changes.as_ref().map_err(Refused::clone)?;
+            let (resource, commands) = decide(
+                draft.node(),
+                (alteration.kind, &alteration.name),
+                changes,
+                replaces,
+            )?;
+            let requested = if replaces {
+                Requested::Resource(&resource)
+            } else {
+                Requested::Settings(&resource, changes)
+            };
+            draft.run(requested, commands);
+            Ok(())
+        });
+        Vec::from_iter(results)
     });
-    changed.map(|()| after)
+    stored
+        .await
+        .unwrap_or_else(|refused| (vec![Err(refused); alterations.len()], Lsn(0)))
 }
 
 /// Checks a change of a group's settings against the group.
@@ -178,7 +221,7 @@ pub(crate) fn check_group_configs(
     changes: &[AlterConfig],
     replaces: bool,
 ) -> Result<(), Refused> {
-    change(broker, (GROUP, id), changes, replaces, true).map(drop)
+    check(broker, (GROUP, id), changes, replaces)
 }
 
 /// Sends Kafka's part of a change of a topic.
@@ -270,8 +313,8 @@ fn unconfirmed(failure: &Failure) -> Refused {
     )
 }
 
-/// Changes one resource: checks the shard's part, sends Kafka's, and then makes the shard's. The resources of a request
-/// share `refreshed`, the result of reading the other nodes' settings.
+/// Checks the shard's part of the changes of one resource, sends Kafka's, and returns the shard's. The resources of a
+/// request share `refreshed`, the result of reading the other nodes' settings.
 async fn alter_one(
     shard: &Shard,
     call: &OwnedCall,
@@ -280,7 +323,7 @@ async fn alter_one(
     mut changes: Vec<AlterConfig>,
     replaces: bool,
     validate_only: bool,
-) -> Result<Lsn, Refused> {
+) -> Result<Vec<AlterConfig>, Refused> {
     let broker = &call.broker;
     if resource.0 != TOPIC || replaces || changes.iter().any(|one| is_elastic(&one.name)) {
         let result = refreshed.get_or_init(|| spread::refresh_settings(shard)).await;
@@ -318,64 +361,96 @@ async fn alter_one(
             .await
             .map_err(|failure| unconfirmed(&failure))?;
         let of_kafka: Vec<_> = changes.extract_if(.., |one| !is_elastic(&one.name)).collect();
-        change(broker, resource, &changes, replaces, true)?;
+        check(broker, resource, &changes, replaces)?;
         if replaces || !of_kafka.is_empty() {
             forward(shard, call, resource.1, of_kafka, replaces, validate_only).await?;
         }
     }
-    change(broker, resource, &changes, replaces, validate_only)
+    Ok(changes)
 }
 
-fn outcome(call: &OwnedCall, altered: Result<Lsn, Refused>, after: &mut Lsn) -> (i16, Option<String>) {
-    match altered {
-        Ok(lsn) => {
-            *after = lsn;
-            (0, None)
+/// Changes the resources of a request. Returns the error code and the message of each, and the entry to wait for.
+async fn alter_all(
+    shard: &Shard,
+    call: &OwnedCall,
+    alterations: &mut [Alteration],
+    replaces: bool,
+    validate_only: bool,
+) -> (Vec<(i16, Option<String>)>, Lsn) {
+    let arrived_at = Instant::now();
+    let refreshed = OnceCell::new();
+    let mut results = Vec::new();
+    let mut own = BTreeMap::new();
+    for (index, alteration) in alterations.iter_mut().enumerate() {
+        let resource = (alteration.kind, alteration.name.as_str());
+        let mut is_only_kafkas = false;
+        if let Ok(changes) = &mut alteration.changes {
+            let changes = std::mem::take(changes);
+            let had_changes = !changes.is_empty();
+            alteration.changes = alter_one(
+                shard,
+                call,
+                &refreshed,
+                resource,
+                changes,
+                replaces,
+                validate_only,
+            )
+            .await;
+            is_only_kafkas = had_changes && !replaces && alteration.changes.as_ref().is_ok_and(Vec::is_empty);
         }
+        results.push(match &alteration.changes {
+            Err(refused) => Err(refused.clone()),
+            Ok(changes) if validate_only => check(&call.broker, resource, changes, replaces),
+            Ok(_) if is_only_kafkas => Ok(()),
+            Ok(_) => {
+                own.insert(index, &*alteration);
+                Ok(())
+            }
+        });
+    }
+    let mut after = Lsn(0);
+    if !own.is_empty() {
+        let accepted = Vec::from_iter(own.values().copied());
+        let (stored, lsn) = store(&call.broker, arrived_at, &accepted, replaces).await;
+        for (index, result) in own.into_keys().zip(stored) {
+            results[index] = result;
+        }
+        after = lsn;
+    }
+    let outcome = |result: Result<(), Refused>| match result {
+        Ok(()) => (0, None),
         Err(refused) => (
             call.broker.code(refused.code()),
             Some(refused.message().to_owned()),
         ),
-    }
+    };
+    (results.into_iter().map(outcome).collect(), after)
 }
 
 pub(super) fn alter(shard: Arc<Shard>, call: Call<'_>, request: AlterConfigsRequest) -> Handled {
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
+    let change = |config: alter_configs::AlterableConfig| AlterConfig {
+        name: config.name,
+        op: AlterOp::Set,
+        value: config.value,
+    };
+    let mut alterations = Vec::from_iter(request.resources.into_iter().map(|resource| Alteration {
+        kind: resource.resource_type,
+        name: resource.resource_name,
+        changes: Ok(resource.configs.into_iter().map(change).collect()),
+    }));
     call.prepare(|mut call| async move {
-        let (mut response, mut after) = (AlterConfigsResponse::default(), Lsn(0));
-        let refreshed = OnceCell::new();
-        for alter_configs::AlterConfigsResource {
-            resource_type,
-            resource_name,
-            configs,
-        } in request.resources
-        {
-            let changes = configs
-                .into_iter()
-                .map(|one| AlterConfig {
-                    name: one.name,
-                    op: AlterOp::Set,
-                    value: one.value,
-                })
-                .collect();
-            let altered = alter_one(
-                &shard,
-                &call,
-                &refreshed,
-                (resource_type, &resource_name),
-                changes,
-                true,
-                request.validate_only,
-            )
-            .await;
-            let (error_code, error_message) = outcome(&call, altered, &mut after);
+        let (outcomes, after) = alter_all(&shard, &call, &mut alterations, true, request.validate_only).await;
+        let mut response = AlterConfigsResponse::default();
+        for (alteration, (error_code, error_message)) in alterations.into_iter().zip(outcomes) {
             response
                 .responses
                 .push(alter_configs::AlterConfigsResourceResponse {
                     error_code,
                     error_message,
-                    resource_type,
-                    resource_name,
+                    resource_type: alteration.kind,
+                    resource_name: alteration.name,
                 });
         }
         call.call().after(&response, after)
@@ -388,46 +463,30 @@ pub(super) fn incremental_alter(
     request: IncrementalAlterConfigsRequest,
 ) -> Handled {
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
+    let change = |config: incremental_alter_configs::AlterableConfig| {
+        Ok(AlterConfig {
+            op: AlterOp::from_i8(config.config_operation)?,
+            name: config.name,
+            value: config.value,
+        })
+    };
+    let mut alterations = Vec::from_iter(request.resources.into_iter().map(|resource| Alteration {
+        kind: resource.resource_type,
+        name: resource.resource_name,
+        changes: resource.configs.into_iter().map(change).collect(),
+    }));
     call.prepare(|mut call| async move {
-        let (mut response, mut after) = (IncrementalAlterConfigsResponse::default(), Lsn(0));
-        let refreshed = OnceCell::new();
-        for incremental_alter_configs::AlterConfigsResource {
-            resource_type,
-            resource_name,
-            configs,
-        } in request.resources
-        {
-            let changes = configs.into_iter().map(|one| {
-                Ok(AlterConfig {
-                    op: AlterOp::from_i8(one.config_operation)?,
-                    name: one.name,
-                    value: one.value,
-                })
-            });
-            let changes: Result<Vec<_>, Refused> = changes.collect();
-            let altered = match changes {
-                Ok(changes) => {
-                    alter_one(
-                        &shard,
-                        &call,
-                        &refreshed,
-                        (resource_type, &resource_name),
-                        changes,
-                        false,
-                        request.validate_only,
-                    )
-                    .await
-                }
-                Err(refused) => Err(refused),
-            };
-            let (error_code, error_message) = outcome(&call, altered, &mut after);
+        let (outcomes, after) =
+            alter_all(&shard, &call, &mut alterations, false, request.validate_only).await;
+        let mut response = IncrementalAlterConfigsResponse::default();
+        for (alteration, (error_code, error_message)) in alterations.into_iter().zip(outcomes) {
             response
                 .responses
                 .push(incremental_alter_configs::AlterConfigsResourceResponse {
                     error_code,
                     error_message,
-                    resource_type,
-                    resource_name,
+                    resource_type: alteration.kind,
+                    resource_name: alteration.name,
                 });
         }
         call.call().after(&response, after)

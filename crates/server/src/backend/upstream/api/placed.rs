@@ -1,13 +1,12 @@
 //! What comes before and after a request's handler if other nodes serve too.
 //!
-//! A request about a group runs within the group's [`Stay`], and otherwise gets NOT_COORDINATOR. One that may change
-//! settings responds once the directory has them.
+//! A request about a group runs within the group's [`Stay`], and otherwise gets NOT_COORDINATOR.
 
 use std::sync::Arc;
 
 use anabranch_core::ids::Lsn;
 use anabranch_upstream::directory::Item;
-use anabranch_upstream::shard::spread::{self, Location, Stay, Tenure};
+use anabranch_upstream::shard::spread::{Location, Stay, Tenure};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{Incoming, PREFIX_LEN, encode_request};
@@ -15,7 +14,7 @@ use anabranch_wire::msg::share_fetch::LeaderIdAndEpoch;
 use anabranch_wire::msg::*;
 use bytes::Buf;
 
-use super::{Handled, Routed, add, admin, handle, offsets, transactions};
+use super::{Handled, Routed, add, handle, offsets, transactions};
 use crate::api::check_names;
 use crate::api::dispatch::{Call, decode};
 use crate::api::groups::refused_join;
@@ -153,35 +152,6 @@ fn with_body(Incoming { header, .. }: &Incoming, body: &impl Rule) -> Option<Inc
     Incoming::parse(frame.copy_to_bytes(frame.remaining())).ok()
 }
 
-fn publishing(routed: Routed<'_, '_>) -> Handled {
-    let (shard, mut pending) = (Arc::clone(&routed.0), handle(routed)?);
-    Ok(Pending::Undecided(Box::pin(async move {
-        let reply = loop {
-            match pending {
-                Pending::Ready(reply) => break reply,
-                Pending::Later(rest) | Pending::Undecided(rest) => break rest.await?,
-                Pending::Preparing(rest) => pending = rest.await?,
-            }
-        };
-        spread::publish_settings(&shard)
-            .await
-            .then_some(reply)
-            .ok_or(Close::Standby)
-    })))
-}
-
-/// Changes the deployment's users, ACLs or quotas, unless those are Kafka's.
-fn change_security(Routed(shard, call, incoming): Routed<'_, '_>) -> Handled {
-    if admin::find(&shard, call.header.api_key).is_some() {
-        return handle(Routed(shard, call, incoming));
-    }
-    let incoming = incoming.clone();
-    call.prepare(|mut call| async move {
-        spread::refresh_settings(&shard).await.map_err(Close::Upstream)?;
-        publishing(Routed(shard, call.call(), &incoming))
-    })
-}
-
 /// Handles a request at the owner with this tenure, or one that a standby does not serve.
 pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Handled {
     use ApiKey::*;
@@ -279,8 +249,6 @@ pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Hand
             reject_acknowledge,
         ),
         _ if gate.0.is_none() => redirect(key, gate),
-        AlterConfigs | IncrementalAlterConfigs | CreateTopics | DeleteTopics => publishing(gate.1),
-        CreateAcls | DeleteAcls | AlterClientQuotas | AlterUserScramCredentials => change_security(gate.1),
         _ => handle(gate.1),
     }
 }

@@ -44,6 +44,7 @@ async fn await_topic(shard: &Shard, name: &str) {
 
 pub(super) fn create(shard: Arc<Shard>, call: Call<'_>, mut request: CreateTopicsRequest) -> Handled {
     check_names(request.topics.len())?;
+    let arrived_at = tokio::time::Instant::now();
     let (mut own, mut rejected) = (BTreeMap::new(), Vec::new());
     request.topics.retain_mut(|topic| {
         let elastic = topic.configs.extract_if(.., |config| is_elastic(&config.name));
@@ -88,14 +89,18 @@ pub(super) fn create(shard: Arc<Shard>, call: Call<'_>, mut request: CreateTopic
                 continue;
             };
             await_topic(&shard, &topic.name).await;
-            match configs::change(&call.broker, (configs::TOPIC, &topic.name), changes, false, false) {
-                Ok(lsn) => after = lsn,
-                Err(refused) => {
-                    topic.error_code = call.broker.code(ErrorCode::RequestTimedOut);
-                    topic.error_message = Some(format!(
-                        "Kafka has created the topic, but its elastic.* settings were not stored: {refused}"
-                    ));
-                }
+            let alteration = configs::Alteration {
+                kind: configs::TOPIC,
+                name: topic.name.clone(),
+                changes: Ok(changes.clone()),
+            };
+            let (mut stored, lsn) = configs::store(&call.broker, arrived_at, &[&alteration], false).await;
+            after = after.max(lsn);
+            if let Some(Err(refused)) = stored.pop() {
+                topic.error_code = call.broker.code(ErrorCode::RequestTimedOut);
+                topic.error_message = Some(format!(
+                    "Kafka has created the topic, but its elastic.* settings were not stored: {refused}"
+                ));
             }
         }
         response.topics.extend(rejected);
