@@ -27,6 +27,8 @@ pub(crate) fn streams_join(changelogs: &[&str]) -> StreamsGroupHeartbeatRequest 
     }];
     StreamsGroupHeartbeatRequest {
         rebalance_timeout_ms: 60_000,
+        task_offsets: Some(Vec::new()),
+        task_end_offsets: Some(Vec::new()),
         topology: Some(Topology {
             epoch: 0,
             subtopologies,

@@ -48,11 +48,17 @@ fn frame(Incoming { header, .. }: &Incoming, response: &impl Message) -> Bytes {
     frame.unwrap().to_bytes()
 }
 
-/// Creates the internal topics as the sender, which may be denied, as Kafka does.
+/// Acts as Kafka 4.3: creates the internal topics as the sender, and rejects the offsets of tasks.
 async fn heartbeat(
     kafka: &mut Client,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
+    if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
+        return StreamsGroupHeartbeatResponse {
+            error_code: ErrorCode::InvalidRequest.code(),
+            ..Default::default()
+        };
+    }
     let joins = request.member_epoch == 0;
     let sources = request
         .subtopologies()

@@ -40,6 +40,31 @@ fn fenced() -> Refused {
     )
 }
 
+/// Sends a heartbeat in the client's version, or else as that client would send it to a Kafka with only version 0.
+/// Such a Kafka rejects the offsets of tasks, and warm-up tasks, although its schema has those fields.
+async fn send(
+    cluster: &Cluster,
+    version: i16,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, Failure> {
+    let target = Target::Group(&request.group_id);
+    match cluster
+        .call(target, version..=version, request, 2 * TIMEOUT)
+        .await
+    {
+        Err(failure) if version > 0 && is_unsupported(&failure) => {
+            let older = StreamsGroupHeartbeatRequest {
+                task_offsets: None,
+                task_end_offsets: None,
+                warmup_tasks: request.warmup_tasks.as_ref().map(|_| Vec::new()),
+                ..request.clone()
+            };
+            cluster.call(target, 0..=0, &older, 2 * TIMEOUT).await
+        }
+        response => response,
+    }
+}
+
 impl<H: Host> Forwarder<H> {
     /// Forwards a StreamsGroupHeartbeat under the client's own login, or else as the service account. Kafka creates the
     /// internal topics with the permissions of that login.
@@ -62,10 +87,8 @@ impl<H: Host> Forwarder<H> {
         await_commits(&self.shard, group, self.caller.connection).await;
         let cluster = login.unwrap_or(&self.shard.locks.forwarding);
         let cluster = cluster.named(&self.caller.client_id);
-        let response = cluster
-            .call(Target::Group(group), 0..=self.version, request, 2 * TIMEOUT)
-            .await
-            .map_err(|failure| streams_refusal(&failure))?;
+        let response = send(&cluster, self.version, request).await;
+        let response = response.map_err(|failure| streams_refusal(&failure))?;
         let _ = cluster.check(Target::Group(group), response.error_code);
         match self.check(group, id, response.error_code) {
             ErrorCode::None if epoch == LEAVE => self.forget(group, id),
