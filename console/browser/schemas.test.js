@@ -77,9 +77,9 @@ test("the console shows and searches decoded records, and says why one is not de
 test("a hot key is named as its schema decodes it", async () => {
   await broker.run(["produce", "hot", "--input", "json"], `{"key_base64":"${KEY}","value":"v"}\n`.repeat(500));
   await broker.run(["consume", "hot", "-g", "billing", "-n", "1"]);
-  await until(async () => (await broker.run(["group", "explain", "billing"])).includes('key "customer-7" has about 100 %'), "the key");
+  await until(async () => /key 0x[\da-f]+ \("customer-7"\) has about 100 %/.test(await broker.run(["group", "explain", "billing"])), "the key");
   const advise = (...args) => broker.run(["advise", "billing", "--watch", "1s", "--command-config", properties, ...args]);
-  assert.match(await advise(), /hot keys in a sample of \d+: "customer-7" 100 %/);
+  assert.match(await advise(), /hot keys in a sample of \d+: 0x[\da-f]+ \("customer-7"\) 100 %/);
   const [hot] = JSON.parse(await advise("--format", "json")).groups[0].partitions[0].hot_keys;
   assert.deepEqual([hot.key_decoded, hot.encoding], ["customer-7", "hex"]);
 });
@@ -95,5 +95,5 @@ test("every reader of records names the topic's subject to the registry", async 
   assert.equal((await broker.api("topics/abroad/messages")).messages[0].key.decoded.json, json);
   const search = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ key: json }) };
   assert.equal((await (await fetch(`${broker.url}/api/v1/topics/abroad/search`, search)).json()).records[0].key.decoded.json, json);
-  await until(async () => (await broker.run(["group", "explain", "customs"])).includes(`key ${json} has`), "the key");
+  await until(async () => (await broker.run(["group", "explain", "customs"])).includes(`(${json}) has`), "the key");
 });

@@ -25,7 +25,7 @@ import { fixedTable } from "../lib/table.js";
 const SUSPENDS = "Its members finish the records in work, and stay in the group with nothing assigned. Its offsets can then be reset.";
 const SUSPENDS_PART = "Its members finish the records in work, and then get all records but these. No committed offset passes them.";
 const CONTINUES = "Its members get the records again, and resume at the committed offsets. To spare what they share, set a limit first.";
-const LIMITS = "The rate is for all members together. Those that have prefetched far more revoke their partitions once. Clearing a field removes its limit, and a field that you leave alone changes nothing.";
+const LIMITS = "The rate is for all members together. Those that have prefetched far more revoke their partitions once. Clearing a field removes its limit.";
 
 /** The most partitions that a sentence names. */
 const NAMED_MAX = 8;
@@ -33,23 +33,17 @@ const NAMED_MAX = 8;
 /** @param {PartName} part */
 const isNamed = (part) => part.key != null || part.topic != null;
 
-/**
- * @param {PartName} part
- * @returns {PartName}
- */
+/** @type {(part: PartName) => PartName} */
 const nameOf = ({ key, topic, partition }) => ({ key, topic, partition });
 
 /** @param {PartName} part */
 function partText({ key, topic, partition }) {
-  if (key != null) return `key ${JSON.stringify(key)}`;
+  if (key != null) return `key ${/^0x([\da-f]{2})+$/i.test(key) ? key : JSON.stringify(key)}`;
   if (topic == null) return "a key that you may not read";
   return partition == null ? `topic ${topic}` : `partition ${topic}-${partition}`;
 }
 
-/**
- * @param {string} group
- * @param {PartName} part
- */
+/** @type {(group: string, part: PartName) => string} */
 const subject = (group, part) => (isNamed(part) ? `${partText(part)} of ${group}` : group);
 
 /**
@@ -71,11 +65,11 @@ async function send(group, verb, body, done) {
  */
 function partFields(onChange) {
   const kind = select([["group", "The whole group"], ["key", "One key"], ["topic", "One topic or partition"]]);
-  const key = h("input", { class: "wide", autocomplete: "off", required: true });
+  const key = h("input", { class: "wide", autocomplete: "off", required: true, placeholder: "text or 0x…" });
   const force = h("input", { type: "checkbox" });
   const topic = h("input", { class: "wide", autocomplete: "off", required: true });
   const partition = wholeNumberInput({ placeholder: "all" });
-  const ofKey = h("fieldset", {}, field("Value of the ordering key", key), h("label", {}, force, " Also if other keys have the same slot, and wait with it"));
+  const ofKey = h("fieldset", {}, field("Value of the ordering key", key), h("label", {}, force, " Also if other keys share its slot, or no sampled record has it"));
   const ofTopic = h("fieldset", {}, field("Name of the topic", topic), field("Number of the partition", partition));
 
   function show() {

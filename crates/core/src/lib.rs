@@ -18,6 +18,7 @@ pub mod data_format;
 pub mod elastic;
 pub mod group;
 pub mod ids;
+pub mod key_text;
 pub mod limits;
 pub mod log;
 pub mod meta;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anabranch_ordering::EXTRACTOR_VERSION;
 pub use anabranch_ordering::{
     ApprovedMessages, MessageType, OrderBy, OrderSettings, OrderingKey, Part, SETTING, Source, TrialResult,
-    Trials, slot_of,
+    Trials, slot_of, visit_json_fields,
 };
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, SlotRule};

@@ -7,6 +7,8 @@
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 
+use anabranch_core::config::Values;
+use anabranch_core::group::{Brakes, FileLimits};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +52,49 @@ pub struct GroupStatus {
     pub would_gain: bool,
     /// Whether `elastic.mode=off` gives a group back to Kafka at this broker.
     pub can_be_released: bool,
+}
+
+/// A DescribeConfigs for exactly this key of a group gets its [`LimitOrigins`] as JSON, without the limits on keys.
+pub const LIMITS_KEY: &str = "anabranch.group.limits";
+
+/// A DescribeConfigs for exactly these keys also gets those. They name tenants, so it needs AlterConfigs on the group.
+pub const LIMITS_WITH_KEYS: [&str; 2] = [LIMITS_KEY, Brakes::KEYS];
+
+/// Which brakes of a group are those of its file, and which are an operator's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LimitOrigins {
+    /// The limits of the file that was applied last, by the names of their settings.
+    pub listed: Values,
+    /// Those of them that an operator has neither lifted nor raised.
+    pub holding: Values,
+    /// Whether the file has limits on keys, which both leave out.
+    pub hides_keys: bool,
+    /// An operator's limit of the whole group, in records a second.
+    pub operators_rate: Option<u64>,
+    /// An operator's brakes on topics and partitions, as the value of their setting.
+    pub operators_topics: String,
+    /// Whether an operator has put a brake on a key.
+    pub has_operators_keys: bool,
+}
+
+impl LimitOrigins {
+    /// Reads a group's own settings.
+    pub fn of(own: &Values) -> Self {
+        let brakes = Brakes::of(own);
+        let file = FileLimits::of(own);
+        let mut parts = file.operators_parts(&brakes);
+        let has_operators_keys = parts.keys().any(|part| part.key().is_some());
+        parts.retain(|part, _| part.key().is_none());
+        Self {
+            listed: file.to_table(),
+            holding: file.holding(&brakes).to_table(),
+            hides_keys: false,
+            operators_rate: file.operators_limit(&brakes, None),
+            operators_topics: Brakes::parts_text(&parts),
+            has_operators_keys,
+        }
+    }
 }
 
 /// The header of `/healthz` that has the id.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anabranch_core::elastic::{Sign, SignKind};
+use anabranch_core::key_text;
 use anabranch_ordering::{OrderBy, OrderingKey, Source};
 use serde::{Deserialize, Serialize};
 
@@ -23,9 +24,8 @@ pub const TENANT_BACKLOG_MIN: u64 = 500;
 /// Fewer sampled records say too little about a backlog.
 const SAMPLED_MIN: usize = 100;
 
-/// The most fields that are tried, and the most bytes of a value that are shown.
+/// The most fields that are tried.
 const CANDIDATES_MAX: usize = 32;
-const SHOWN_BYTES_MAX: usize = 64;
 
 /// A name that ends in one of these words, alone or before [`LABEL_WORDS`], is that of a tenant. The surest is first.
 const TENANT_WORDS: &str = "tenant organization organisation org workspace company customer account merchant \
@@ -126,19 +126,6 @@ fn standing(source: &Source) -> Option<(usize, &'static Threshold)> {
     }
     let is_other = |word: &String| is_in(OTHER_WORDS, word) || TIME_WORDS.contains(&word.as_str());
     (!words.iter().any(is_other)).then_some((usize::MAX, &NAMED_OTHERWISE))
-}
-
-/// Returns the beginning of a value in quotes and without control characters, or in hexadecimal.
-fn quoted(value: &[u8]) -> String {
-    let more = if value.len() > SHOWN_BYTES_MAX { "..." } else { "" };
-    if let Ok(text) = str::from_utf8(value) {
-        return format!("{:?}{more}", &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)]);
-    }
-    let digits = value
-        .iter()
-        .take(SHOWN_BYTES_MAX)
-        .map(|byte| format!("{byte:02x}"));
-    format!("0x{}{more}", String::from_iter(digits))
 }
 
 /// The records of a topic's backlog that each sampled record stands for.
@@ -338,7 +325,7 @@ impl Evidence {
             format!(
                 "About {:.0} % of the backlog of {topic} has {} in {key}. A sample of {} records has {} values; {separation}.",
                 loud.fraction * 100.0,
-                quoted(&value),
+                key_text::quoted(&value),
                 grouped(sample.records.len()),
                 grouped(loud.distinct_values)
             ),

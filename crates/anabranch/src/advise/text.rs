@@ -1,5 +1,7 @@
 //! Formats the report for a terminal.
 
+use anabranch_core::key_text;
+
 use super::Report;
 use super::advice::{Advice, DrainTime, Estimate, HotKey, HotPartition, Verdict};
 use crate::checklist;
@@ -155,11 +157,13 @@ fn details(advice: &Advice) -> String {
 fn partition(one: &HotPartition, lag: u64) -> String {
     let key = |hot: &HotKey| {
         let (more, part) = (if hot.truncated { "..." } else { "" }, percent(hot.fraction));
-        let key = match (&hot.key_decoded, hot.encoding) {
-            (Some(json), _) => json.to_string(),
-            (None, "hex") => format!("0x{}{more}", hot.key),
-            (None, _) => format!("\"{}{more}\"", hot.key),
+        let mut key = match hot.encoding {
+            "hex" => format!("0x{}{more}", hot.key),
+            _ => key_text::quoted(hot.key.as_bytes()) + more,
         };
+        if let Some(json) = &hot.key_decoded {
+            key = format!("{key} ({json})");
+        }
         match &hot.key_decode_error {
             Some(reason) => format!("{key} {part} (not decoded: {reason})"),
             None => format!("{key} {part}"),

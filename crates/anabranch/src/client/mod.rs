@@ -23,7 +23,7 @@ mod watch;
 pub(crate) use admin::{
     Admin, Alteration, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription,
     GroupMember, NewTopic, Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE,
-    STREAMS, TopicDescription, TopicPartition, Transaction, ValueEdit,
+    STREAMS, TopicDescription, TopicPartition, Transaction,
 };
 pub(crate) use admin_url::{AdminUrl, Invocation};
 pub(crate) use connection::{Connection, Early, is_loopback, property};

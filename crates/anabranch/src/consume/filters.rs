@@ -10,7 +10,7 @@ use crate::record::Received;
 // A member of a group would commit the records that it has left out.
 #[derive(Debug, clap::Args)]
 pub(super) struct Filters {
-    /// Only records with exactly this key, as it is stored or as its schema decodes it.
+    /// Only records with exactly this key: as text, as 0x and its bytes in hexadecimal, or as its schema decodes it.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["group", "key_contains"])]
     key: Option<String>,
     /// Only records whose key contains this, in any case, also if JSON escapes it.

@@ -7,9 +7,7 @@ use rdkafka::ClientConfig;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::client::{
-    Admin, AdminApi, Alteration, ApiError, ConfigChange, ConfigOwner, Connection, NewTopic, ValueEdit,
-};
+use crate::client::{Admin, AdminApi, Alteration, ApiError, ConfigChange, ConfigOwner, Connection, NewTopic};
 use crate::failure::{Failure, Outcome};
 use crate::output;
 use crate::running::Running;
@@ -179,11 +177,7 @@ impl Place {
             let names = own.unwrap_or_default().into_keys();
             let removals = Vec::from_iter(names.map(|name| ConfigChange { name, value: None }));
             if !removals.is_empty() {
-                groups.extend(admin.alter_groups(
-                    &[(group, removals)],
-                    ValueEdit::Replace,
-                    Alteration::Store,
-                )?);
+                groups.extend(admin.alter_groups(&[(group, removals)], Alteration::Store)?);
             }
         }
         for (name, result) in topics.into_iter().chain(groups) {

@@ -4,7 +4,7 @@
 //! file -> plan (with what the broker has) -> the checks of `group enable` -> the broker validates -> it stores -> report
 //! ```
 //!
-//! Nothing is stored until every group has passed every step before.
+//! Nothing is stored until every group has passed every step before. The settings and limits of a group are one change.
 
 pub(super) mod export;
 mod file;
@@ -23,12 +23,13 @@ use anabranch_core::elastic::SignKind;
 use anabranch_core::group::Brakes;
 use anabranch_core::limits::ORDERING_KEYS_MAX;
 use anabranch_ordering::{OrderBy, OrderingKey, SETTING as ORDER_BY};
+use anabranch_server::discovery::LimitOrigins;
 use serde::Serialize;
 
 use self::file::{Entry, FORCE, VOUCH, quoted};
 use self::plan::{CONNECTOR, Change, ORDER, Plan, Present};
 use super::enable::{Checked, Checker, Wanted};
-use crate::client::{Admin, AdminUrl, Alteration, ApiError, ConfigChange, Connection, ValueEdit, read_text};
+use crate::client::{Admin, AdminUrl, Alteration, ApiError, ConfigChange, Connection, read_text};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Format, plural};
 
@@ -45,7 +46,7 @@ The file has a table for each group, with the settings of `anabranch group confi
   \"elastic.order.by\" = \"key:/id\"
   \"elastic.accept\" = [\"compacted\"]
 
-What a table leaves out returns to its default, but a suspension, rate limit, deferral or release stays.
+What a table leaves out returns to its default, but an operator's suspension, rate limit, deferral or release stays.
 `anabranch group export` prints the present settings in this form.";
 
 #[derive(Debug, clap::Args)]
@@ -53,12 +54,15 @@ What a table leaves out returns to its default, but a suspension, rate limit, de
 pub(super) struct Args {
     /// A TOML file, or - for standard input.
     file: PathBuf,
-    /// Also disable the enabled groups that the file lacks. Their other settings stay, and their offsets do not fall.
+    /// Also disable the enabled groups that the file lacks. That ends the file's limits on their keys. Their other settings stay, and their offsets do not fall.
     #[arg(long)]
     prune: bool,
     /// Only check the file, and print what would change.
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run: exit with 1 if anything would change, as `git diff` does.
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
 }
 
 /// A reason why nothing is changed.
@@ -91,18 +95,13 @@ impl GroupPlan<'_> {
         }
     }
 
-    /// Returns the group's part of a request of one kind, with the value that `pick` takes of each change.
-    fn request(&self, edit: ValueEdit, pick: fn(&Change) -> &Option<String>) -> (String, Vec<ConfigChange>) {
-        let is_of_kind = |change: &&Change| change.is_appended() == (edit == ValueEdit::Append);
-        let changes = self
-            .plan
-            .changes
-            .iter()
-            .filter(is_of_kind)
-            .map(|change| ConfigChange {
-                name: change.name.clone(),
-                value: pick(change).clone(),
-            });
+    /// Returns the group's part of a request, with the value that `pick` takes of each change.
+    fn request(&self, pick: fn(&Change) -> &Option<String>) -> (String, Vec<ConfigChange>) {
+        let of_settings = self.plan.changes.iter().filter(|change| !change.is_of_limits());
+        let changes = of_settings.chain(&self.plan.limits).map(|change| ConfigChange {
+            name: change.name.clone(),
+            value: pick(change).clone(),
+        });
         (self.group.to_owned(), changes.collect())
     }
 }
@@ -159,16 +158,12 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         names.extend(all_groups(&admin)?);
     }
     let mut present = read_present(&admin, names)?;
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.settings.contains_key(Brakes::KEYS))
-    {
-        if let Some(present) = present.get_mut(&entry.group)
-            && present.own.contains_key(Brakes::KEYS)
-        {
-            present.keys = Some(part_limits::read_keys(url, &entry.group)?);
-        }
-    }
+    let with_keys = |group: &str| {
+        listed
+            .get(group)
+            .is_some_and(|entry| entry.settings.contains_key(Brakes::KEYS))
+    };
+    part_limits::read_file_keys(&admin, &mut present, with_keys)?;
     let plans = present.iter().filter_map(|(group, present)| {
         let entry = listed.get(group.as_str()).copied();
         let plan = match entry {
@@ -187,13 +182,21 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     let mut plans = Vec::from_iter(plans);
     let mut problems = check_enabling(&admin, connection, url, &mut plans)?;
     let changed = Vec::from_iter(plans.iter().filter(|group| !group.plan.changes.is_empty()));
-    problems.extend(validate(&admin, &changed, ValueEdit::Replace)?);
-    // The broker would judge a key by the settings from before the file enables its group.
-    let settled = Vec::from_iter(changed.iter().copied().filter(|group| !group.plan.needs_check()));
-    problems.extend(validate(&admin, &settled, ValueEdit::Append)?);
+    if let Some(group) = changed.iter().find(|group| group.plan.limits.is_some())
+        && admin.lacks_file_limits(group.group)?
+    {
+        return Err(older_broker());
+    }
+    // At a node, a request without a change still voids an earlier one that has timed out.
+    let is_sent = |group: &&GroupPlan<'_>| !group.plan.changes.is_empty() || !(args.dry_run || group.pruned);
+    let sent = Vec::from_iter(plans.iter().filter(is_sent));
+    problems.extend(validate(&admin, &sent)?);
     for group in &changed {
-        problems.extend(part_limits::check_neighbours(&admin, connection, group)?);
-        if group.plan.change_of(Brakes::KEYS).is_some()
+        problems.extend(part_limits::check_neighbours(&admin, connection, url, group)?);
+        if group
+            .plan
+            .change_of(Brakes::KEYS)
+            .is_some_and(|change| change.to.is_some())
             && group.plan.order != "key"
             && group.plan.change_of(ORDER).is_some()
         {
@@ -207,37 +210,46 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         return Err(Failure::failed(args.rejection(problems)));
     }
     if !args.dry_run {
-        store(&admin, &changed)?;
-        append_limits(&admin, &changed)?;
+        store(&admin, &sent)?;
     }
-    report::print(&plans, url, args.dry_run, format)
+    report::print(&plans, url, args.dry_run, format)?;
+    if args.exit_code && !changed.is_empty() {
+        let groups = plural(changed.len() as u64, "group");
+        return Err(Failure::failed(format!(
+            "{} would change {groups}",
+            args.file_name()
+        )));
+    }
+    Ok(())
 }
 
-/// Sends the changes of one kind. Returns the result of each group that has such a change.
+/// Sends the changes of groups. Returns the result of each.
 fn alter<'a>(
     admin: &Admin,
     groups: &[&'a GroupPlan<'a>],
-    edit: ValueEdit,
     alteration: Alteration,
 ) -> Outcome<Vec<(&'a GroupPlan<'a>, Result<(), ApiError>)>> {
-    let requests = groups
-        .iter()
-        .map(|group| (*group, group.request(edit, |change| &change.to)));
-    let (groups, requests): (Vec<_>, Vec<_>) =
-        requests.filter(|(_, (_, changes))| !changes.is_empty()).unzip();
-    let results = admin.alter_groups(&requests, edit, alteration)?.into_iter();
+    let requests = Vec::from_iter(groups.iter().map(|group| group.request(|change| &change.to)));
+    let results = admin.alter_groups(&requests, alteration)?.into_iter();
     Ok(groups
-        .into_iter()
+        .iter()
+        .copied()
         .zip(results.map(|(_, result)| result))
         .collect())
 }
 
-/// Returns what the broker has against the changes of one kind.
-fn validate(admin: &Admin, groups: &[&GroupPlan<'_>], edit: ValueEdit) -> Outcome<Vec<Problem>> {
-    let results = alter(admin, groups, edit, Alteration::Validate)?.into_iter();
+/// Returns what the broker has against the changes.
+fn validate(admin: &Admin, groups: &[&GroupPlan<'_>]) -> Outcome<Vec<Problem>> {
+    let results = alter(admin, groups, Alteration::Validate)?.into_iter();
     let problems = results
         .filter_map(|(group, result)| Some(problem_of(group, result.err()?.failure("change its settings"))));
     problems.collect()
+}
+
+/// Returns a failure whose exit code lets a script wait for the end of an upgrade.
+fn older_broker() -> Failure {
+    Failure::unreachable("the broker, or one of the nodes, is older than this command")
+        .hint("upgrade it first")
 }
 
 /// Returns the groups that have settings, and those that exist.
@@ -267,24 +279,18 @@ fn read_present(admin: &Admin, names: BTreeSet<String>) -> Outcome<BTreeMap<Stri
     let described = admin
         .own_settings(&names)?
         .into_iter()
-        .zip(admin.group_statuses(&names)?);
-    let present = described.map(|((group, own), (_, status))| {
-        let (own, status) = own
-            .and_then(|own| Ok((own, status?)))
-            .map_err(|error| error.failure(&format!("read the settings of group \"{group}\"")))?;
-        // The exit code lets a script wait for the end of an upgrade.
-        let status = status.ok_or_else(|| {
-            Failure::unreachable("the broker, or one of the nodes, is older than this command")
-                .hint("upgrade it first")
-        })?;
-        Ok((
-            group,
-            Present {
-                own,
-                status,
-                keys: None,
-            },
-        ))
+        .zip(admin.group_statuses(&names)?)
+        .zip(admin.limit_origins(&names, false)?);
+    let present = described.map(|(((group, own), (_, status)), (_, limits))| {
+        let failure = |error: ApiError| error.failure(&format!("read the settings of group \"{group}\""));
+        let own = own.map_err(failure)?;
+        let status = status.map_err(failure)?.ok_or_else(older_broker)?;
+        // All brakes at an older broker count as an operator's.
+        let limits = limits.map_err(failure)?.unwrap_or_else(|| LimitOrigins {
+            has_operators_keys: own.contains_key(Brakes::KEYS),
+            ..LimitOrigins::of(&own)
+        });
+        Ok((group, Present { own, status, limits }))
     });
     present.collect()
 }
@@ -334,6 +340,7 @@ fn check_enabling(
                 }
                 problems.push(problem_of(group, failure)?);
                 group.plan.changes.clear();
+                group.plan.limits = None;
                 continue;
             }
         };
@@ -446,8 +453,8 @@ fn check_ordering_keys(admin: &Admin, plans: &[GroupPlan<'_>]) -> Vec<Problem> {
 }
 
 /// Stores the changes. If the broker rejects one that it had found valid, the others are taken back.
-fn store(admin: &Admin, changed: &[&GroupPlan<'_>]) -> Outcome {
-    let results = alter(admin, changed, ValueEdit::Replace, Alteration::Store).map_err(in_part)?;
+fn store(admin: &Admin, groups: &[&GroupPlan<'_>]) -> Outcome {
+    let results = alter(admin, groups, Alteration::Store).map_err(in_part)?;
     let Some((group, error)) = results
         .iter()
         .find_map(|(group, result)| Some((group.group, result.as_ref().err()?)))
@@ -456,26 +463,13 @@ fn store(admin: &Admin, changed: &[&GroupPlan<'_>]) -> Outcome {
     };
     let failure = error.failure(&format!("change the settings of group \"{group}\""));
     let stored = results.iter().filter(|(_, result)| result.is_ok());
-    let undoing =
-        Vec::from_iter(stored.map(|(group, _)| group.request(ValueEdit::Replace, |change| &change.from)));
-    match admin.alter_groups(&undoing, ValueEdit::Replace, Alteration::Store) {
+    let undoing = Vec::from_iter(stored.map(|(group, _)| group.request(|change| &change.from)));
+    match admin.alter_groups(&undoing, Alteration::Store) {
         Ok(undone) if undone.iter().all(|(_, result)| result.is_ok()) => {
             Err(failure.hint("the changes of the other groups were taken back"))
         }
         _ => Err(in_part(failure)),
     }
-}
-
-/// Stores the limits of keys, topics and partitions.
-fn append_limits(admin: &Admin, changed: &[&GroupPlan<'_>]) -> Outcome {
-    let results = alter(admin, changed, ValueEdit::Append, Alteration::Store).map_err(in_part)?;
-    results.into_iter().try_for_each(|(group, result)| {
-        result.map_err(|error| {
-            error
-                .failure(&format!("set the limits of group \"{}\"", group.group))
-                .hint("all other settings of the file are stored; mend that, and run the command again")
-        })
-    })
 }
 
 fn in_part(failure: Failure) -> Failure {

@@ -1,5 +1,5 @@
-//! `anabranch group suspend`, `continue` and `limit`: slow a group down or stop it while its members run, or only a
-//! key, a topic or a partition of it.
+//! `anabranch group suspend`, `continue` and `limit`: slow a group down or stop it while its members run, or only
+//! keys, topics or partitions of it. Each command is one request.
 
 mod parts;
 pub(super) mod report;
@@ -33,7 +33,7 @@ pub(super) struct SuspendArgs {
     group: String,
     #[command(flatten)]
     parts: PartArgs,
-    /// Suspend a key although other keys have the same slot, and wait with it.
+    /// Suspend a key although no sampled record has it, or other keys have the same slot and wait with it.
     #[arg(long, requires = "key", conflicts_with = "topic")]
     force: bool,
     /// How long to wait until all members have stopped. The suspension stays in force afterwards.
@@ -63,7 +63,7 @@ pub(super) struct LimitArgs {
     slices_max: Option<NewLimit>,
     #[command(flatten)]
     parts: PartArgs,
-    /// Limit a key although other keys have the same slot, and are limited with it.
+    /// Limit a key although no sampled record has it, or other keys have the same slot and are limited with it.
     #[arg(long, requires = "key", conflicts_with = "topic")]
     force: bool,
     /// How long to wait until a node applies the rate limit in full. The limit stays in force afterwards.
@@ -88,33 +88,31 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
         format,
     };
     let parts = args.parts.names();
+    let target = parts::target(&parts, args.force);
+    require_parts(&api, group, &target)?;
     let mut was_reached = false;
-    let stored = request_each(&api, group, &parts, format, |part| {
-        let target = BrakeTarget {
-            force: args.force,
-            part,
-        };
-        let response = storing.until(api.clone(), |api, _| {
-            let response = api.clone().brake(group, "suspend", &target);
-            // A broker that is down from the start fails the command at once.
-            was_reached |= began.elapsed() > CONNECT_TIME
-                || response
-                    .as_ref()
-                    .is_err_and(|failure| failure.exit != Exit::Unreachable);
-            match response {
-                Err(failure) if failure.is_transient && was_reached => Err(failure),
-                response => Ok(Some(response)),
-            }
-        })?;
+    let response = storing.until(api.clone(), |api, _| {
+        let response = api.clone().brake(group, "suspend", &target);
+        // A broker that is down from the start fails the command at once.
+        was_reached |= began.elapsed() > CONNECT_TIME
+            || response
+                .as_ref()
+                .is_err_and(|failure| failure.exit != Exit::Unreachable);
         match response {
-            // A mistyped name must not pass for a group that has stopped.
-            Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => Err(failure.hint(format!(
-                "`anabranch group list` shows all groups. For one whose members have yet to connect here, set {}=true with `anabranch group config`",
-                Brakes::SUSPENDED
-            ))),
-            result => result.map_err(unless_rejected),
+            Err(failure) if failure.is_transient && was_reached => Err(failure),
+            response => Ok(Some(response)),
         }
     })?;
+    let stored = match response {
+        // A mistyped name must not pass for a group that has stopped.
+        Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => {
+            return Err(failure.hint(format!(
+                "`anabranch group list` shows all groups. For one whose members have yet to connect here, set {}=true with `anabranch group config`",
+                Brakes::SUSPENDED
+            )));
+        }
+        response => print_notes(response, &target, format)?,
+    };
     let wait = Wait {
         limit: limit.saturating_sub(began.elapsed()),
         in_force: "the suspension stays in force",
@@ -193,45 +191,32 @@ impl Stopping {
     }
 }
 
-/// Sends a request for each part, or one for the whole group if there is none. Prints the notes of the responses, and
-/// returns the last response with all of them.
-fn request_each(
-    api: &AdminApi,
-    group: &str,
-    parts: &[PartName],
-    format: Format,
-    mut request: impl FnMut(PartName) -> Outcome<GroupBrakes>,
-) -> Outcome<GroupBrakes> {
-    if parts.is_empty() {
-        return request(PartName::default());
+/// Fails if the broker would not understand a request for these parts.
+fn require_parts(api: &AdminApi, group: &str, target: &BrakeTarget) -> Outcome {
+    if *target == BrakeTarget::default() {
+        return Ok(());
     }
-    api.require_part_brakes(group)?;
-    let mut latest = GroupBrakes::default();
-    for (done, part) in parts.iter().enumerate() {
-        let response = request(part.clone()).map_err(|failure| {
-            if done == 0 {
-                return failure;
-            }
-            let names = Vec::from_iter(parts[..done].iter().map(PartName::text));
-            with_in_force(
-                failure,
-                &format!("the change of {} stays in force", names.join(", ")),
-            )
-        })?;
-        response.notes.iter().for_each(|note| output::note(note, format));
-        let notes = [latest.notes, response.notes.clone()].concat();
-        latest = GroupBrakes { notes, ..response };
-    }
-    Ok(latest)
+    api.require_part_brakes(group)
+}
+
+/// Prints the notes of the response to a change, or says what its failure has left.
+fn print_notes(response: Outcome<GroupBrakes>, target: &BrakeTarget, format: Format) -> Outcome<GroupBrakes> {
+    let brakes = response.map_err(|failure| {
+        if target.parts.is_some() && failure.message.contains("unknown field `parts`") {
+            let text = "the broker is older than this command, and takes only one key of text, or one topic";
+            return Failure::failed(text).hint("nothing was changed; upgrade it first");
+        }
+        unless_rejected(failure)
+    })?;
+    brakes.notes.iter().for_each(|note| output::note(note, format));
+    Ok(brakes)
 }
 
 pub(super) fn end_suspension(url: &AdminUrl, args: &ContinueArgs, format: Format) -> Outcome {
-    let api = url.open()?;
-    let brakes = request_each(&api, &args.group, &args.parts.names(), format, |part| {
-        let target = BrakeTarget { part, force: false };
-        let response = api.clone().brake(&args.group, "continue", &target);
-        response.map_err(unless_rejected)
-    })?;
+    let mut api = url.open()?;
+    let target = parts::target(&args.parts.names(), false);
+    require_parts(&api, &args.group, &target)?;
+    let brakes = print_notes(api.brake(&args.group, "continue", &target), &target, format)?;
     print(&brakes, url, format)
 }
 
@@ -245,27 +230,24 @@ pub(super) fn limit(url: &AdminUrl, args: &LimitArgs, format: Format) -> Outcome
         );
     }
     let api = url.open()?;
+    let target = parts::target(&parts, args.force);
     let limits = GroupLimits {
         records_per_second: args.records_per_second,
         slices_max: args.slices_max,
-        part: PartName::default(),
-        force: args.force,
+        part: target.part.clone(),
+        parts: target.parts.clone(),
+        force: target.force,
     };
     if limits == GroupLimits::default() {
         return print(&api.brakes(group)?, url, format);
     }
-    let stored = request_each(&api, group, &parts, format, |part| {
-        let limits = GroupLimits {
-            part,
-            ..limits.clone()
-        };
-        match api.clone().brake(group, "limit", &limits) {
-            Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => {
-                limit_in_advance(url, group, &limits, format)
-            }
-            result => result.map_err(unless_rejected),
+    require_parts(&api, group, &target)?;
+    let stored = match api.clone().brake(group, "limit", &limits) {
+        Err(failure) if failure.exit == Exit::NotFound && parts.is_empty() => {
+            limit_in_advance(url, group, &limits, format)?
         }
-    })?;
+        response => print_notes(response, &target, format)?,
+    };
     if !stored.limit_pending || limits.records_per_second.is_none() {
         return print(&stored, url, format);
     }

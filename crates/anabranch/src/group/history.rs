@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// Name the member that had this record: a log offset, or the slice offset at which a member got it.
     #[arg(long, allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     offset: Option<i64>,
-    /// Name the member that had this key.
+    /// Name the member that had this key: text, or 0x and its bytes in hexadecimal.
     #[arg(long, allow_hyphen_values = true)]
     key: Option<String>,
     /// The time to ask about: the latest 03:00, 2026-01-31T03:00+01:00, or -6h. Without a zone it is UTC.

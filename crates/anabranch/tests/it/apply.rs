@@ -199,6 +199,105 @@ fn one_bad_entry_changes_no_group_and_all_are_named() {
 }
 
 #[test]
+fn a_bad_limit_fails_the_dry_run_too_and_enables_no_group() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &[]);
+    let parts = Vec::from_iter((0..40).map(|number| format!("p{number}=5"))).join(",");
+    for (limits, code, cause) in [
+        (
+            format!("elastic.brakes.keys = '{parts}'\nelastic.brakes.topics = '{parts}'"),
+            1,
+            "would have brakes on 80",
+        ),
+        (
+            "elastic.brakes.keys = \"\"\"\nacme=10\nbeta=5\n\"\"\"".to_owned(),
+            2,
+            "put a comma between two entries",
+        ),
+    ] {
+        let file = format!("{FILE}[groups.jobs]\nelastic.order = 'key'\n{limits}\n");
+        for line in ["group apply - --dry-run", "group apply -"] {
+            let rejected = server.run_with(line, &file).expect(code);
+            assert!(rejected.err.contains(cause), "{}", rejected.err);
+        }
+    }
+    assert_eq!(server.text("group export"), "[groups]\n");
+}
+
+fn limited_to(rate: u32) -> String {
+    format!(
+        "[groups.g]\n\"elastic.brakes.keys\" = \"0x03e8={rate},a%2Cb={rate}\"\n\"elastic.brakes.topics\" = \"t:1={rate}\"\n\
+         \"elastic.order\" = \"key\"\n\"elastic.rate.records.per.second\" = {rate}\n"
+    )
+}
+
+#[test]
+fn a_file_raises_restores_and_removes_its_own_limits() {
+    let data = [(); 3].map(|()| TempDir::new().unwrap());
+    let kafka = Server::start(data[0].path(), &[]);
+    let node = Server::start(data[1].path(), &["--upstream", &kafka.kafka]);
+    for server in [Server::start(data[2].path(), &[]), node] {
+        let check = "group apply - --dry-run --exit-code";
+        for rate in [10, 50] {
+            let file = limited_to(rate);
+            server.run_with(check, &file).expect(1);
+            server.run_with("group apply -", &file).expect(0);
+            server.run_with(check, &file).expect(0);
+            assert_eq!(server.text("group export"), file);
+            let brakes = server.text("group limit g");
+            assert_eq!(
+                brakes.matches(&format!("limited to {rate} ")).count(),
+                3,
+                "{brakes}"
+            );
+            assert!(brakes.contains(&format!("at most {rate}.")), "{brakes}");
+        }
+        server.text("group limit g --key 0x03e8 --records-per-second none");
+        server.run_with(check, &limited_to(50)).expect(1);
+        server.text("group limit g --records-per-second 7");
+        let kept = server.run_with("group apply -", &limited_to(50)).expect(0).text();
+        assert!(kept.contains("keeps its rate limit of 7 "), "{kept}");
+        server.run_with(check, &limited_to(50)).expect(0);
+        assert!(
+            server
+                .text("group limit g")
+                .contains("Key 0x03e8 is limited to 50 ")
+        );
+
+        server.run_with("group apply - --prune", "[groups]").expect(0);
+        assert!(!server.own("g").contains("brakes.keys"));
+        server.run_with("group apply -", "[groups.g]").expect(0);
+        assert_eq!(server.own("g"), "rate.records.per.second=7");
+    }
+}
+
+#[test]
+fn the_keys_of_a_file_are_shown_to_those_who_may_change_them() {
+    let data = TempDir::new().unwrap();
+    let acls = [
+        "--set=authorizer.class.name=StandardAuthorizer",
+        "--set=allow.everyone.if.no.acl.found=true",
+    ];
+    let server = Server::start(data.path(), &acls);
+    let rule = "--user * --operation alter-configs --group g";
+    server.text(&format!("acl add {rule}"));
+    server.run_with("group apply -", &limited_to(10)).expect(0);
+    let again = server.run_with("group apply -", &limited_to(10)).expect(0).text();
+    assert!(again.starts_with("Nothing to change"), "{again}");
+    assert_eq!(server.text("group export"), limited_to(10));
+
+    server.text("acl add --user * --operation describe-configs --group g");
+    server.text(&format!("acl delete {rule}"));
+    let exported = server.text("group export");
+    assert!(
+        exported.contains("t:1=10") && !exported.contains("03e8"),
+        "{exported}"
+    );
+    assert!(!server.text("group config g --format json").contains("03e8"));
+    server.run_with("group apply - --dry-run", &exported).expect(2);
+}
+
+#[test]
 fn disabling_holds_against_inherited_settings() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path(), &["--set", "elastic.mode=off"]);

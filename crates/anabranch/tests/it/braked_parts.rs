@@ -224,7 +224,7 @@ fn a_suspended_key_keeps_its_group_from_kafka_also_without_members_and_at_the_ne
 }
 
 #[test]
-fn a_key_with_a_neighbour_needs_force_and_an_unknown_one_gets_a_note() {
+fn a_key_with_a_neighbour_needs_force_and_so_does_an_unknown_one() {
     for at_node in [false, true] {
         let mut tenants = Tenants::start(at_node);
         tenants.join(["one", "two"]);
@@ -236,9 +236,12 @@ fn a_key_with_a_neighbour_needs_force_and_an_unknown_one_gets_a_note() {
             has(&tenants.run(line).expect(1).err, "has the same slot as \"t166\"");
         }
         assert_eq!(tenants.parts(), json!([]));
-        let half = tenants.run("group suspend g --key acne --key t002").expect(1);
-        has(&half.err, "key \"acne\" is in none of 20 sampled records");
-        has(&half.err, "the change of key \"acne\" stays in force");
+        let both = tenants.run("group suspend g --key acne --key t002").expect(1);
+        has(&both.err, "key \"acne\" is in none of 20 sampled records");
+        has(&both.err, "has the same slot as \"t166\"");
+        tenants.run("group suspend g --key acme --key acne").expect(1);
+        assert_eq!(tenants.parts(), json!([]));
+        tenants.run("group suspend g --key acne --force").expect(0);
         let forced = tenants.run("group suspend g --key t002 --force").expect(0);
         has(&forced.err, "\"t166\", which will be suspended with it");
         tenants.run("group suspend g --key t002 --key t166").expect(0);
@@ -251,6 +254,78 @@ fn a_key_with_a_neighbour_needs_force_and_an_unknown_one_gets_a_note() {
             json!({"key": "t002", "suspended": true, "stopped": true, "records_per_second": null});
         assert_eq!(tenants.parts(), json!([suspended]));
     }
+}
+
+#[test]
+fn many_keys_are_one_change_or_none() {
+    for at_node in [false, true] {
+        let mut tenants = Tenants::start(at_node);
+        tenants.join(["one", "two"]);
+        tenants.work_until("the first records", |tenants| tenants.processed.len() == 20);
+        let keys = |count| String::from_iter((0..count).map(|number| format!(" --key org-{number}")));
+        for line in [
+            format!("group suspend g --force{}", keys(70)),
+            format!("group limit g --records-per-second 5 --force{}", keys(70)),
+            "group suspend g --topic jobs:0 --topic jobs:1".to_owned(),
+        ] {
+            assert_ne!(tenants.run(&line).code, 0, "{line}");
+            assert_eq!(tenants.parts(), json!([]), "{line}");
+        }
+        tenants.run("group suspend g --key t002 --key t166").expect(0);
+        tenants
+            .run(&format!("group suspend g --force{}", keys(62)))
+            .expect(0);
+        tenants
+            .run(&format!("group continue g --key t002 --key t166{}", keys(70)))
+            .expect(0);
+        assert_eq!(tenants.parts(), json!([]));
+        let history = tenants.run("group history g").expect(0).text();
+        for change in ["suspended 62 keys", "continued 64 keys"] {
+            assert_eq!(history.matches(change).count(), 1, "{history}");
+        }
+    }
+}
+
+#[test]
+fn a_key_is_taken_as_it_is_printed_and_a_mistaken_one_is_explained() {
+    const LONG: &str = "0x00000000000003e8";
+    let mut tenants = Tenants::start(false);
+    let records = [
+        json!({"key_base64": "AAAAAAAAA+g=", "value": "of a long"}),
+        json!({"key": "0xab", "value": "{\"org\":\"beta\"}", "headers": {"tenant": "gamma"}}),
+    ];
+    let lines = String::from_iter(records.map(|record| format!("{record}\n")));
+    cli(&tenants.kafka, "produce jobs --input json", &lines).expect(0);
+    for (key, clue) in [
+        ("1000", "has the key 0x00000000000003e8"),
+        ("00000000000003e8", "has the key 0x00000000000003e8"),
+        ("0xab", "has the key 0x30786162"),
+        ("beta", "seen in value:/org of topic jobs"),
+        ("gamma", "seen in header:tenant of topic jobs"),
+    ] {
+        for verb in ["suspend g", "limit g --records-per-second 5"] {
+            has(
+                &tenants.run(&format!("group {verb} --key {key}")).expect(1).err,
+                clue,
+            );
+        }
+    }
+    let suspended = tenants.run("group suspend g --key 0x00000000000003E8 --key 0x30786162");
+    let suspended = suspended.expect(0).text();
+    has(&suspended, &format!("Key {LONG} is suspended"));
+    for (key, value) in [(LONG, "of a long"), ("0x30786162", "beta"), ("0xab", "beta")] {
+        let found = tenants.run(&format!("consume jobs --from start --until-end --key {key}"));
+        has(&found.expect(0).text(), value);
+    }
+    let printed = suspended
+        .split('`')
+        .filter_map(|text| text.strip_prefix("anabranch "));
+    for command in printed {
+        run_with(&Vec::from_iter(command.split(' ')), b"").expect(0);
+    }
+    assert_eq!(tenants.parts(), json!([]));
+    let owner = tenants.run(&format!("group history g jobs --key {LONG}"));
+    has(&owner.expect(0).text(), &format!("key {LONG} of jobs-0"));
 }
 
 #[test]
@@ -325,7 +400,7 @@ fn a_part_is_not_sent_to_a_broker_that_would_take_it_for_the_whole_group() {
 }
 
 #[test]
-fn a_file_sets_limits_on_parts_and_lifts_no_brake() {
+fn a_file_sets_limits_on_parts_and_lifts_no_brake_of_an_operator() {
     let mut tenants = Tenants::start(false);
     let file = |keys: &str| {
         let table = "\"elastic.order\" = \"key\"\n\"elastic.brakes.topics\" = \"jobs=30,jobs:0=20\"";
@@ -372,16 +447,16 @@ fn a_file_sets_limits_on_parts_and_lifts_no_brake() {
     );
 
     let exported = tenants.run("group export").expect(0).text();
-    has(&exported, "# Left out: its brakes on keys.");
-    assert!(!exported.contains("elastic.brakes"), "{exported}");
-    for text in [limits, file(""), exported] {
+    has(&exported, "# Left out: an operator's brakes on keys.");
+    has(&exported, "\"elastic.brakes.keys\" = \"acme=9,t001=9\"");
+    for text in [limits, exported] {
         has(
             &tenants.run_with("group apply -", &text).expect(0).text(),
             "Nothing to change",
         );
     }
     tenants
-        .run("group limit g --key acme --records-per-second none")
+        .run_with("group apply -", "[groups.g]\nelastic.order = 'key'")
         .expect(0);
-    assert_eq!(tenants.parts()[0], before[0]);
+    assert_eq!(tenants.parts(), before);
 }

@@ -106,9 +106,11 @@ fn a_suspended_key_is_named_and_is_no_stall(at_node: bool) {
         |incident| incident.health()["apart"]["keys"][0]["neighbours"][0]["text"] == *neighbour,
     );
     let explained = incident.run("group explain g").expect(0).text();
+    let name = anabranch_core::key_text::word(neighbour.as_bytes());
+    assert!(!explained.contains('\u{1b}'), "{explained}");
     has(
         &explained,
-        &format!("with 21 records. Its slot also has key {neighbour:?}, which waits with it."),
+        &format!("with 21 records. Its slot also has key {name}, which waits with it."),
     );
 
     incident

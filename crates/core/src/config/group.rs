@@ -3,7 +3,7 @@
 use super::ConfigType::{Boolean, Int, List, Password, String};
 use super::{Check, ConfigKey, Values, elastic, share};
 use crate::elastic::SignKind;
-use crate::group::Brakes;
+use crate::group::{Brakes, FileLimits};
 use crate::ordering::{ApprovedMessages, Trials};
 
 /// The setting by which `group release` marks a group.
@@ -37,6 +37,9 @@ pub const KEYS: &[ConfigKey] = &[
          them. An enabled group is not split while the broker sees the sign compacted or client, unless it is listed here. \
          With missing-keys, slices do not merge at a record without its key, which then keeps no order."),
     elastic::GROUP_BALANCE_COOLDOWN,
+    ConfigKey::new(FileLimits::SETTING, Password, Some(""), Check::FileLimits,
+        "The rate limits that the file of `anabranch group apply` has for the group, by which the broker tells them from an \
+         operator's. Only that command sets it, and it is not listed."),
     ConfigKey::new(Brakes::KEYS, Password, Some(""), Check::BrakedParts(Brakes::KEYS),
         "The keys that are suspended or limited, as --key of `anabranch group suspend` and `anabranch group limit` sets them. \
          The value has contents of records, so it is not shown."),

@@ -40,6 +40,8 @@ pub enum Check {
     Pattern,
     /// The entries of the setting with this name, which has brakes on parts of a group.
     BrakedParts(&'static str),
+    /// The limits that a file has for a group.
+    FileLimits,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -53,7 +55,10 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
     match check {
         Check::Any => Ok(()),
         Check::Pattern => super::GroupPattern::parse(value).map(drop),
-        Check::BrakedParts(setting) => crate::group::model::braked_parts::parse(setting, value).map(drop),
+        Check::BrakedParts(setting) => {
+            crate::group::model::braked_parts::parse_given(setting, value).map(drop)
+        }
+        Check::FileLimits => crate::group::FileLimits::parse(value).map(drop),
         Check::OrderBy => value.parse::<OrderBy>().map(drop).map_err(|why| why.to_string()),
         Check::Trials => value.parse::<Trials>().map(drop).map_err(|why| why.to_string()),
         Check::ApprovedMessages => value

@@ -11,7 +11,7 @@ use crate::cursor::Fault;
 use crate::elastic::enabled::{SplitModes, is_enabled, lasting_exclusion, topics_read};
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::withheld::{self, Withheld};
-use crate::group::model::braked_parts::too_many_parts;
+use crate::group::model::braked_parts::check_count;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, Part, Topics};
 use crate::meta::order_by;
@@ -80,9 +80,7 @@ impl Coordinator {
         before: &Brakes,
         after: &Brakes,
     ) -> Result<(), String> {
-        if after.parts.len() > Part::MAX {
-            return Err(too_many_parts(group));
-        }
+        check_count(group, after.parts.len())?;
         for (part, brake) in &after.parts {
             let former = before.part(part);
             let suspends = brake.is_suspended && !former.is_suspended;
@@ -215,27 +213,41 @@ fn name(part: &Part) -> String {
     }
 }
 
-/// Returns a sentence for each brake on a part that has changed.
+/// Returns a sentence for each kind of change of the brakes on parts. Keys that change alike are only counted.
 pub(super) fn part_changes(before: &Brakes, after: &Brakes) -> Vec<String> {
-    let mut texts = Vec::new();
+    // By the words before and after the name of a part.
+    let mut changed = BTreeMap::<(&str, String), Vec<&Part>>::new();
     for part in BTreeSet::from_iter(before.parts.keys().chain(after.parts.keys())) {
         let former = before.part(part);
         let brake = after.part(part);
-        let name = name(part);
         if brake.is_suspended != former.is_suspended {
             let verb = if brake.is_suspended {
                 "suspended"
             } else {
                 "continued"
             };
-            texts.push(format!("an operator has {verb} {name}"));
+            changed.entry((verb, String::new())).or_default().push(part);
         }
         if brake.records_per_second != former.records_per_second {
-            texts.push(match brake.records_per_second {
-                Some(rate) => format!("an operator has limited {name} to {rate} records a second"),
-                None => format!("an operator has removed the rate limit of {name}"),
-            });
+            let words = match brake.records_per_second {
+                Some(rate) => ("limited", format!(" to {rate} records a second")),
+                None => ("removed the rate limit of", String::new()),
+            };
+            changed.entry(words).or_default().push(part);
         }
+    }
+    let mut texts = Vec::new();
+    for ((verb, rest), mut parts) in changed {
+        let keys = parts.iter().filter(|part| part.key().is_some()).count();
+        if keys > 1 {
+            parts.retain(|part| part.key().is_none());
+            texts.push(format!("an operator has {verb} {keys} keys{rest}"));
+        }
+        texts.extend(
+            parts
+                .into_iter()
+                .map(|part| format!("an operator has {verb} {}{rest}", name(part))),
+        );
     }
     texts
 }

@@ -74,6 +74,7 @@ pub use describe::{ConsumerDescribed, ConsumerMember, Described, DescribedMember
 pub use model::braked_parts::{Part, PartBrake};
 pub use model::brakes::{Brakes, RateLimit};
 pub use model::change::GroupChange;
+pub use model::file_limits::FileLimits;
 pub use model::state;
 pub use passed::{Observed, STREAMS};
 pub use queues::{QueueReader, QueueReaders};

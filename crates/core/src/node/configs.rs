@@ -1,13 +1,13 @@
 //! AlterConfigs, IncrementalAlterConfigs and DescribeConfigs.
 
-use super::Node;
+use super::{Node, Partitions};
 use crate::Refused;
 use crate::config::{
     Candidate, ConfigKey, ConfigType, Layers, Reader, Scope, Source, Update, Values, candidates, effective,
     find, lookup, stored_value,
 };
-use crate::group::model::braked_parts::{self, too_many_parts};
-use crate::group::{Brakes, Part, PartBrake};
+use crate::group::model::braked_parts;
+use crate::group::{Brakes, FileLimits};
 use crate::limits::{self, reached};
 use crate::meta::Command;
 use crate::meta::Resource;
@@ -126,11 +126,17 @@ impl Node {
                 "a configuration is named twice",
             ));
         }
-        // A tool that writes back what it has read has not seen this value.
-        if let Some(keys) = before.and_then(|before| before.get(Brakes::KEYS)) {
-            values
-                .entry(Brakes::KEYS.to_owned())
-                .or_insert_with(|| keys.clone());
+        if values.contains_key(FileLimits::SETTING) {
+            return Err(invalid(format!(
+                "`{}` needs IncrementalAlterConfigs",
+                FileLimits::SETTING
+            )));
+        }
+        // A tool that writes back what it has read has not seen these values.
+        for name in [Brakes::KEYS, FileLimits::SETTING] {
+            if let Some(hidden) = before.and_then(|before| before.get(name)) {
+                values.entry(name.to_owned()).or_insert_with(|| hidden.clone());
+            }
         }
         // The broker may have added to these since the tool has read them.
         for name in OrderSettings::RECORDED {
@@ -138,53 +144,6 @@ impl Node {
             values.extend(stored.map(|value| (name.to_owned(), value.clone())));
         }
         self.changed(resource, values)
-    }
-
-    /// Decides about replacing the brakes of one key, topic or partition of a group.
-    ///
-    /// UNKNOWN_TOPIC_OR_PARTITION, INVALID_CONFIG.
-    pub fn set_part_brake(
-        &self,
-        group: &str,
-        part: &Part,
-        brake: PartBrake,
-    ) -> Result<Vec<Command>, Refused> {
-        if let Some(name) = part
-            .topic()
-            .filter(|_| !self.groups.brakes(group).parts.contains_key(part))
-        {
-            let count = self.existing(name)?.logs.len();
-            if let Part::Partition(_, number) = part
-                && usize::try_from(*number).ok().is_none_or(|number| number >= count)
-            {
-                let message = format!(
-                    "topic {name:?} has no partition {number}; its last one is {}",
-                    count - 1
-                );
-                return Err(Refused::new(ErrorCode::UnknownTopicOrPartition, message));
-            }
-        }
-        if part.key().is_some_and(|key| key.len() > Part::KEY_BYTES_MAX) {
-            let message = format!(
-                "a key with a brake may have at most {} bytes",
-                Part::KEY_BYTES_MAX
-            );
-            return Err(Refused::new(ErrorCode::InvalidConfig, message));
-        }
-        if brake.records_per_second == Some(0) {
-            let message = "the limit is 0 records a second; give at least 1, or suspend instead";
-            return Err(Refused::new(ErrorCode::InvalidConfig, message));
-        }
-        let mut values = self.state.group_configs(group).cloned().unwrap_or_default();
-        let others = Brakes::of(&values)
-            .parts
-            .into_keys()
-            .filter(|other| other != part);
-        if others.count() >= Part::MAX && brake != PartBrake::default() {
-            return Err(Refused::new(ErrorCode::InvalidConfig, too_many_parts(group)));
-        }
-        braked_parts::write(&mut values, part, brake);
-        self.changed(&Resource::Group(group.to_owned()), values)
     }
 
     /// Decides about single changes to what is set on a resource (IncrementalAlterConfigs, KIP-339).
@@ -202,9 +161,22 @@ impl Node {
                 "a configuration is named twice",
             ));
         }
+        let group = match resource {
+            Resource::Group(id) => id.as_str(),
+            _ => "",
+        };
         for change in changes {
             let key = alterable(resource.scope(), &change.name)?;
             match change.op {
+                AlterOp::Set | AlterOp::Delete if key.name == FileLimits::SETTING => {
+                    let mut given = Values::new();
+                    if change.op == AlterOp::Set {
+                        set(&mut given, key, change.value.as_deref())?;
+                    }
+                    FileLimits::of(&given)
+                        .replace(group, &mut values)
+                        .map_err(invalid)?;
+                }
                 AlterOp::Set => set(&mut values, key, change.value.as_deref())?,
                 AlterOp::Delete => {
                     values.remove(key.name);
@@ -212,20 +184,17 @@ impl Node {
                 AlterOp::Append if [Brakes::KEYS, Brakes::TOPICS].contains(&key.name) => {
                     let added = change.value.as_deref().unwrap_or_default();
                     key.check(added)?;
-                    let mut all = Brakes::of(&values).parts;
-                    all.extend(Brakes::parts_in(key.name, added));
-                    if let Resource::Group(group) = resource
-                        && all.len() > Part::MAX
-                    {
-                        return Err(Refused::new(ErrorCode::InvalidConfig, too_many_parts(group)));
-                    }
-                    braked_parts::append(&mut values, key.name, added);
+                    let added = Brakes::given_parts(key.name, added);
+                    braked_parts::append(group, &mut values, added).map_err(invalid)?;
                 }
                 AlterOp::Append | AlterOp::Subtract => {
                     let before = self.value_of(resource, key);
                     let list = edited(key, &before, change)?;
                     set(&mut values, key, Some(&list))?;
                 }
+            }
+            if key.name == Brakes::RATE {
+                FileLimits::note_operator(&mut values, [None]);
             }
         }
         self.changed(resource, values)
@@ -244,7 +213,9 @@ impl Node {
         let listed = |key: &&ConfigKey| {
             let is_always_listed =
                 *resource != Resource::ClusterDefault && !key.name.starts_with("internal.");
-            is_always_listed || own.is_some_and(|own| own.contains_key(key.name))
+            // A tool would delete a setting that it does not know, and with this one the file's limits.
+            key.name != FileLimits::SETTING
+                && (is_always_listed || own.is_some_and(|own| own.contains_key(key.name)))
         };
         let keys = scope.keys().iter().filter(named).filter(listed);
         Ok(keys.map(|key| self.entry(resource, key)).collect())
@@ -318,7 +289,7 @@ impl Node {
         })
     }
 
-    fn changed(&self, resource: &Resource, mut configs: Values) -> Result<Vec<Command>, Refused> {
+    pub(super) fn changed(&self, resource: &Resource, mut configs: Values) -> Result<Vec<Command>, Refused> {
         self.check_data_format(&configs)?;
         if let Resource::Group(id) = resource {
             if let Some(before) = self.state.group_configs(id) {
@@ -329,8 +300,13 @@ impl Node {
             self.check_share_configs(id, &configs)?;
             self.check_ordering_keys(id, &configs)?;
             let before = self.state.group_configs(id);
-            let checked = self.groups.check_brakes(&self.partitions(), id, before, &configs);
-            checked.map_err(|why| Refused::new(ErrorCode::InvalidConfig, why))?;
+            let topics = Partitions {
+                proposed: Some((id, &configs)),
+                ..self.partitions()
+            };
+            self.groups
+                .check_brakes(&topics, id, before, &configs)
+                .map_err(invalid)?;
         }
         if let Resource::Topic(name) = resource {
             self.check_topic_configs(&configs)?;
@@ -412,6 +388,10 @@ pub(super) fn complete_fixed(options: &mut super::Options) -> Result<(), Refused
     Ok(())
 }
 
+fn invalid(why: String) -> Refused {
+    Refused::new(ErrorCode::InvalidConfig, why)
+}
+
 fn alterable(scope: Scope, name: &str) -> Result<&'static ConfigKey, Refused> {
     let key = find(scope, name)?;
     if key.update == Update::ReadOnly {
@@ -431,10 +411,12 @@ fn set(values: &mut Values, key: &'static ConfigKey, value: Option<&str>) -> Res
         ));
     };
     key.check(value)?;
-    values.insert(
-        key.name.to_owned(),
-        stored_value(key.name, value.trim()).to_owned(),
-    );
+    let stored = if key.name == Brakes::KEYS {
+        Brakes::parts_text(&Brakes::given_parts(key.name, value))
+    } else {
+        stored_value(key.name, value.trim()).to_owned()
+    };
+    values.insert(key.name.to_owned(), stored);
     Ok(())
 }
 

@@ -40,6 +40,7 @@ mod offsets_topic;
 mod order_trials;
 mod ordering_keys;
 mod parcel;
+mod part_brakes;
 mod partitions;
 mod queues;
 mod records;
@@ -274,6 +275,7 @@ impl Node {
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
+            proposed: None,
         };
         (&mut self.groups, partitions)
     }
@@ -288,6 +290,7 @@ impl Node {
             layers: self.layers(),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
+            proposed: None,
         }
     }
 

@@ -28,6 +28,8 @@ pub struct Partitions<'a> {
     pub(super) shares: &'a crate::share::ShareGroups,
     pub(super) settings: &'a BrokerSettings,
     pub(super) lifts_budgets: bool,
+    /// A group, and the settings that it is judged by before they are stored.
+    pub(super) proposed: Option<(&'a str, &'a Values)>,
 }
 
 impl Partitions<'_> {
@@ -35,9 +37,16 @@ impl Partitions<'_> {
         self.logs.get(&self.state.topic_by_id(topic)?.log(partition)?)
     }
 
+    fn group_configs(&self, group: &str) -> Option<&Values> {
+        match self.proposed {
+            Some((id, values)) if id == group => Some(values),
+            _ => self.state.group_configs(group),
+        }
+    }
+
     /// Returns the settings of a group's drill, or else its own.
     fn elastic_configs(&self, group: &str) -> &Values {
-        let own = self.state.group_configs(group);
+        let own = self.group_configs(group);
         // A change of the group's settings ends its drill.
         let lease = self
             .drills
@@ -54,7 +63,7 @@ impl Partitions<'_> {
 
     /// Returns [`Topics::trial_state`]; `None` if the topic needs no trial.
     fn state_of_trial(&self, group: &str, topic: TopicId) -> Option<TrialState> {
-        let own = self.state.group_configs(group)?;
+        let own = self.group_configs(group)?;
         let setting = own.get(ordering::SETTING)?;
         let topic = self.state.topic_by_id(topic)?;
         // A drill is how an operator finds out whether the signs matter.
@@ -119,7 +128,6 @@ impl Topics for Partitions<'_> {
 
     fn dead_letter_limit(&self, group: &str) -> Option<i16> {
         let own = self
-            .state
             .group_configs(group)
             .filter(|own| super::shares::dead_letter_topic(own).is_some())?;
         let reader = Reader {
@@ -131,7 +139,7 @@ impl Topics for Partitions<'_> {
     }
 
     fn dead_letter_topic(&self, group: &str) -> Option<&str> {
-        super::shares::dead_letter_topic(self.state.group_configs(group)?)
+        super::shares::dead_letter_topic(self.group_configs(group)?)
     }
 
     fn connector(&self, group: &str) -> Option<&str> {
@@ -222,7 +230,7 @@ impl Topics for Partitions<'_> {
 
     fn approved_messages(&self, group: &str, topic: TopicId, key: &OrderingKey) -> Vec<MessageType> {
         let find = || {
-            let setting = self.state.group_configs(group)?.get(ApprovedMessages::SETTING)?;
+            let setting = self.group_configs(group)?.get(ApprovedMessages::SETTING)?;
             ApprovedMessages::find(setting, &self.state.topic_by_id(topic)?.name, key)
         };
         find().unwrap_or_default()
@@ -256,7 +264,6 @@ impl Topics for Partitions<'_> {
 
     fn splits_transactional(&self, group: &str) -> Option<bool> {
         let value = self
-            .state
             .group_configs(group)
             .and_then(|own| own.get("elastic.split.transactional"));
         value.map(|value| value.trim().eq_ignore_ascii_case("true"))
@@ -265,14 +272,14 @@ impl Topics for Partitions<'_> {
     fn has_default_heartbeat_interval(&self, group: &str) -> bool {
         let reader = Reader {
             scope: Scope::Group,
-            own: self.state.group_configs(group).map(|own| (own, Source::Group)),
+            own: self.group_configs(group).map(|own| (own, Source::Group)),
             layers: self.layers,
         };
         reader.is_default("consumer.heartbeat.interval.ms")
     }
 
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {
-        let own = self.state.group_configs(group);
+        let own = self.group_configs(group);
         own.map_or(self.settings.elastic_group, |own| {
             GroupElasticSettings::new(own, self.layers)
         })

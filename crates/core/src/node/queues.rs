@@ -252,6 +252,7 @@ impl Node {
             layers: layers(options, state),
             settings,
             lifts_budgets: options.lifts_budgets,
+            proposed: None,
         };
         let readers = groups.queue_readers(&partitions, state.queues().keys());
         let surroundings = Surroundings {

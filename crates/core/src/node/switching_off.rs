@@ -237,7 +237,11 @@ mod tests {
             is_suspended: true,
             ..Default::default()
         };
-        let commands = node.set_part_brake("tenants", &crate::group::Part::Key(b"acme".to_vec()), suspended);
+        let commands = node.set_part_brakes(
+            "tenants",
+            &[(crate::group::Part::Key(b"acme".to_vec()), suspended)].into(),
+            false,
+        );
         apply_all(&mut node, &commands.unwrap());
         for resource in [orders(), Resource::Broker] {
             let why = set(&mut node, &resource, "mode=off").unwrap_err();

@@ -3,12 +3,15 @@
 //! A request is either rejected before anything changes, or stores its setting. It waits for no member: the status says
 //! how far the brake has taken effect.
 //!
-//! - `parts` does the same for a key, a topic or a partition.
-//! - `sample` finds the other keys that a brake on a key would hit.
+//! - `parts` does the same for keys, topics and partitions.
+//! - `sample` finds out whether records have those keys, and which other keys a brake would hit.
+//! - `missing` finds out what may be meant by a key that none has, and `objections` words both results.
 //! - `viewer` decides who learns the names of keys.
 
+mod missing;
+mod objections;
 mod parts;
-pub(super) mod sample;
+mod sample;
 mod viewer;
 
 use std::sync::Arc;
@@ -314,7 +317,7 @@ pub(super) async fn suspend(
     body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let target = target_of(&body)?;
-    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target.part, target.force)? {
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
         return request.run(PartChange::Suspend).await.map(Json);
     }
     let settings = [(Brakes::SUSPENDED, Some("true".to_owned()))];
@@ -326,7 +329,7 @@ pub(super) async fn suspend(
     Ok(Json(status(&broker, &viewer, &group)))
 }
 
-/// Ends the suspension of the group, which leaves those of its parts, or that of one part.
+/// Ends the suspension of the group, which leaves those of its parts, or those of some parts.
 pub(super) async fn end_suspension(
     Live(broker): Live,
     viewer: KeyViewer,
@@ -334,7 +337,7 @@ pub(super) async fn end_suspension(
     body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let target = target_of(&body)?;
-    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target.part, target.force)? {
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
         return request.run(PartChange::Continue).await.map(Json);
     }
     require_known(&broker, &group)?;
@@ -348,7 +351,12 @@ pub(super) async fn limit(
     Json(limits): Json<GroupLimits>,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let settings = limits.settings();
-    if let Some(request) = PartRequest::of(&broker, &viewer, &group, limits.part, limits.force)? {
+    let target = BrakeTarget {
+        part: limits.part,
+        parts: limits.parts,
+        force: limits.force,
+    };
+    if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
         let Some(rate) = limits.records_per_second.filter(|_| limits.slices_max.is_none()) else {
             let text = "a key, a topic or a partition takes `records_per_second`, and no `slices_max`";
             return Err(bad_request(text).into());

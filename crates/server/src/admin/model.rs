@@ -30,7 +30,8 @@ use serde::{Deserialize, Serialize};
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
 pub use apart::{Apart, KeyApart};
 pub use brakes::{
-    BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, NewLimit, PartName, PlannerSwitch, WaitingPartition,
+    BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, ListedPart, NewLimit, PartName, PlannerSwitch,
+    WaitingPartition,
 };
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use custody::{Enable, Release};

@@ -122,9 +122,9 @@ fn operations() -> Vec<Operation> {
         post::<Decisions>("/api/v1/groups/{group}/pause", "Pause the planner for a group; its members keep consuming"),
         post::<Decisions>("/api/v1/groups/{group}/resume", "Resume the planner for a group; the response also has `suspended`, which this does not change"),
         get::<model::GroupBrakes>("/api/v1/groups/{group}/brakes", "The suspensions and the limits of a group, and of its keys, topics and partitions"),
-        post::<model::GroupBrakes>("/api/v1/groups/{group}/suspend", "Start taking all partitions from the members of a group, or one key, topic or partition; the body may be empty")
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/suspend", "Start taking all partitions from the members of a group, or keys, topics or partitions; the body may be empty")
             .body::<model::BrakeTarget>(),
-        post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group, or of one key, topic or partition; the body may be empty")
+        post::<model::GroupBrakes>("/api/v1/groups/{group}/continue", "End the suspension of a group, or of keys, topics or partitions; the body may be empty")
             .body::<model::BrakeTarget>(),
         post::<model::GroupBrakes>("/api/v1/groups/{group}/limit", "Limit the records a second of a group, a key, a topic or a partition, or the members of a partition")
             .body::<model::GroupLimits>(),

@@ -17,11 +17,11 @@ use anabranch_wire::msg::{
     ListConfigResourcesResponse, alter_configs, incremental_alter_configs,
 };
 
-use super::{check_names, check_partitions, group_status};
+use super::{check_names, check_partitions, group_limits, group_status};
 use crate::api::dispatch::Call;
 use crate::api::rules::share::check_dead_letters;
 use crate::broker::Update;
-use crate::discovery::GROUP_STATUS_KEY;
+use crate::discovery::{GROUP_STATUS_KEY, LIMITS_KEY, LIMITS_WITH_KEYS};
 use crate::net::connection::{Close, Pending};
 
 /// Kafka's numbers of resource types.
@@ -40,8 +40,14 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeConfigsRequest) -> Resul
     let mut results = Vec::with_capacity(resources.len());
     for resource in resources {
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-        if resource.resource_type == GROUP && keys == [GROUP_STATUS_KEY] {
-            let (status, after) = group_status::describe(call.broker, &resource.resource_name);
+        let name = &resource.resource_name;
+        let for_cli = match resource.resource_type {
+            GROUP if keys == [GROUP_STATUS_KEY] => Some(group_status::describe(call.broker, name)),
+            GROUP if keys == [LIMITS_KEY] => Some(group_limits::describe(call.broker, name, false)),
+            GROUP if keys == LIMITS_WITH_KEYS => Some(group_limits::describe(call.broker, name, true)),
+            _ => None,
+        };
+        if let Some((status, after)) = for_cli {
             latest = latest.max(after);
             results.push(described(&call, resource, Ok(vec![status])));
             continue;

@@ -10,6 +10,7 @@ mod discovery;
 pub(crate) mod dispatch;
 pub(crate) mod fetch;
 pub(crate) mod fetching;
+mod group_limits;
 pub(crate) mod group_status;
 pub(crate) mod groups;
 pub(crate) mod list_offsets;

@@ -17,6 +17,7 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "elastic.accept",
         "the coordinator, when it sees a sign against a split",
     ),
+    ("elastic.brakes.file", "AlterConfigs of a group"),
     ("elastic.brakes.keys", "the coordinator, when it assigns slots"),
     (
         "elastic.brakes.topics",

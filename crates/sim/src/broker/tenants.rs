@@ -1,6 +1,6 @@
 //! An operator who suspends, limits and continues keys, partitions and topics, and changes `elastic.keepers`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::Refused;
 use anabranch_core::cursor::{ChainState, Cursor};
@@ -242,7 +242,8 @@ impl Process {
         if self.tenant_commands.is_running() {
             return;
         }
-        let result = self.node().set_part_brake(group, part, brake);
+        let brakes = BTreeMap::from([(part.clone(), brake)]);
+        let result = self.node().set_part_brakes(group, &brakes, true);
         ctx.world.trace(format_args!(
             "operator: {} of {group} gets {brake:?}: {:?}",
             name(part),
@@ -260,10 +261,8 @@ impl Process {
                 Part::Topic(_) | Part::Partition(..) => Sight::PartitionLimited,
             });
         }
-        let changed = (group.to_owned(), part.clone());
-        self.store_settings(ctx, move |node| {
-            node.set_part_brake(&changed.0, &changed.1, brake)
-        });
+        let group = group.to_owned();
+        self.store_settings(ctx, move |node| node.set_part_brakes(&group, &brakes, true));
     }
 
     fn set_keepers(&mut self, ctx: &mut Ctx<'_>, group: &str, keepers: u64) {

@@ -251,13 +251,3 @@ fn the_command_never_accepts_the_sign_of_an_ordering_key() {
         "{found:?}"
     );
 }
-
-#[test]
-fn a_value_is_short_and_has_no_control_characters() {
-    assert_eq!(quoted("a\x1b\u{202e}\"".as_bytes()), r#""a\u{1b}\u{202e}\"""#);
-    assert_eq!(quoted(&[0xff, 1]), "0xff01");
-    assert_eq!(
-        quoted("€".repeat(99).as_bytes()),
-        format!("\"{}\"...", "€".repeat(21))
-    );
-}

@@ -3,7 +3,7 @@
 use anabranch_client::Route;
 use anabranch_core::config::{Source, Values};
 use anabranch_server::admin::model::DataFormat;
-use anabranch_server::discovery::{self, GroupStatus};
+use anabranch_server::discovery::{self, GroupStatus, LimitOrigins};
 use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use anabranch_wire::msg::{
@@ -33,7 +33,6 @@ const SOURCE_DEFAULT: i8 = 5;
 /// Kafka's numbers for the operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-const APPEND: i8 = 2;
 
 /// A group or a broker, as the owner of settings.
 #[derive(Debug, Clone, Copy)]
@@ -72,13 +71,6 @@ pub(crate) struct ConfigChange {
     pub(crate) name: String,
     /// `None` removes the resource's own value.
     pub(crate) value: Option<String>,
-}
-
-/// What the value of a change does to the present one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ValueEdit {
-    Replace,
-    Append,
 }
 
 /// What a broker does with changes of settings.
@@ -280,18 +272,58 @@ impl Admin {
         Ok(all)
     }
 
+    /// Returns who has set the brakes of each group, in the order of `groups`. It is `None` from a release up to 0.9.0.
+    /// `with_keys` needs AlterConfigs on the groups.
+    pub(crate) fn limit_origins(
+        &self,
+        groups: &[String],
+        with_keys: bool,
+    ) -> Outcome<PerName<Option<LimitOrigins>>> {
+        let keys: &[&str] = if with_keys {
+            &discovery::LIMITS_WITH_KEYS
+        } else {
+            &[discovery::LIMITS_KEY]
+        };
+        let origins = |entries: Vec<ConfigEntry>| serde_json::from_str(&entries.first()?.value).ok();
+        let mut all = Vec::new();
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            let described = self.describe_configs(Route::Controller, GROUP, some, Some(keys))?;
+            all.extend(
+                described
+                    .into_iter()
+                    .map(|(group, entries)| (group, entries.map(origins))),
+            );
+        }
+        Ok(all)
+    }
+
+    /// Returns whether a node is of a release up to 0.9.0, which cannot store the limits of a file. It asks about one group.
+    pub(crate) fn lacks_file_limits(&self, group: &str) -> Outcome<bool> {
+        for node in self.node_ids()? {
+            let keys = [discovery::LIMITS_KEY];
+            let described =
+                self.describe_configs(Route::Node(node), GROUP, &[group.to_owned()], Some(&keys))?;
+            if described
+                .iter()
+                .any(|(_, entries)| entries.as_ref().is_ok_and(Vec::is_empty))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Changes or validates the settings of groups. Each group gets all its changes or none.
     pub(crate) fn alter_groups(
         &self,
         groups: &[(String, Vec<ConfigChange>)],
-        edit: ValueEdit,
         alteration: Alteration,
     ) -> Outcome<PerName> {
         let mut all = Vec::new();
         for some in groups.chunks(GROUPS_PER_REQUEST) {
             let resources = some
                 .iter()
-                .map(|(group, changes)| altered(GROUP, group.clone(), changes, edit));
+                .map(|(group, changes)| altered(GROUP, group.clone(), changes));
             let results = self.alter_resources(Route::Controller, resources.collect(), alteration)?;
             all.extend(in_order(some.iter().map(|(group, _)| group), results.into_iter()));
         }
@@ -303,7 +335,7 @@ impl Admin {
         (route, resource_type, resource_name): (Route<'_>, i8, String),
         changes: &[ConfigChange],
     ) -> Outcome<Result<(), ApiError>> {
-        let resources = vec![altered(resource_type, resource_name, changes, ValueEdit::Replace)];
+        let resources = vec![altered(resource_type, resource_name, changes)];
         let result = self.alter_resources(route, resources, Alteration::Store)?.pop();
         Ok(result.map_or_else(|| Err(ApiError::missing()), |(_, result)| result))
     }
@@ -329,23 +361,10 @@ impl Admin {
     }
 }
 
-fn altered(
-    resource_type: i8,
-    resource_name: String,
-    changes: &[ConfigChange],
-    edit: ValueEdit,
-) -> AlterConfigsResource {
-    let with_value = match edit {
-        ValueEdit::Replace => SET,
-        ValueEdit::Append => APPEND,
-    };
+fn altered(resource_type: i8, resource_name: String, changes: &[ConfigChange]) -> AlterConfigsResource {
     let config = |change: &ConfigChange| AlterableConfig {
         name: change.name.clone(),
-        config_operation: if change.value.is_some() {
-            with_value
-        } else {
-            DELETE
-        },
+        config_operation: if change.value.is_some() { SET } else { DELETE },
         value: change.value.clone(),
     };
     AlterConfigsResource {

@@ -23,7 +23,7 @@ use tokio::runtime::Runtime;
 use super::{Connection, is_loopback};
 use crate::failure::{Failure, Outcome};
 
-pub(crate) use configs::{Alteration, ConfigChange, ConfigEntry, ConfigOwner, Instance, ValueEdit};
+pub(crate) use configs::{Alteration, ConfigChange, ConfigEntry, ConfigOwner, Instance};
 pub(crate) use groups::{GroupDescription, GroupMember, SHARE, STREAMS};
 pub(crate) use offsets::{OffsetSpec, PartitionOffset, TopicPartition};
 pub(crate) use security::{Entity, Rule, RuleFilter};

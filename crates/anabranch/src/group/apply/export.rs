@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::config::group::RELEASED;
-use anabranch_core::group::Brakes;
+use anabranch_core::group::{Brakes, FileLimits};
 use anabranch_ordering::OrderSettings;
 use serde_json::{Value, json};
 
 use super::file::{GROUPS, VOUCH, quoted, typed};
+use super::part_limits::HIDDEN;
 use super::plan::{CONNECTOR, MODE, ORDER, Present, SLICES, enables, has};
 use crate::client::Admin;
 use crate::failure::Outcome;
@@ -26,10 +27,11 @@ pub(in crate::group) fn run(admin: &Admin, regex: Option<&str>, format: Format) 
     let pattern = regex.map(crate::topic::pattern).transpose()?;
     let mut names = super::all_groups(admin)?;
     names.retain(|group| pattern.as_ref().is_none_or(|pattern| pattern.is_match(group)));
-    let present = super::read_present(admin, names)?;
-    let shown = present
-        .iter()
-        .filter(|(_, present)| !present.own.is_empty() || present.is_enabled());
+    let mut present = super::read_present(admin, names)?;
+    super::part_limits::read_file_keys(admin, &mut present, |_| false)?;
+    let shown = present.iter().filter(|(_, present)| {
+        !present.own.is_empty() || !present.limits.listed.is_empty() || present.is_enabled()
+    });
     let groups = BTreeMap::from_iter(shown.map(|(group, present)| (group.as_str(), Exported::of(present))));
     match format {
         Format::Text => output::print(&toml(&groups)),
@@ -55,16 +57,26 @@ impl Exported {
         if has(&settings, Brakes::SUSPENDED, "true") {
             comments.push("Left out: it is suspended.".to_owned());
         }
-        if let Some(rate) = settings.remove(Brakes::RATE) {
-            comments.push(format!("Left out: its rate limit of {rate} records a second."));
+        let limits = &present.limits;
+        if let Some(rate) = limits.operators_rate {
+            comments.push(format!(
+                "Left out: an operator's rate limit of {rate} records a second."
+            ));
         }
-        if settings.remove(Brakes::KEYS).is_some() {
-            comments.push("Left out: its brakes on keys.".to_owned());
+        if limits.has_operators_keys {
+            comments.push("Left out: an operator's brakes on keys.".to_owned());
         }
-        if let Some(parts) = settings.remove(Brakes::TOPICS) {
-            let parts = Brakes::parts_text(&Brakes::parts_in(Brakes::TOPICS, &parts));
-            comments.push(format!("Left out: its brakes on topics, {parts}."));
+        if !limits.operators_topics.is_empty() {
+            comments.push(format!(
+                "Left out: an operator's brakes on topics, {}.",
+                limits.operators_topics
+            ));
         }
+        if has(&limits.listed, Brakes::KEYS, HIDDEN) {
+            comments.push("Its limited keys are shown only with AlterConfigs on the group.".to_owned());
+        }
+        settings.retain(|name, _| !FileLimits::LISTED.contains(&name.as_str()));
+        settings.extend(limits.listed.clone());
         if has(&settings, RELEASED, "true") && has(&settings, MODE, "off") {
             settings.remove(MODE);
             comments.push("Left out: it is released.".to_owned());

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::config::{self, ConfigKey, ConfigType, Scope, Values};
-use anabranch_core::group::Brakes;
+use anabranch_core::group::{Brakes, FileLimits};
 use anabranch_ordering::OrderSettings;
 use toml::de::{DeTable, DeValue};
 
-use super::{Problem, part_limits};
+use super::Problem;
 
 /// The one table at the top of the file.
 pub(super) const GROUPS: &str = "groups";
@@ -184,7 +184,9 @@ impl Entry {
                     "`{name}` is not for a file; use `anabranch group suspend` and `anabranch group continue`"
                 ));
             }
-            (recorded, _) if OrderSettings::RECORDED.contains(&recorded) => {
+            (recorded, _)
+                if OrderSettings::RECORDED.contains(&recorded) || recorded == FileLimits::SETTING =>
+            {
                 return Err(format!(
                     "`{name}` is not for a file, since the broker writes it; remove it"
                 ));
@@ -206,8 +208,8 @@ impl Entry {
                 })?;
                 let text = text_of(key, value)?;
                 key.check(&text).map_err(|wrong| wrong.message().to_owned())?;
-                if part_limits::SETTINGS.contains(&key.name)
-                    && Brakes::parts_in(name, &text)
+                if [Brakes::KEYS, Brakes::TOPICS].contains(&key.name)
+                    && Brakes::given_parts(name, &text)
                         .values()
                         .any(|brake| brake.is_suspended)
                 {

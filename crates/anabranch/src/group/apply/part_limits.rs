@@ -1,91 +1,101 @@
-//! The limits that a file puts on keys, topics and partitions.
+//! The rate limits that a file puts on a group, and on its keys, topics and partitions.
 //!
-//! They are appended to the group's brakes, so that the broker itself keeps what an operator has set, even meanwhile. That
-//! is a second request, since a key can have a limit only once its group is enabled.
+//! The broker gets them as one setting, and itself keeps what an operator has set, even meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::survey::SurveyedRecord;
 use anabranch_core::config::Values;
-use anabranch_core::group::{Brakes, Part, PartBrake};
+use anabranch_core::group::{Brakes, FileLimits, Part, PartBrake};
+use anabranch_core::key_text;
 use anabranch_ordering::{OrderingKey, slot_of};
+use anabranch_wire::ErrorCode;
 use anabranch_wire::slot::slot_of_key;
 
 use super::file::FORCE;
-use super::plan::{Change, Present};
+use super::plan::{Change, Plan, Present};
 use super::{GroupPlan, Problem, order_by};
 use crate::client::{Admin, AdminUrl, Connection};
 use crate::evidence::{self, SAMPLE_BYTES, Scope, topics_of};
-use crate::failure::{Failure, Outcome};
-
-pub(super) const SETTINGS: [&str; 2] = [Brakes::KEYS, Brakes::TOPICS];
+use crate::failure::Outcome;
 
 /// The most keys that a problem names.
 const NAMED_MAX: usize = 5;
 
-pub(super) type Parts = BTreeMap<Part, PartBrake>;
+/// Stands for the keys of a file that the user may not learn. No file can have it as a value.
+pub(super) const HIDDEN: &str = "(hidden)";
 
-fn parts_in(settings: &Values, name: &str) -> Parts {
-    Brakes::parts_in(name, settings.get(name).map_or("", String::as_str))
+fn keys_in(table: &Values) -> BTreeMap<Part, PartBrake> {
+    Brakes::given_parts(Brakes::KEYS, table.get(Brakes::KEYS).map_or("", String::as_str))
 }
 
-/// Reads the keys that have a brake from the HTTP listener, since the group's settings do not show them.
-pub(super) fn read_keys(url: &AdminUrl, group: &str) -> Outcome<Parts> {
-    let parts = url.open()?.brakes(group)?.parts.into_iter();
-    let keys = parts.filter(|part| part.name.topic.is_none()).map(|part| {
+/// Reads the keys that the former file has limited, which needs AlterConfigs on their group. Without that they are
+/// [`HIDDEN`], or a failure if `are_needed` for the group.
+pub(super) fn read_file_keys(
+    admin: &Admin,
+    groups: &mut BTreeMap<String, Present>,
+    are_needed: impl Fn(&str) -> bool,
+) -> Outcome {
+    let hiding = Vec::from_iter(groups.iter_mut().filter(|(_, present)| present.limits.hides_keys));
+    let names = Vec::from_iter(hiding.iter().map(|(group, _)| (*group).clone()));
+    for ((group, present), (_, limits)) in hiding.into_iter().zip(admin.limit_origins(&names, true)?) {
+        match limits {
+            Ok(limits) => present.limits = limits.ok_or_else(super::older_broker)?,
+            Err(error) if are_needed(group) || !error.is(ErrorCode::GroupAuthorizationFailed) => {
+                let failure = error.failure(&format!("read the limits on the keys of group \"{group}\""));
+                return Err(failure.hint("that needs AlterConfigs on the group; no group was changed"));
+            }
+            Err(_) => {
+                present
+                    .limits
+                    .listed
+                    .insert(Brakes::KEYS.to_owned(), HIDDEN.to_owned());
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Present {
+    /// Adds the change of the file's limits to a plan: for each setting that differs from the former file's, or whose limits
+    /// an operator has lifted or raised.
+    pub(super) fn plan_limits(&self, table: &Values, plan: &mut Plan) {
+        let limits = FileLimits::listed_in(table);
+        let table = limits.to_table();
+        for name in FileLimits::LISTED {
+            let to = table.get(name);
+            let present = [self.limits.listed.get(name), self.limits.holding.get(name)];
+            if let Some(from) = present.into_iter().find(|from| *from != to) {
+                plan.changes.push(Change {
+                    name: name.to_owned(),
+                    from: from.cloned(),
+                    to: to.cloned(),
+                });
+            }
+        }
+        plan.limits = plan.changes.iter().any(Change::is_of_limits).then(|| Change {
+            name: FileLimits::SETTING.to_owned(),
+            from: FileLimits::listed_in(&self.limits.listed).text(),
+            to: limits.text(),
+        });
+    }
+}
+
+/// Returns the keys that have a brake, as far as the HTTP listener shows them to this user.
+fn braked_keys(url: &AdminUrl, group: &str) -> BTreeMap<Part, PartBrake> {
+    let parts = url
+        .open()
+        .and_then(|api| api.brakes(group))
+        .unwrap_or_default()
+        .parts;
+    let keys = parts.into_iter().filter_map(|part| {
         let brake = PartBrake {
             is_suspended: part.suspended,
             records_per_second: part.records_per_second,
         };
-        Some((Part::Key(part.name.key?.into_bytes()), brake))
+        Some((Part::Key(key_text::parse(&part.name.key?)), brake))
     });
-    keys.collect::<Option<_>>().ok_or_else(|| {
-        Failure::failed(format!(
-            "cannot compare the keys of group \"{group}\" with the file"
-        ))
-        .hint(format!(
-            "{} needs Read on the group's topics; no group was changed",
-            Brakes::KEYS
-        ))
-    })
-}
-
-impl Present {
-    /// Returns the parts that have a brake by one setting; `None` for keys that were not read.
-    fn parts(&self, name: &str) -> Option<Parts> {
-        if name == Brakes::KEYS && self.own.contains_key(name) {
-            return self.keys.clone();
-        }
-        Some(parts_in(&self.own, name))
-    }
-
-    /// Returns, for each of the two settings, the limits of a file that are new or lower than the present ones.
-    pub(super) fn added_limits(&self, listed: &Values) -> Vec<Change> {
-        Vec::from_iter(SETTINGS.into_iter().filter_map(|name| {
-            let mut present = self.parts(name).unwrap_or_default();
-            let mut added = parts_in(listed, name);
-            added.retain(|part, limit| present.get(part).is_none_or(|brake| brake.with(*limit) != *brake));
-            present.retain(|part, _| added.contains_key(part));
-            present.values_mut().for_each(|brake| brake.is_suspended = false);
-            (!added.is_empty()).then(|| Change {
-                name: name.to_owned(),
-                from: Some(Brakes::parts_text(&present)).filter(|text| !text.is_empty()),
-                to: Some(Brakes::parts_text(&added)),
-            })
-        }))
-    }
-
-    /// Returns whether a part has a brake that a file lacks.
-    pub(super) fn has_other_brakes(&self, listed: &Values) -> bool {
-        SETTINGS.into_iter().any(|name| {
-            let listed = parts_in(listed, name);
-            let is_other = |(part, brake): (Part, PartBrake)| {
-                listed.get(&part).is_none_or(|limit| limit.with(brake) != *limit)
-            };
-            self.parts(name)
-                .is_none_or(|parts| parts.into_iter().any(is_other))
-        })
-    }
+    keys.collect()
 }
 
 /// Returns a problem for each key that gets its first limit, and has the same slot as another in a sample of the group's
@@ -93,13 +103,20 @@ impl Present {
 pub(super) fn check_neighbours(
     admin: &Admin,
     connection: &Connection,
+    url: &AdminUrl,
     group: &GroupPlan<'_>,
 ) -> Outcome<Vec<Problem>> {
     let Some(entry) = group.entry.filter(|entry| !entry.force) else {
         return Ok(Vec::new());
     };
-    let present = group.present.parts(Brakes::KEYS).unwrap_or_default();
-    let listed = parts_in(&entry.settings, Brakes::KEYS);
+    let listed = keys_in(&entry.settings);
+    let mut present = keys_in(&group.present.limits.holding);
+    if group.present.limits.has_operators_keys && listed.keys().any(|key| !present.contains_key(key)) {
+        present.extend(braked_keys(url, group.group));
+    }
+    // A former limit that this file ends does not excuse a neighbour.
+    let former = keys_in(&group.present.limits.listed);
+    present.retain(|key, brake| listed.contains_key(key) || brake.is_suspended || !former.contains_key(key));
     let is_new = |part: &&Part| {
         present
             .get(*part)
@@ -110,7 +127,7 @@ pub(super) fn check_neighbours(
         return Ok(Vec::new());
     }
     let order_by = order_by(&group.plan.after);
-    let mut scope = scope_of(admin, group.group)?;
+    let mut scope = scope_of(admin, group.group, group.exists)?;
     scope.topics.extend(
         order_by
             .entries()
@@ -138,7 +155,10 @@ pub(super) fn check_neighbours(
         });
         for other in free {
             for key in new_keys.iter().filter(|key| slot(key) == slot(&other)) {
-                neighbours.entry(key).or_default().insert(shown(&other));
+                neighbours
+                    .entry(key)
+                    .or_default()
+                    .insert(key_text::quoted(&other));
             }
         }
     }
@@ -146,14 +166,10 @@ pub(super) fn check_neighbours(
         let named = Vec::from_iter(others.into_iter().take(NAMED_MAX)).join(", ");
         group.problem(&format!(
             "key {} has the same slot as {named}, which would be limited with it; {remedy}",
-            shown(key)
+            key_text::quoted(key)
         ))
     }));
     Ok(problems)
-}
-
-fn shown(key: &[u8]) -> String {
-    format!("{:?}", String::from_utf8_lossy(key))
 }
 
 fn key_of(record: &SurveyedRecord, order_by: Option<&OrderingKey>) -> Option<Vec<u8>> {
@@ -165,8 +181,14 @@ fn key_of(record: &SurveyedRecord, order_by: Option<&OrderingKey>) -> Option<Vec
 }
 
 /// Returns the topics of a group, and where its backlog begins. Both are empty if it does not exist.
-fn scope_of(admin: &Admin, group: &str) -> Outcome<Scope> {
-    let Some(found) = crate::group::find(admin, group)? else {
+fn scope_of(admin: &Admin, group: &str, exists: bool) -> Outcome<Scope> {
+    let found = match admin.describe_groups(&[group.to_owned()])?.pop() {
+        // As in the checks of `group enable`, a group that has yet to come needs no Describe.
+        Some((_, Err(error))) if !exists && error.is(ErrorCode::GroupAuthorizationFailed) => None,
+        Some((_, described)) => crate::group::existing(group, described)?,
+        None => None,
+    };
+    let Some(found) = found else {
         return Ok(Scope::default());
     };
     let offsets = admin.committed(group)?;

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use anabranch_core::config::Values;
 use anabranch_core::config::group::RELEASED;
 use anabranch_core::elastic::SignKind;
-use anabranch_core::group::Brakes;
+use anabranch_core::group::{Brakes, FileLimits};
 use anabranch_ordering::{OrderBy, OrderSettings, SETTING as ORDER_BY};
-use anabranch_server::discovery::GroupStatus;
+use anabranch_server::discovery::{GroupStatus, LimitOrigins};
 use serde::Serialize;
 
 use super::file::typed;
-use super::part_limits::{self, Parts};
 
 pub(super) const MODE: &str = "elastic.mode";
 pub(super) const ORDER: &str = "elastic.order";
@@ -30,8 +29,7 @@ const ENABLING: [&str; 5] = [SignKind::SETTING, CONNECTOR, MODE, ORDER, ORDER_BY
 pub(super) struct Present {
     pub(super) own: Values,
     pub(super) status: GroupStatus,
-    /// The keys that have a brake. They are read only if the group has some, and the file too.
-    pub(super) keys: Option<Parts>,
+    pub(super) limits: LimitOrigins,
 }
 
 /// A setting that changes; `None` stands for no value of the group's own.
@@ -43,9 +41,9 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Returns whether its value is added to the present one.
-    pub(super) fn is_appended(&self) -> bool {
-        part_limits::SETTINGS.contains(&self.name.as_str())
+    /// Returns whether it only shows a part of [`Plan::limits`].
+    pub(super) fn is_of_limits(&self) -> bool {
+        FileLimits::LISTED.contains(&self.name.as_str())
     }
 }
 
@@ -55,7 +53,7 @@ impl Change {
 pub(super) enum Kept {
     Suspension,
     RateLimit,
-    /// A suspension or a limit of a key, a topic or a partition.
+    /// An operator's suspension or limit of a key, a topic or a partition.
     PartBrakes,
     Release,
     Deferral,
@@ -70,7 +68,10 @@ pub(super) struct Plan {
     pub(super) order: String,
     pub(super) changes: Vec<Change>,
     pub(super) kept: Vec<Kept>,
-    /// The group's own settings afterwards.
+    /// The change by which the broker gets all limits of the file, and combines them with an operator's.
+    #[serde(skip)]
+    pub(super) limits: Option<Change>,
+    /// The group's own settings afterwards, but with its present brakes.
     #[serde(skip)]
     pub(super) after: Values,
 }
@@ -120,25 +121,31 @@ impl Present {
         if has(own, Brakes::SUSPENDED, "true") {
             kept.push(Kept::Suspension);
         }
-        let rate = |settings: &Values| settings.get(Brakes::RATE)?.parse::<u64>().ok();
-        if rate(own).is_some_and(|limit| rate(settings).is_none_or(|listed| listed > limit)) {
-            self.keep(&mut after, Brakes::RATE);
-            if !settings.contains_key(Brakes::AHEAD) {
-                self.keep(&mut after, Brakes::AHEAD);
-            }
-            kept.push(Kept::RateLimit);
+        let listed_rate = settings
+            .get(Brakes::RATE)
+            .and_then(|rate| rate.parse::<u64>().ok());
+        let operators_rate = self.limits.operators_rate;
+        let keeps_rate = operators_rate.is_some_and(|rate| listed_rate.is_none_or(|listed| listed >= rate));
+        let keeps_parts = self.limits.has_operators_keys || !self.limits.operators_topics.is_empty();
+        kept.extend(keeps_rate.then_some(Kept::RateLimit));
+        kept.extend(keeps_parts.then_some(Kept::PartBrakes));
+        if (keeps_rate || keeps_parts) && !settings.contains_key(Brakes::AHEAD) {
+            self.keep(&mut after, Brakes::AHEAD);
         }
-        for name in part_limits::SETTINGS.into_iter().chain(OrderSettings::RECORDED) {
+        for name in FileLimits::LISTED.into_iter().chain(OrderSettings::RECORDED) {
             self.keep(&mut after, name);
         }
-        if self.has_other_brakes(settings) {
-            if !settings.contains_key(Brakes::AHEAD) {
-                self.keep(&mut after, Brakes::AHEAD);
-            }
-            kept.push(Kept::PartBrakes);
+        // At a node these are stored in Kafka, where others may have set them.
+        let is_of_kafka = |name: &&String| self.status.can_be_released && !name.starts_with("elastic.");
+        for name in own
+            .keys()
+            .filter(is_of_kafka)
+            .filter(|name| !settings.contains_key(*name))
+        {
+            self.keep(&mut after, name);
         }
         let mut plan = self.plan(after, kept);
-        plan.changes.extend(self.added_limits(settings));
+        self.plan_limits(settings, &mut plan);
         plan
     }
 
@@ -146,7 +153,13 @@ impl Present {
     pub(super) fn pruned(&self) -> Plan {
         let mut after = self.own.clone();
         after.insert(ORDER.to_owned(), PARTITION.to_owned());
-        self.plan(after, Vec::new())
+        let mut plan = self.plan(after, Vec::new());
+        // A limit on a key needs the split.
+        let mut limits = self.limits.listed.clone();
+        if limits.remove(Brakes::KEYS).is_some() {
+            self.plan_limits(&limits, &mut plan);
+        }
+        plan
     }
 
     /// Returns whether the group is enabled by its own settings, or exists and inherits an order.
@@ -187,6 +200,7 @@ impl Present {
             order: after.get(ORDER).unwrap_or(&self.status.inherited_order).clone(),
             changes: changes.collect(),
             kept,
+            limits: None,
             after,
         }
     }

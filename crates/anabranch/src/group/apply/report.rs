@@ -1,6 +1,5 @@
 //! What `group apply` prints.
 
-use anabranch_core::group::Brakes;
 use anabranch_ordering::SETTING as ORDER_BY;
 use serde::Serialize;
 
@@ -67,12 +66,12 @@ fn kept_line(group: &GroupPlan<'_>, kept: Kept, url: &AdminUrl) -> String {
             command("continue", "")
         ),
         Kept::RateLimit => format!(
-            "Group {name} keeps its rate limit of {} records a second; `{}` removes it.",
-            group.plan.after.get(Brakes::RATE).map_or("", String::as_str),
+            "Group {name} keeps its rate limit of {} records a second, which an operator has set; `{}` removes it.",
+            group.present.limits.operators_rate.unwrap_or_default(),
             command("limit", " --records-per-second none")
         ),
         Kept::PartBrakes => format!(
-            "Group {name} keeps brakes on keys, topics or partitions that the file lacks; `{}` lists them.",
+            "Group {name} keeps brakes on keys, topics or partitions that an operator has set; `{}` lists them.",
             command("limit", "")
         ),
         Kept::Release => format!(

@@ -22,7 +22,7 @@ fn present(own: &str, change: fn(&mut GroupStatus)) -> Present {
     Present {
         own: values(own),
         status,
-        keys: None,
+        limits: LimitOrigins::of(&values(own)),
     }
 }
 
@@ -106,7 +106,7 @@ fn a_plan_keeps_what_an_incident_has_set_and_is_then_complete() {
     let deferring: fn(&mut GroupStatus) = |status| status.is_deferring = true;
     let limited = "rate.records.per.second=40 rate.ahead.ms=5000";
     // What the group has, its status, what the file lists, and what the group has afterwards.
-    let cases: [Case; 13] = [
+    let cases: [Case; 12] = [
         ("", plain, "order=key", ENABLED, &[]),
         ("order=key", plain, "order=key", "order=key", &[]),
         ("mode=slices order=key slices.max=2", plain, "", "", &[]),
@@ -141,18 +141,11 @@ fn a_plan_keeps_what_an_incident_has_set_and_is_then_complete() {
         ),
         (limited, plain, "", limited, &[Kept::RateLimit]),
         (
-            limited,
+            "brakes.topics=t=5",
             plain,
-            "rate.records.per.second=900",
-            limited,
-            &[Kept::RateLimit],
-        ),
-        (
-            limited,
-            plain,
-            "rate.records.per.second=9",
-            "rate.records.per.second=9",
-            &[],
+            "",
+            "brakes.topics=t=5",
+            &[Kept::PartBrakes],
         ),
         (ENABLED, deferring, "slices.max=1", ENABLED, &[Kept::Deferral]),
         (
@@ -172,6 +165,44 @@ fn a_plan_keeps_what_an_incident_has_set_and_is_then_complete() {
             [],
             "{own} -> {listed}"
         );
+    }
+}
+
+#[test]
+fn the_limits_of_a_file_are_sent_when_they_differ_from_the_former_or_no_longer_hold() {
+    // The limit in force, the former file's, the new one, what is sent, and whether an operator's stays.
+    for (in_force, former, listed, sent, is_kept) in [
+        ("40", "", "900", Some("group=900"), true),
+        ("40", "", "9", Some("group=9"), false),
+        ("40", "group=40", "900", Some("group=900"), false),
+        ("40", "group=40", "40", None, false),
+        ("40", "group=900", "900", None, true),
+        ("900", "group=40", "40", Some("group=40"), false),
+    ] {
+        let mut group = present(&format!("rate.records.per.second={in_force}"), |_| {});
+        group.limits = LimitOrigins::of(&values(&format!(
+            "rate.records.per.second={in_force} brakes.file={former}"
+        )));
+        let plan = group.listed(&values(&format!("rate.records.per.second={listed}")));
+        assert_eq!(plan.limits.and_then(|change| change.to).as_deref(), sent);
+        assert_eq!(
+            plan.kept == [Kept::RateLimit],
+            is_kept,
+            "{in_force} {former} {listed}"
+        );
+    }
+}
+
+#[test]
+fn a_setting_of_kafka_that_the_file_lacks_stays_at_a_node() {
+    for is_node in [false, true] {
+        let mut group = present("slices.max=2", |_| {});
+        group.status.can_be_released = is_node;
+        group
+            .own
+            .insert("share.auto.offset.reset".to_owned(), "earliest".to_owned());
+        let after = group.listed(&Values::new()).after;
+        assert_eq!(after.len(), usize::from(is_node), "{after:?}");
     }
 }
 

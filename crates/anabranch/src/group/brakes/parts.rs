@@ -1,13 +1,14 @@
 //! The flags that name keys, topics and partitions of a group.
 
-use anabranch_server::admin::model::PartName;
+use anabranch_core::key_text;
+use anabranch_server::admin::model::{BrakeTarget, ListedPart, PartName};
 
 use crate::number::number;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PartArgs {
-    /// Only this value of the group's ordering key, or else this record key, in all its topics. The group must be enabled. Can be repeated.
+    /// Only this value of the group's ordering key, or else this record key, in all its topics: text, or 0x and its bytes in hexadecimal. The group must be enabled. Can be repeated.
     #[arg(
         long,
         value_name = "VALUE",
@@ -24,11 +25,34 @@ impl PartArgs {
     /// Returns the parts that are named; none for the whole group.
     pub(super) fn names(&self) -> Vec<PartName> {
         let keys = self.key.iter().map(|key| PartName {
-            key: Some(key.clone()),
+            key: Some(key_text::word(&key_text::parse(key))),
             ..PartName::default()
         });
         keys.chain(self.topic.iter().cloned()).collect()
     }
+}
+
+/// Returns the body of a request for these parts, or for the whole group if there is none.
+///
+/// Release 0.9.0 knows only a single part, and would take hexadecimal digits as text. It rejects a list.
+pub(super) fn target(names: &[PartName], force: bool) -> BrakeTarget {
+    let mut target = BrakeTarget {
+        force,
+        ..BrakeTarget::default()
+    };
+    match names {
+        [] => {}
+        [only] if only.key.as_deref().and_then(key_text::from_hex).is_none() => target.part = only.clone(),
+        _ => {
+            target.parts = Some(
+                names
+                    .iter()
+                    .map(|name| ListedPart { name: name.clone() })
+                    .collect(),
+            )
+        }
+    }
+    target
 }
 
 fn topic_part(text: &str) -> Result<PartName, String> {

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use anabranch_core::key_text;
+
 use super::letter::Letter;
 use crate::ambiguous::printed_partition;
 use crate::number::parse_grouped;
@@ -16,7 +18,7 @@ pub(super) struct Filter {
     /// Only letters that were written before this time.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
     until: Option<i64>,
-    /// Only records with this key.
+    /// Only records with this key: text, or 0x and its bytes in hexadecimal.
     #[arg(long)]
     key: Option<String>,
     /// Only records of this topic, or of one of its partitions.
@@ -65,8 +67,8 @@ fn offsets(text: &str) -> Result<RangeInclusive<i64>, String> {
 impl Filter {
     /// Says how the filters were understood that may be why nothing has matched.
     pub(super) fn doubts(&self) -> impl Iterator<Item = String> {
-        let key = self.key.as_ref().map(|_| {
-            "note: --key is compared as UTF-8 text; for a binary number, Avro or JSON, use --offset"
+        let key = self.key.as_ref().filter(|key| key_text::from_hex(key).is_none()).map(|_| {
+            "note: --key is compared as UTF-8 text; for a binary number, Avro or JSON, give 0x and its bytes, or use --offset"
                 .to_owned()
         });
         let whole = self.topic.as_ref().filter(|source| source.partition.is_none());
@@ -97,6 +99,6 @@ impl Filter {
     pub(super) fn has_key(&self, letter: &Letter) -> bool {
         self.key
             .as_ref()
-            .is_none_or(|key| letter.key() == Some(key.as_bytes()))
+            .is_none_or(|key| letter.key().is_some_and(|bytes| key_text::selects(key, bytes)))
     }
 }

@@ -29,7 +29,7 @@ fn advise_and_explain_name_a_loud_tenant_and_their_commands_succeed_as_printed()
         .expect(0);
         let text = site.run(question).expect(0).text();
         assert!(
-            text.contains(r#"About 95 % of the backlog of jobs has "ac"#),
+            text.contains("About 95 % of the backlog of jobs has 0x61631b6d65 "),
             "{text}"
         );
         assert!(!text.contains('\x1b'), "{text}");

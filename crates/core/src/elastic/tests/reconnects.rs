@@ -51,7 +51,7 @@ impl World {
         let bench = &mut self.bench;
         let before = bench.coordinator.brakes("g");
         let mut settings = Values::new();
-        write(&mut settings, &Part::Key(b"acme".to_vec()), brake);
+        write("g", &mut settings, [(Part::Key(b"acme".to_vec()), brake)].into()).unwrap();
         bench.coordinator.set_brakes("g", Some(&settings));
         let effects = bench
             .coordinator

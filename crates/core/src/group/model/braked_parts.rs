@@ -1,6 +1,7 @@
 //! The brakes on single keys, topics and partitions of a group, and their text in its settings.
 //!
-//! A setting is a list of `PART=suspended` and `PART=RECORDS_PER_SECOND`. Keys are percent-encoded.
+//! A setting is a list of `PART=suspended` and `PART=RECORDS_PER_SECOND`. Stored keys are percent-encoded. A user may
+//! also give one in hexadecimal, as [`key_text`] writes it.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 
 use super::brakes::Brakes;
 use crate::config::Values;
+use crate::key_text;
 
 const SUSPENDED: &str = "suspended";
 
@@ -67,7 +69,7 @@ impl Part {
         }
     }
 
-    fn setting(&self) -> &'static str {
+    pub(super) fn setting(&self) -> &'static str {
         self.key().map_or(Brakes::TOPICS, |_| Brakes::KEYS)
     }
 
@@ -79,13 +81,42 @@ impl Part {
         }
     }
 
+    /// Returns the text that [`Self::from_given`] reads as this part.
+    pub(super) fn given_text(&self) -> String {
+        let Some(key) = self.key() else {
+            return self.encode();
+        };
+        let escapes = [('%', "%25"), (',', "%2C"), ('=', "%3D"), (' ', "%20")].into_iter();
+        escapes.fold(key_text::word(key), |text, (plain, escaped)| {
+            text.replace(plain, escaped)
+        })
+    }
+
+    /// Reads the part in an entry that a user has written.
+    pub(super) fn from_given(setting: &str, text: &str) -> Result<Self, String> {
+        if setting != Brakes::KEYS {
+            return Self::decode(setting, text);
+        }
+        let is_value =
+            |rest: &str| rest.starts_with(SUSPENDED) || rest.starts_with(|c: char| c.is_ascii_digit());
+        if text.contains(char::is_control) || text.split('=').skip(1).map(str::trim_start).any(is_value) {
+            return Err(format!(
+                "{text:?} would be one key; put a comma between two entries, or write = in a key as %3D"
+            ));
+        }
+        key_text::from_hex(text).map_or_else(|| Self::decode(setting, text), Self::of_key)
+    }
+
+    fn of_key(value: Vec<u8>) -> Result<Self, String> {
+        if value.len() > Self::KEY_BYTES_MAX {
+            return Err(format!("a key may have at most {} bytes", Self::KEY_BYTES_MAX));
+        }
+        Ok(Self::Key(value))
+    }
+
     fn decode(setting: &str, text: &str) -> Result<Self, String> {
         if setting == Brakes::KEYS {
-            let value = Vec::from_iter(percent_decode_str(text));
-            if value.len() > Self::KEY_BYTES_MAX {
-                return Err(format!("a key may have at most {} bytes", Self::KEY_BYTES_MAX));
-            }
-            return Ok(Self::Key(value));
+            return Self::of_key(percent_decode_str(text).collect());
         }
         let is_name = |name: &str| {
             !name.is_empty()
@@ -105,13 +136,22 @@ impl Part {
     }
 }
 
-/// Reads the value of [`Brakes::KEYS`] or [`Brakes::TOPICS`]. The error says what is allowed.
+/// Reads a stored value of [`Brakes::KEYS`] or [`Brakes::TOPICS`].
 pub(crate) fn parse(setting: &str, text: &str) -> Result<BrakedParts, String> {
+    parse_entries(text, |part| Part::decode(setting, part))
+}
+
+/// Reads a value that a user gives to one of those settings. The error says what is allowed.
+pub(crate) fn parse_given(setting: &str, text: &str) -> Result<BrakedParts, String> {
+    parse_entries(text, |part| Part::from_given(setting, part))
+}
+
+fn parse_entries(text: &str, part_of: impl Fn(&str) -> Result<Part, String>) -> Result<BrakedParts, String> {
     let form = || format!("each entry must end in ={SUSPENDED}, or in = and at least 1 record a second");
     let mut parts = BrakedParts::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (part, value) = entry.rsplit_once('=').ok_or_else(form)?;
-        let brake = parts.entry(Part::decode(setting, part.trim())?).or_default();
+        let brake = parts.entry(part_of(part.trim())?).or_default();
         if value.trim() == SUSPENDED {
             brake.is_suspended = true;
         } else {
@@ -135,12 +175,16 @@ pub(crate) fn parse(setting: &str, text: &str) -> Result<BrakedParts, String> {
     Ok(parts)
 }
 
-/// Returns the error for a group that would have more than [`Part::MAX`] parts with a brake.
-pub(crate) fn too_many_parts(group: &str) -> String {
-    format!(
-        "group {group:?} can have brakes on at most {} keys, topics and partitions; lift one first",
+/// Checks the number of parts that a group would have with a brake.
+pub(crate) fn check_count(group: &str, count: usize) -> Result<(), String> {
+    if count <= Part::MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "group {group:?} would have brakes on {count} keys, topics and partitions, and can have them on at most {}; \
+         name fewer, or lift some first",
         Part::MAX
-    )
+    ))
 }
 
 /// Reads both settings, whose syntax was checked.
@@ -162,27 +206,31 @@ fn text_of<'a>(parts: impl Iterator<Item = (&'a Part, &'a PartBrake)>) -> String
     entries.join(",")
 }
 
-/// Replaces the brakes of one part in a group's own settings.
-pub(crate) fn write(values: &mut Values, part: &Part, brake: PartBrake) {
-    let setting = part.setting();
-    let mut parts = read(values);
-    parts.insert(part.clone(), brake);
-    let text = text_of(parts.iter().filter(|(part, _)| part.setting() == setting));
-    if text.is_empty() {
-        values.remove(setting);
-    } else {
-        values.insert(setting.to_owned(), text);
+/// Replaces the brakes of all parts in a group's own settings. The error says that they are too many.
+pub(crate) fn write(group: &str, values: &mut Values, mut parts: BrakedParts) -> Result<(), String> {
+    parts.retain(|_, brake| *brake != PartBrake::default());
+    check_count(group, parts.len())?;
+    let before = read(values);
+    for setting in [Brakes::KEYS, Brakes::TOPICS] {
+        let text_in =
+            |parts: &BrakedParts| text_of(parts.iter().filter(|(part, _)| part.setting() == setting));
+        let text = text_in(&parts);
+        if text != text_in(&before) {
+            values.remove(setting);
+            values.extend((!text.is_empty()).then(|| (setting.to_owned(), text)));
+        }
     }
+    Ok(())
 }
 
-/// Adds the brakes of a setting's value, whose syntax was checked, to a group's own settings. It lifts none: of two limits
-/// the lower one holds.
-pub(crate) fn append(values: &mut Values, setting: &str, text: &str) {
-    let before = read(values);
-    for (part, added) in parse(setting, text).unwrap_or_default() {
-        let brake = before.get(&part).copied().unwrap_or_default();
-        write(values, &part, brake.with(added));
+/// Adds brakes to a group's own settings. It lifts none: of two limits the lower one holds. Fails as [`write()`] does.
+pub(crate) fn append(group: &str, values: &mut Values, added: BrakedParts) -> Result<(), String> {
+    let mut parts = read(values);
+    for (part, added) in added {
+        let brake = parts.entry(part).or_default();
+        *brake = brake.with(added);
     }
+    write(group, values, parts)
 }
 
 impl PartBrake {
@@ -198,7 +246,12 @@ impl PartBrake {
 }
 
 impl Brakes {
-    /// Reads a value of [`Self::KEYS`] or [`Self::TOPICS`]. One that is not valid has no parts.
+    /// Reads a value that a user gives to [`Self::KEYS`] or [`Self::TOPICS`]. One that is not valid has no parts.
+    pub fn given_parts(setting: &str, text: &str) -> BTreeMap<Part, PartBrake> {
+        parse_given(setting, text).unwrap_or_default()
+    }
+
+    /// Reads a stored value of [`Self::KEYS`] or [`Self::TOPICS`]. One that is not valid has no parts.
     pub fn parts_in(setting: &str, text: &str) -> BTreeMap<Part, PartBrake> {
         parse(setting, text).unwrap_or_default()
     }
@@ -221,6 +274,7 @@ mod tests {
             b" a,b=c%20 ",
             "z\u{fc}rich".as_bytes(),
             b"\xff\0",
+            b"0xab",
         ];
         let mut parts = keys.map(|key| Part::Key(key.to_vec())).to_vec();
         parts.extend([Part::Topic("t".to_owned()), Part::Partition("t".to_owned(), 2)]);
@@ -229,22 +283,48 @@ mod tests {
             records_per_second: Some(10),
         };
         let mut values = Values::new();
-        parts.iter().for_each(|part| write(&mut values, part, brake));
+        let all = |brake| BrakedParts::from_iter(parts.iter().map(|part| (part.clone(), brake)));
+        write("g", &mut values, all(brake)).unwrap();
         assert_eq!(values[Brakes::TOPICS], "t=suspended,t=10,t:2=suspended,t:2=10");
-        assert_eq!(
-            read(&values),
-            parts.iter().map(|part| (part.clone(), brake)).collect()
-        );
-        parts
-            .iter()
-            .for_each(|part| write(&mut values, part, PartBrake::default()));
+        assert_eq!(read(&values), all(brake));
+        write("g", &mut values, all(PartBrake::default())).unwrap();
         assert!(values.is_empty());
+        for part in &parts {
+            assert_eq!(
+                Part::from_given(part.setting(), &part.given_text()).as_ref(),
+                Ok(part)
+            );
+        }
+    }
+
+    #[test]
+    fn two_entries_without_a_comma_are_rejected_unless_they_are_stored() {
+        for text in [
+            "a=10\nb=5",
+            "a=10 b=5",
+            "a = 10; b = 5",
+            "a=suspended b=5",
+            "a\nb=5",
+        ] {
+            let why = parse_given(Brakes::KEYS, text).unwrap_err();
+            assert!(why.contains("put a comma between"), "{text}: {why}");
+            assert_eq!(parse(Brakes::KEYS, text).unwrap().len(), 1);
+        }
+        assert_eq!(
+            parse_given(Brakes::KEYS, "YQ===10,\n  id=x=5,\n").unwrap().len(),
+            2
+        );
     }
 
     #[test]
     fn appending_lifts_no_brake() {
         let mut values = Values::from([(Brakes::KEYS.to_owned(), "a=suspended,b=5,c=5".to_owned())]);
-        append(&mut values, Brakes::KEYS, "a=7,b=9,c=2,d=1");
+        append(
+            "g",
+            &mut values,
+            Brakes::parts_in(Brakes::KEYS, "a=7,b=9,c=2,d=1"),
+        )
+        .unwrap();
         assert_eq!(values[Brakes::KEYS], "a=suspended,a=7,b=5,c=2,d=1");
     }
 

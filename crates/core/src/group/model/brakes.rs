@@ -64,7 +64,7 @@ impl Brakes {
     pub(crate) const AHEAD_DEFAULT: &str = "30000";
 
     /// Reads a group's own settings.
-    pub(crate) fn of(values: &Values) -> Self {
+    pub fn of(values: &Values) -> Self {
         let text = |name: &str| values.get(name).map(|value| value.trim());
         let number = |text: &str| text.parse::<u64>().ok().filter(|number| *number > 0);
         let ahead_ms = number(text(Self::AHEAD).unwrap_or(Self::AHEAD_DEFAULT));

@@ -17,6 +17,7 @@ pub(crate) mod codec;
 pub(crate) mod custody;
 pub(crate) mod decisions;
 mod draft;
+pub(crate) mod file_limits;
 mod generation_codec;
 mod indexes;
 mod parts;

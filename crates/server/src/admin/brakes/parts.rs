@@ -1,35 +1,37 @@
-//! Suspends, continues and limits a key, a topic or a partition of a group, and describes those brakes.
+//! Suspends, continues and limits keys, topics and partitions of a group, and describes those brakes.
+//!
+//! However many parts a request names, it takes one sample and stores one change.
 //!
 //! No key gets into the log, or into a response to a user who has not named it and may not read it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::group::{Brakes, Part, PartBrake, Withheld};
+use anabranch_core::key_text;
 use anabranch_core::meta::Command;
-use anabranch_core::node::Node;
+use anabranch_core::node::{Node, Requested};
 use axum::http::StatusCode;
 
+use super::objections::SampleRules;
 use super::sample::KeySample;
 use super::viewer::{KeyViewer, topics_of};
 use super::{await_takeover, prepare_limit, prepare_suspension, require_known, status, topic_if_empty};
 use crate::admin::custody::store_with;
 use crate::admin::durably::unavailable;
-use crate::admin::health::plural;
 use crate::admin::messages::read_off_worker;
-use crate::admin::model::{BrakedPart, GroupBrakes, PartName, WaitingPartition};
+use crate::admin::model::{BrakeTarget, BrakedPart, GroupBrakes, PartName, WaitingPartition};
 use crate::admin::routes::{Rejection, bad_request, refused};
 use crate::admin::topics::no_topic;
 use crate::admin::visibility::Visibility;
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
 
-/// The most keys that a sentence names, and the most characters of each.
-const NAMED_MAX: usize = 5;
-const NAME_CHARS_MAX: usize = 200;
+/// The most parts that a request names. One that lifts brakes may name more than can have one.
+const PARTS_MAX: usize = 1_000;
 
-/// What a request does to a part.
+/// What a request does to its parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PartChange {
     Suspend,
@@ -71,7 +73,7 @@ impl PartChange {
 fn name_of(part: &Part, sees_keys: bool) -> PartName {
     let mut name = PartName::default();
     match part {
-        Part::Key(key) => name.key = sees_keys.then(|| String::from_utf8_lossy(key).into_owned()),
+        Part::Key(key) => name.key = sees_keys.then(|| key_text::word(key)),
         Part::Topic(topic) => name.topic = Some(topic.clone()),
         Part::Partition(topic, partition) => {
             name.topic = Some(topic.clone());
@@ -130,12 +132,27 @@ pub(super) fn waiting_partitions(node: &Node, visible: &Visibility, group: &str)
     }))
 }
 
-/// A request about one part of a group.
+/// Returns the part that a request names; `None` if it names none.
+fn part_of(viewer: &KeyViewer, name: PartName) -> Result<Option<Part>, Rejection> {
+    let invalid = |text: &str| Err(bad_request(text).into());
+    match (name.key, name.topic, name.partition) {
+        (Some(_), Some(_), _) => invalid("a key applies to all topics of the group; give `key` or `topic`"),
+        (_, None, Some(_)) => invalid("`partition` needs `topic`"),
+        (None, None, None) => Ok(None),
+        (Some(key), None, None) => Ok(Some(Part::Key(key_text::parse(&key)))),
+        (None, Some(topic), _) if !viewer.visible.topic(&topic) => Err(no_topic(&topic).into()),
+        (None, Some(topic), None) => Ok(Some(Part::Topic(topic))),
+        (None, Some(topic), Some(partition)) => Ok(Some(Part::Partition(topic, partition))),
+    }
+}
+
+/// A request about some parts of a group.
 pub(super) struct PartRequest<'a> {
     broker: &'a Arc<Broker>,
     viewer: &'a KeyViewer,
     group: &'a str,
-    part: Part,
+    /// Not empty.
+    parts: BTreeSet<Part>,
     force: bool,
 }
 
@@ -145,33 +162,42 @@ impl<'a> PartRequest<'a> {
         broker: &'a Arc<Broker>,
         viewer: &'a KeyViewer,
         group: &'a str,
-        name: PartName,
-        force: bool,
+        target: BrakeTarget,
     ) -> Result<Option<Self>, Rejection> {
         let invalid = |text: &str| Err(bad_request(text).into());
-        let part = match (name.key, name.topic, name.partition) {
-            (Some(_), Some(_), _) => {
-                return invalid("a key applies to all topics of the group; give `key` or `topic`");
+        let mut parts = BTreeSet::from_iter(part_of(viewer, target.part)?);
+        if let Some(listed) = target.parts {
+            if !parts.is_empty() {
+                return invalid("give `parts`, or else `key` or `topic`");
             }
-            (_, None, Some(_)) => return invalid("`partition` needs `topic`"),
-            (None, _, _) if force => return invalid("`force` needs `key`"),
-            (None, None, None) => return Ok(None),
-            (Some(key), None, None) => Part::Key(key.into_bytes()),
-            (None, Some(topic), _) if !viewer.visible.topic(&topic) => return Err(no_topic(&topic).into()),
-            (None, Some(topic), None) => Part::Topic(topic),
-            (None, Some(topic), Some(partition)) => Part::Partition(topic, partition),
-        };
-        Ok(Some(Self {
+            if !(1..=PARTS_MAX).contains(&listed.len()) {
+                return invalid(&format!(
+                    "the request names {} parts; name 1 to {PARTS_MAX}",
+                    listed.len()
+                ));
+            }
+            for listed in listed {
+                let Some(part) = part_of(viewer, listed.name)? else {
+                    return invalid("each of `parts` needs `key` or `topic`");
+                };
+                parts.insert(part);
+            }
+        }
+        let request = Self {
             broker,
             viewer,
             group,
-            part,
-            force,
-        }))
+            parts,
+            force: target.force,
+        };
+        if request.force && !request.has_keys() {
+            return invalid("`force` needs `key`");
+        }
+        Ok((!request.parts.is_empty()).then_some(request))
     }
 
     /// Checks and stores a change. Returns the group's brakes afterwards.
-    pub(super) async fn run(mut self, change: PartChange) -> Result<GroupBrakes, Rejection> {
+    pub(super) async fn run(self, change: PartChange) -> Result<GroupBrakes, Rejection> {
         let broker = self.broker;
         let group = self.group;
         let refreshed = broker.backend.refresh_settings().await;
@@ -183,7 +209,8 @@ impl<'a> PartRequest<'a> {
         self.require_read(&topics)?;
         let before = broker.with(|core| core.node().groups().brakes(group));
         let notes = if change.lifts() {
-            self.lift(change, &before).await?
+            self.commit(change).await?;
+            self.notes_of_lifting(change, &before)
         } else {
             self.set(change, &before, topics, in_kafka).await?
         };
@@ -193,15 +220,15 @@ impl<'a> PartRequest<'a> {
         })
     }
 
-    fn text(&self) -> String {
-        name_of(&self.part, true).text()
+    fn has_keys(&self) -> bool {
+        self.parts.iter().any(|part| part.key().is_some())
     }
 
     /// Fails for a key unless the user may read all topics of the group: the response tells whether they have that key.
     fn require_read(&self, topics: &BTreeSet<String>) -> Result<(), Rejection> {
         let visible = &self.viewer.visible;
         let closed = topics.iter().find(|topic| !visible.records(topic));
-        let Some(closed) = closed.filter(|_| matches!(self.part, Part::Key(_))) else {
+        let Some(closed) = closed.filter(|_| self.has_keys()) else {
             return Ok(());
         };
         let which = if visible.topic(closed) {
@@ -216,68 +243,65 @@ impl<'a> PartRequest<'a> {
         Err(refused(StatusCode::FORBIDDEN, "forbidden", &text).into())
     }
 
-    /// Decides about the change, from the part's brakes as they are now.
+    /// Decides about the change, from the brakes of the parts as they are now.
     fn commands(&self, node: &Node, change: PartChange) -> Result<Vec<Command>, Refused> {
-        let brake = node.groups().brakes(self.group).part(&self.part);
-        node.set_part_brake(self.group, &self.part, change.applied_to(brake))
+        let present = node.groups().brakes(self.group);
+        let changed = |part: &Part| (part.clone(), change.applied_to(present.part(part)));
+        let brakes = BTreeMap::from_iter(self.parts.iter().map(changed));
+        node.set_part_brakes(self.group, &brakes, matches!(change, PartChange::Limit(_)))
     }
 
     async fn commit(&self, change: PartChange) -> Result<(), Rejection> {
-        let requested = anabranch_core::node::Requested::Parts(self.group, std::slice::from_ref(&self.part));
+        let parts = Vec::from_iter(self.parts.iter().cloned());
+        let requested = Requested::Parts(self.group, &parts);
         store_with(self.broker, requested, |node| self.commands(node, change)).await?;
-        let part = match &self.part {
-            Part::Key(_) => "a key".to_owned(),
-            _ => self.text(),
-        };
+        let (keys, others): (Vec<_>, Vec<_>) = self.parts.iter().partition(|part| part.key().is_some());
         tracing::info!(
             group = self.group,
-            part,
+            keys = keys.len(),
+            parts = ?others,
             ?change,
-            "brake changed through the HTTP API"
+            "brakes changed through the HTTP API"
         );
         Ok(())
     }
 
-    /// Removes a suspension or a limit. Returns the notes of the response.
-    async fn lift(&mut self, change: PartChange, before: &Brakes) -> Result<Vec<String>, Rejection> {
-        // A key that is no UTF-8 can be named as responses show it.
-        let name = name_of(&self.part, true);
-        if !before.parts.contains_key(&self.part)
-            && let Some(shown) = before.parts.keys().find(|part| name_of(part, true) == name)
-        {
-            self.part = shown.clone();
-        }
-        let mut notes = Vec::new();
-        self.commit(change).await?;
-        if !change.concerns(before.part(&self.part)) {
-            notes.push(format!(
-                "{} is not {}, so nothing was changed",
-                self.text(),
-                change.participle()
-            ));
-        }
-        let others = before
+    /// Returns notes on the parts that had no such brake, and on those that another one still holds back.
+    fn notes_of_lifting(&self, change: PartChange, before: &Brakes) -> Vec<String> {
+        let participle = change.participle();
+        let (lifted, staying): (Vec<_>, Vec<_>) = before
             .parts
             .iter()
-            .filter(|(other, brake)| **other != self.part && change.concerns(**brake));
-        let cover = self.broker.with(|core| {
-            others
-                .map(|(other, _)| other)
-                .find(|other| self.is_within(core.node(), other))
-        });
-        notes.extend(cover.map(|cover| {
-            let what = match cover {
-                Part::Key(_) => "another key in its slot",
-                _ => "its topic",
-            };
-            format!("{} stays {} with {what}", self.text(), change.participle())
-        }));
-        Ok(notes)
+            .filter(|(_, brake)| change.concerns(**brake))
+            .map(|(part, _)| part)
+            .partition(|part| self.parts.contains(*part));
+        let result = if lifted.is_empty() {
+            ", so nothing was changed"
+        } else {
+            ""
+        };
+        let mut notes = Vec::new();
+        for part in &self.parts {
+            let name = name_of(part, true).text();
+            if !lifted.contains(&part) {
+                notes.push(format!("{name} is not {participle}{result}"));
+            }
+            let is_covered = self.broker.with(|core| {
+                staying
+                    .iter()
+                    .any(|other| self.is_within(core.node(), part, other))
+            });
+            if is_covered {
+                let cover = part.key().map_or("its topic", |_| "another key in its slot");
+                notes.push(format!("{name} stays {participle} with {cover}"));
+            }
+        }
+        notes
     }
 
-    /// Returns whether a brake on another part holds this one back too.
-    fn is_within(&self, node: &Node, other: &Part) -> bool {
-        match (&self.part, other) {
+    /// Returns whether a brake on another part holds a part back too.
+    fn is_within(&self, node: &Node, part: &Part, other: &Part) -> bool {
+        match (part, other) {
             (Part::Partition(own, _), Part::Topic(topic)) => own == topic,
             (Part::Key(own), Part::Key(key)) => node.topics_read_by(self.group).iter().any(|name| {
                 let slot = |key| {
@@ -301,7 +325,7 @@ impl<'a> PartRequest<'a> {
         let broker = self.broker;
         let group = self.group;
         let mut notes = Vec::new();
-        if let Some(topic) = self.part.topic() {
+        for topic in BTreeSet::from_iter(self.parts.iter().filter_map(Part::topic)) {
             self.refresh(topic).await?;
             if !topics.contains(topic) {
                 notes.push(format!(
@@ -310,13 +334,8 @@ impl<'a> PartRequest<'a> {
             }
         }
         broker.with(|core| self.commands(core.node(), change))?;
-        if let Part::Key(key) = &self.part {
-            // The operator has seen the neighbours of a key that has this kind of brake already.
-            if !change.concerns(before.part(&self.part)) {
-                let sees_keys = self.viewer.sees_keys(&topics);
-                let sample = self.sample(key.clone(), topics, in_kafka).await?;
-                notes = self.judge(sample, change, before, sees_keys)?;
-            }
+        if self.has_keys() {
+            notes.extend(self.check_keys(change, before, topics, in_kafka).await?);
             // A partition that another node serves cannot be split, and would wait whole.
             broker.backend.gather_topics(group).await;
         }
@@ -337,78 +356,42 @@ impl<'a> PartRequest<'a> {
         refreshed.map_err(|why| unavailable("unavailable", &why).into())
     }
 
-    async fn sample(
+    /// Samples the group's topics for the keys that get this kind of brake only now, and judges the sample.
+    async fn check_keys(
         &self,
-        key: Vec<u8>,
+        change: PartChange,
+        before: &Brakes,
         topics: BTreeSet<String>,
         in_kafka: KafkaOffsets,
-    ) -> Result<KeySample, Rejection> {
+    ) -> Result<Vec<String>, Rejection> {
+        let new = self
+            .parts
+            .iter()
+            .filter(|part| !change.concerns(before.part(part)));
+        let keys = BTreeSet::from_iter(new.filter_map(Part::key).map(<[u8]>::to_vec));
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
         for topic in &topics {
             self.refresh(topic).await?;
         }
-        let group = self.group.to_owned();
-        read_off_worker(Arc::clone(self.broker), move |broker| {
-            Ok(KeySample::take(broker, &group, &topics, &in_kafka, &key))
-        })
-        .await
-    }
-
-    /// Returns the notes on a key's sample. Fails if the brake would hit other keys, or might, unless it is forced.
-    fn judge(
-        &self,
-        mut sample: KeySample,
-        change: PartChange,
-        before: &Brakes,
-        sees_keys: bool,
-    ) -> Result<Vec<String>, Rejection> {
-        let key = self.text();
-        let participle = change.participle();
-        sample.neighbours.retain(|neighbour| {
-            let brake = before.part(&Part::Key(neighbour.clone()));
-            !brake.is_suspended && !change.concerns(brake)
-        });
-        let objection = if !sample.neighbours.is_empty() {
-            let neighbours = neighbours_text(&sample.neighbours, sees_keys);
-            let verb = if self.force { "will" } else { "would" };
-            let text =
-                format!("{key} has the same slot as {neighbours}, which {verb} be {participle} with it");
-            Some(("shared-slot", text))
-        } else {
-            let text = format!(
-                "not all records could be sampled for other keys in the slot of {key}; see the broker's log"
-            );
-            sample.has_failed.then_some(("not-sampled", text))
+        let rules = SampleRules {
+            participle: change.participle(),
+            is_forced: self.force,
+            sees_keys: self.viewer.sees_keys(&topics),
         };
-        if let Some((code, why)) = objection.as_ref().filter(|_| !self.force) {
-            let text = format!("{why}. Nothing was changed; --force, or \"force\": true, goes on");
-            return Err(refused(StatusCode::CONFLICT, code, &text).into());
-        }
-        let mut notes = Vec::from_iter(objection.map(|(_, why)| why));
-        if !sample.has_key && self.viewer.sees_records {
-            notes.push(format!(
-                "{key} is in none of {}; check its spelling, and that it is a value of the group's ordering key",
-                plural(sample.records, "sampled record")
-            ));
-        }
-        if sample.keyless_records > 0 {
-            notes.push(format!(
-                "the sample has {} without a key, and the other keys of a partition wait at such a record until {key} has passed it",
-                plural(sample.keyless_records, "record")
-            ));
-        }
-        Ok(notes)
+        let group = self.group.to_owned();
+        let mut sample = read_off_worker(Arc::clone(self.broker), move |broker| {
+            Ok(KeySample::take(broker, &group, &topics, &in_kafka, &keys))
+        })
+        .await?;
+        sample.neighbours.retain(|_, neighbours| {
+            neighbours.retain(|neighbour| {
+                let brake = before.part(&Part::Key(neighbour.clone()));
+                !brake.is_suspended && !change.concerns(brake)
+            });
+            !neighbours.is_empty()
+        });
+        rules.judge(&sample)
     }
-}
-
-/// Names some keys, or only counts them for a user who may not read them.
-fn neighbours_text(keys: &BTreeSet<Vec<u8>>, sees_keys: bool) -> String {
-    if !sees_keys {
-        return plural(keys.len() as u64, "other key");
-    }
-    let named = keys.iter().take(NAMED_MAX).map(|key| {
-        let shown = String::from_iter(String::from_utf8_lossy(key).chars().take(NAME_CHARS_MAX));
-        format!("{shown:?}")
-    });
-    let more = if keys.len() > NAMED_MAX { " and more" } else { "" };
-    format!("{}{more}", Vec::from_iter(named).join(", "))
 }

@@ -1,8 +1,8 @@
-//! Finds the keys that have the same slot as a given one. The broker knows only slots, so it samples a group's records:
+//! Finds given keys, and the others that have the same slots. The broker knows only slots, so it samples a group's records:
 //! the latest ones, those that the group has just read, and some from all over its backlog.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Instant;
 
@@ -14,6 +14,7 @@ use anabranch_core::ordering::{OrderingKey, slot_of};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, slot_of_key};
 
+use super::missing::MissingKeys;
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
@@ -27,26 +28,27 @@ const DISTANCES: [Offset; 4] = [1_000, 30, 5_000, 200];
 /// Reads that are spread over a backlog.
 const BACKLOG_READS: Offset = 8;
 
-/// The most keys that a sample keeps.
+/// The most keys that a sample keeps for one slot.
 const NEIGHBOURS_MAX: usize = 100;
 
-/// What the sampled records of a group show about one key.
+/// What the sampled records of a group show about some keys.
 #[derive(Debug, Default)]
-pub(in crate::admin) struct KeySample {
+pub(super) struct KeySample {
     /// The number of sampled records.
-    pub(in crate::admin) records: u64,
-    /// Whether one of them has the key.
-    pub(in crate::admin) has_key: bool,
-    /// Other keys in its slot.
-    pub(in crate::admin) neighbours: BTreeSet<Vec<u8>>,
+    pub(super) records: u64,
+    /// The keys that none of them has.
+    pub(super) missing: MissingKeys,
+    /// The other keys in the slot of each key that has any.
+    pub(super) neighbours: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
     /// The number of sampled records that have no key, in topics without an ordering key.
-    pub(in crate::admin) keyless_records: u64,
+    pub(super) keyless_records: u64,
     /// Whether a partition could not be read.
-    pub(in crate::admin) has_failed: bool,
+    pub(super) has_failed: bool,
 }
 
 /// A partition that is being sampled.
 struct SampledLog {
+    topic: String,
     reader: LogReader,
     order_by: Option<OrderingKey>,
     /// Where reads begin, the most telling first.
@@ -63,6 +65,7 @@ impl SampledLog {
             let committed = node.groups().committed(group, tp).or(in_kafka.get(&tp).copied());
             Some(Self {
                 starts: starts(reader.start..reader.last_stable, committed),
+                topic: node.topic_by_id(tp.0)?.name.clone(),
                 reader,
                 order_by: node.partitions().ordering_key(group, tp.0),
                 read: Vec::new(),
@@ -111,44 +114,65 @@ fn starts(log: Range<Offset>, committed: Option<Offset>) -> Vec<Offset> {
 
 impl KeySample {
     /// Samples topics of a group, within a budget of time and bytes. May block.
-    pub(in crate::admin) fn take(
+    pub(super) fn take(
         broker: &Broker,
         group: &str,
         topics: &BTreeSet<String>,
         in_kafka: &KafkaOffsets,
-        key: &[u8],
+        keys: &BTreeSet<Vec<u8>>,
     ) -> Self {
         let deadline = Instant::now() + SAMPLE_TIME;
         let mut logs = broker.with(|core| SampledLog::all(core.node(), group, topics, in_kafka));
         let rounds = logs.first().map_or(0, |log| log.starts.len());
         let bytes = SAMPLE_BYTES as usize / (rounds * logs.len()).max(1);
         let bytes = bytes.clamp(READ_BYTES.start, READ_BYTES.end);
-        let mut sample = Self::default();
+        let mut sample = Self {
+            missing: MissingKeys::new(keys.iter()),
+            ..Self::default()
+        };
         for round in 0..rounds {
             for log in logs.iter_mut().take_while(|_| Instant::now() < deadline) {
-                sample.read(broker, log, log.starts[round], bytes, key);
+                sample.read(broker, log, log.starts[round], bytes, keys);
             }
         }
         sample
     }
 
-    fn read(&mut self, broker: &Broker, log: &mut SampledLog, from: Offset, bytes: usize, key: &[u8]) {
+    fn read(
+        &mut self,
+        broker: &Broker,
+        log: &mut SampledLog,
+        from: Offset,
+        bytes: usize,
+        keys: &BTreeSet<Vec<u8>>,
+    ) {
         let from = log.first_unread(from);
         if from >= log.reader.last_stable {
             return;
         }
-        let slot = log.slot(key);
+        let mut by_slot = BTreeMap::<Slot, Vec<&Vec<u8>>>::new();
+        for key in keys {
+            by_slot.entry(log.slot(key)).or_default().push(key);
+        }
         let visited = log.reader.visit(broker, from, bytes, |visited| {
             if log.read.iter().any(|read| read.contains(&visited.offset)) {
                 return ControlFlow::Break(visited.offset);
             }
             self.records += 1;
-            match log.key_of(&visited.record) {
-                Some(found) if *found == *key => self.has_key = true,
-                Some(found) if log.slot(&found) == slot && self.neighbours.len() < NEIGHBOURS_MAX => {
-                    self.neighbours.insert(found.into_owned());
+            let found = log.key_of(&visited.record);
+            let order_by = log.order_by.as_ref();
+            self.missing
+                .note(&log.topic, order_by, found.as_deref(), &visited.record);
+            match found {
+                Some(found) if !keys.contains(&*found) => {
+                    for key in by_slot.get(&log.slot(&found)).into_iter().flatten() {
+                        let neighbours = self.neighbours.entry((*key).clone()).or_default();
+                        if neighbours.len() < NEIGHBOURS_MAX {
+                            neighbours.insert(found.to_vec());
+                        }
+                    }
                 }
-                None if log.order_by.is_none() => self.keyless_records += 1,
+                None if order_by.is_none() => self.keyless_records += 1,
                 _ => {}
             }
             ControlFlow::Continue(())

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::group::elastic::Limiter;
+use anabranch_core::key_text;
 
 use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
 use super::keepers::member_name;
@@ -20,7 +21,7 @@ const BACKLOG_MS_MIN: u64 = 10_000;
 /// The samples that a trend is taken from: about a minute.
 const TREND_SAMPLES: usize = 13;
 
-/// Characters of a key in a sentence.
+/// Characters of a decoded key in a sentence.
 const KEY_CHARS_MAX: usize = 80;
 
 /// The action for a stall at a gap.
@@ -397,17 +398,20 @@ impl Facts {
     }
 }
 
+/// Names a key as commands take it, and adds what its schema makes of it.
 pub(in crate::admin) fn key_words(key: &Text) -> String {
-    let text = key.decoded.as_ref().map_or(&key.text, |decoded| &decoded.json);
-    let start: String = text.chars().take(KEY_CHARS_MAX).collect();
-    let more = if start.len() < text.len() { "…" } else { "" };
-    if key.decoded.is_some() {
-        format!("key {start}{more}")
-    } else if key.hex {
-        format!("key 0x{start}{more}")
+    let bytes = key.hex.then(|| hex::decode(&key.text).ok()).flatten();
+    let name = key_text::quoted(bytes.as_deref().unwrap_or(key.text.as_bytes()));
+    let Some(decoded) = &key.decoded else {
+        return format!("key {name}");
+    };
+    let start = String::from_iter(decoded.json.chars().take(KEY_CHARS_MAX));
+    let more = if start.len() < decoded.json.len() {
+        "…"
     } else {
-        format!("key {start:?}{more}")
-    }
+        ""
+    };
+    format!("key {name} ({start}{more})")
 }
 
 pub(super) fn grouped(number: u64) -> String {

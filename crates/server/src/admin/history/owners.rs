@@ -8,6 +8,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Topics;
 use anabranch_core::group::history::History;
 use anabranch_core::ids::TopicId;
+use anabranch_core::key_text;
 use anabranch_core::ordering::{OrderingKey, SlotScheme, slot_of};
 use anabranch_wire::slot::{slot_of_key, slot_of_offset};
 use axum::extract::{Path, Query};
@@ -30,7 +31,7 @@ use crate::support::clock::wall_ms;
 const CLOCK_SKEW_MS: i64 = 60_000;
 
 const KEY_AS_TEXT: &str = " The key was taken as UTF-8 text. For a binary number, Avro or a JSON document that can give \
-    the wrong member: name the offset of one of its records instead (--offset).";
+    the wrong member: give 0x and its bytes, or name the offset of one of its records (--offset).";
 
 /// A record or a key, and a time.
 #[derive(Clone, Debug, Deserialize)]
@@ -42,7 +43,8 @@ pub(in crate::admin) struct Question {
     partition: Option<i32>,
     /// The record's log offset, or a slice offset.
     offset: Option<i64>,
-    /// The key, or the value of the group's ordering key, as UTF-8. Beside `offset` it is used only if the record is deleted.
+    /// The key, or the value of the group's ordering key: text, or `0x` and its bytes in hexadecimal. Beside `offset` it is
+    /// used only if the record is deleted.
     key: Option<String>,
     /// The time, in milliseconds since 1970. If absent: when `offset` was committed, or else now.
     at_ms: Option<i64>,
@@ -98,7 +100,11 @@ pub(in crate::admin) async fn owners(
         )
         .await?;
         found.text.insert_str(0, premise);
-        if question.key.is_some() {
+        if question
+            .key
+            .as_deref()
+            .is_some_and(|key| key_text::from_hex(key).is_none())
+        {
             found.text.push_str(KEY_AS_TEXT);
         }
         partitions.push(found);
@@ -145,9 +151,10 @@ impl Question {
                 format!("topic {topic} has {count} partitions; name that of the offset, as in {topic}:0");
             return Err(bad_request(&text).into());
         };
-        let by_java = partition_of_key(key.as_bytes(), count);
+        let key = key_text::parse(key);
+        let by_java = partition_of_key(&key, count);
         let mut crc = flate2::Crc::new();
-        crc.update(key.as_bytes());
+        crc.update(&key);
         let by_librdkafka = (crc.sum() as usize).checked_rem(count).unwrap_or(0) as i32;
         if by_java == by_librdkafka {
             return Ok(vec![(
@@ -186,12 +193,13 @@ async fn look_up(
         ))
         .into());
     }
+    let key = question.key.as_deref().map(key_text::parse);
     let subject = match offset {
         Some(offset) => format!("offset {offset} of {topic}-{partition}"),
         None => format!(
-            "{} {:?} of {topic}-{partition}",
+            "{} {} of {topic}-{partition}",
             if order_by.is_some() { "ordering key" } else { "key" },
-            question.key.as_deref().unwrap_or_default()
+            key_text::quoted(key.as_deref().unwrap_or_default())
         ),
     };
     let (history, present) = broker.with(|core| {
@@ -209,7 +217,7 @@ async fn look_up(
                 .flatten(),
             None => None,
         };
-        let key = question.key.as_deref().map(str::as_bytes);
+        let key = key.as_deref();
         let slot_by_question = |scheme: &SlotScheme| match scheme.ordering_key() {
             _ if *scheme == SlotScheme::UNORDERED => offset.map(slot_of_offset),
             // The question's key says nothing about a split by another one.

@@ -1,6 +1,7 @@
 //! The brakes of a consumer group: a suspension, a rate limit, and the most members of a partition. The first two can
 //! also be on a *part* of what the group reads: a key, a topic or a partition.
 
+use anabranch_core::key_text;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The brakes that are set on a group, and how far they have taken effect.
@@ -54,8 +55,8 @@ impl GroupBrakes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PartName {
-    /// A value of the group's ordering key, or else a record key, as UTF-8. It applies to all topics of the group. In a
-    /// response it is absent unless the user may read those.
+    /// A value of the group's ordering key, or else a record key: printable text, or `0x` and its bytes in hexadecimal.
+    /// It applies to all topics of the group. In a response it is absent unless the user may read those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// Name of a topic; absent for a key.
@@ -70,12 +71,22 @@ impl PartName {
     /// Returns the part in words: `key "acme"`, `topic orders` or `partition orders-2`.
     pub fn text(&self) -> String {
         match (&self.key, &self.topic, self.partition) {
-            (Some(key), ..) => format!("key {key:?}"),
+            (Some(key), ..) => format!("key {}", key_text::quoted(&key_text::parse(key))),
             (None, Some(topic), Some(partition)) => format!("partition {topic}-{partition}"),
             (None, Some(topic), None) => format!("topic {topic}"),
             (None, None, _) => "a key that you may not read".to_owned(),
         }
     }
+}
+
+/// One of several parts in a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ListedPart {
+    /// Which part it is.
+    #[serde(flatten)]
+    pub name: PartName,
 }
 
 /// The brakes on a key, a topic or a partition.
@@ -108,7 +119,7 @@ pub struct WaitingPartition {
     pub reason: String,
 }
 
-/// What is to be suspended or continued: a key, a topic or a partition. Without any it is the whole group.
+/// What is to be suspended or continued: keys, topics or partitions. Without any it is the whole group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -116,7 +127,10 @@ pub struct BrakeTarget {
     /// Which part it is.
     #[serde(flatten)]
     pub part: PartName,
-    /// Whether to suspend a key although other keys have the same slot, and wait with it.
+    /// Several parts, in place of that one. The request changes all of them or none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Vec<ListedPart>>,
+    /// Whether to suspend a key although no sampled record has it, or other keys have the same slot and wait with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -154,7 +168,10 @@ pub struct GroupLimits {
     /// The part that `records_per_second` is for.
     #[serde(flatten)]
     pub part: PartName,
-    /// Whether to limit a key although other keys have the same slot, and are limited with it.
+    /// Several parts, in place of that one. Each gets the limit, or none does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Vec<ListedPart>>,
+    /// Whether to limit a key although no sampled record has it, or other keys have the same slot and are limited with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

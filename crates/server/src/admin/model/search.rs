@@ -11,7 +11,7 @@ use super::Message;
 pub struct SearchRequest {
     /// Text that the key contains, in any case.
     pub key: Option<String>,
-    /// Whether `key` is the whole key: byte for byte, or as its schema decodes it.
+    /// Whether `key` is the whole key: as text, as `0x` and its bytes in hexadecimal, or as its schema decodes it.
     pub exact_key: bool,
     /// Text that the value contains, in any case.
     pub value: Option<String>,

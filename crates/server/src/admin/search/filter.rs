@@ -1,5 +1,6 @@
 //! Decides whether a record matches a search.
 
+use anabranch_core::key_text;
 use anabranch_registry::Part;
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -64,8 +65,12 @@ impl Filter {
             self.exact_key.as_ref() == Some(&json)
                 || serde_json::from_str::<String>(&json).ok() == self.exact_key
         };
+        let has_key = self
+            .exact_key
+            .as_ref()
+            .is_none_or(|wanted| key.is_some_and(|key| key_text::selects(wanted, key)));
         ((self.header_name.is_none() && self.header_value.is_none()) || headers.any(is_header))
-            && (is(&self.exact_key, key) || json(Part::Key).is_some_and(is_key))
+            && (has_key || json(Part::Key).is_some_and(is_key))
             && [(&self.key, key, Part::Key), (&self.value, value, Part::Value)]
                 .into_iter()
                 .all(|(wanted, bytes, part)| {

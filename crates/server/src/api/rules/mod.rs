@@ -31,6 +31,11 @@ use crate::security::Access;
 pub(crate) trait Rule: Request {
     /// Decides about the request, and removes from it what is denied.
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response>;
+
+    /// Returns whether the request asks for the keys that a file limits, which needs AlterConfigs on their group.
+    fn reads_limited_keys(&self) -> bool {
+        false
+    }
 }
 
 /// What becomes of a request.

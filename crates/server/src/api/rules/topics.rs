@@ -15,7 +15,7 @@ use anabranch_wire::msg::{
 use anabranch_wire::prim::Uuid;
 
 use super::{Judge, Rule, Verdict, message, remove};
-use crate::discovery::REDRIVE_KEYS;
+use crate::discovery::{LIMITS_WITH_KEYS, REDRIVE_KEYS};
 
 // Kafka's numbers for the resources that have a configuration.
 const TOPIC: i8 = 2;
@@ -127,12 +127,21 @@ fn deny_config(judge: &Judge<'_>, operation: Operation, resource_type: i8, name:
 }
 
 impl Rule for DescribeConfigsRequest {
+    fn reads_limited_keys(&self) -> bool {
+        let mut named = self
+            .resources
+            .iter()
+            .filter_map(|resource| resource.configuration_keys.as_ref());
+        named.any(|keys| *keys == LIMITS_WITH_KEYS)
+    }
+
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
         let denied = remove(
             &mut self.resources,
             |one| {
                 let operation = match &one.configuration_keys {
                     Some(keys) if one.resource_type == TOPIC && *keys == REDRIVE_KEYS => Describe,
+                    Some(keys) if one.resource_type == GROUP && *keys == LIMITS_WITH_KEYS => AlterConfigs,
                     _ => DescribeConfigs,
                 };
                 deny_config(judge, operation, one.resource_type, &one.resource_name)

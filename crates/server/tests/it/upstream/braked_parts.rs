@@ -99,7 +99,7 @@ async fn the_other_members_work_while_the_owner_of_a_suspended_partition_is_slow
 #[tokio::test]
 async fn a_member_that_does_not_revoke_for_a_suspended_key_leaves_the_others_without_work_only_for_a_while() {
     let (_kafka, node, [mut slow, mut other]) = two_consumers().await;
-    post(&node, "suspend", r#"{"key":"acme"}"#).await;
+    post(&node, "suspend", r#"{"key":"acme","force":true}"#).await;
     for owned in [&[][..], &[1]] {
         until(async || {
             slow.beat(false).await;

@@ -92,6 +92,14 @@ async fn brakes_are_rejected_beside_a_direct_member_and_with_bad_values() {
         ("suspend", r#"{"key":"a","topic":"t"}"#, "`key` or `topic`"),
         ("suspend", r#"{"partition":0}"#, "needs `topic`"),
         ("suspend", r#"{"force":true}"#, "needs `key`"),
+        ("suspend", r#"{"parts":[]}"#, "name 1 to"),
+        ("suspend", r#"{"parts":[{}]}"#, "needs `key` or `topic`"),
+        (
+            "suspend",
+            r#"{"parts":[{"topic":"t","partiton":0}]}"#,
+            "unknown field",
+        ),
+        ("continue", r#"{"key":"a","parts":[{"key":"b"}]}"#, "give `parts`"),
     ] {
         let response = post(&node, verb, body).await;
         assert!(

@@ -55,9 +55,9 @@ impl Incident {
         let bench = &mut self.bench;
         let before = bench.coordinator.brakes("g");
         let mut settings = Values::new();
-        for (part, brake) in before.parts.iter().chain([(part, &brake)]) {
-            write(&mut settings, part, *brake);
-        }
+        let mut parts = before.parts.clone();
+        parts.insert(part.clone(), brake);
+        write("g", &mut settings, parts).unwrap();
         bench.coordinator.set_brakes("g", Some(&settings));
         let effects = bench
             .coordinator

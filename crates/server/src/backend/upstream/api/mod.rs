@@ -336,6 +336,7 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
     let resources = resources(&request);
     check_partitions([resources.len()].into_iter())?;
     let on_settings = match R::KEY {
+        _ if request.reads_limited_keys() => Some(Operation::AlterConfigs),
         ApiKey::DescribeConfigs | ApiKey::ListConfigResources => Some(Operation::DescribeConfigs),
         ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs => Some(Operation::AlterConfigs),
         _ => None,
