@@ -4,6 +4,7 @@ use anabranch_core::security::AuthorizerSettings;
 use anabranch_core::security::Operation::{Describe, Read};
 use anabranch_core::security::ResourceType::Topic;
 use anabranch_server::upstream::{Auth, Node, UpstreamConfig};
+use anabranch_wire::msg::DescribeUserScramCredentialsRequest;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -11,7 +12,7 @@ use super::http::basic;
 use super::relayed::{file, with_sasl};
 use super::secured::{PASSWORD, ann_at, grant};
 use crate::common::*;
-use crate::upstream::spread::{leaders, start_spreading};
+use crate::upstream::spread::{get, leaders, start_spreading};
 use crate::upstream::{client, in_front_of, kafka, node_config};
 
 async fn status_for_ann(node: &Node, path: &str) -> u16 {
@@ -67,4 +68,35 @@ async fn a_right_that_one_node_grants_or_revokes_applies_at_the_other() {
     until(async || ann.fetch("t", 0, 0, 0).await.error_code == 29).await;
     until(async || status_for_ann(&other, "topics/t").await == 200).await;
     assert_eq!(status_for_ann(&other, "topics/t/messages").await, 403);
+}
+
+#[tokio::test]
+async fn the_first_users_of_a_node_that_joins_reach_the_others() {
+    let kafka = kafka().await;
+    let users = file(&format!("ann={PASSWORD}"));
+    let start = async |has_users: bool| {
+        let mut config = node_config().listen_secured("127.0.0.1:0", with_sasl());
+        config.security.initial_users_file = has_users.then(|| users.path().to_owned());
+        config.security.authorizer = Some(AuthorizerSettings {
+            super_users: ["User:ANONYMOUS".to_owned()].into(),
+            allow_without_acl: false,
+        });
+        let upstream = UpstreamConfig {
+            auth: Auth::Service,
+            ..in_front_of(kafka.address())
+        };
+        start_spreading(config, upstream).await.unwrap()
+    };
+    let has_ann = async |at: &Node| {
+        let request = DescribeUserScramCredentialsRequest::default();
+        let described = client(at).await.call(0, &request).await;
+        described.results.iter().any(|result| result.user == "ann")
+    };
+    let first = start(false).await;
+    let _second = start(false).await;
+    until(async || get(&first, "cluster").await["shards"][1]["owner"].is_i64()).await;
+    assert!(!has_ann(&first).await);
+
+    let third = start(true).await;
+    until(async || has_ann(&first).await && has_ann(&third).await).await;
 }
