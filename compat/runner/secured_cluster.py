@@ -60,7 +60,7 @@ class SecuredCluster(Cluster):
         """Starts the broker, and gives the service account the documented rights and no others."""
         super().start()
         self.allow(SERVICE, "topic", "compat-", "Read", "DescribeConfigs", pattern=PREFIXED)
-        self.allow(SERVICE, "group", "compat-", "Read", pattern=PREFIXED)
+        self.allow(SERVICE, "group", "compat-", "Read", "DescribeConfigs", pattern=PREFIXED)
         state = ("Create", "Read", "Write", "Delete", "DescribeConfigs")
         self.allow(SERVICE, "topic", "_anabranch.", *state, pattern=PREFIXED)
         self.allow(SERVICE, "group", "_anabranch.", "Read", pattern=PREFIXED)

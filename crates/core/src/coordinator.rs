@@ -107,6 +107,16 @@ impl Coordinator {
         self.inner.set_own_settings(group, settings);
     }
 
+    /// Returns the session timeout of a group's members of the consumer protocol, in milliseconds.
+    pub(crate) fn consumer_session_timeout_ms(&self, group: &str) -> i32 {
+        self.inner.timings(group).session_timeout_ms
+    }
+
+    /// Lengthens the first sessions after a recovery, which began when the group's timeout was `former_ms`.
+    pub(crate) fn lengthen_first_sessions(&mut self, group: &str, former_ms: i32) {
+        self.inner.lengthen_first_sessions(group, former_ms);
+    }
+
     /// Returns the durable state of all groups, in the order of their ids.
     pub fn groups(&self) -> &BTreeMap<String, Group> {
         self.model().groups()

@@ -52,6 +52,8 @@ pub struct GroupStatus {
     pub would_gain: bool,
     /// Whether `elastic.mode=off` gives a group back to Kafka at this broker.
     pub can_be_released: bool,
+    /// The names of its own settings that this broker stores. A node has the others from Kafka.
+    pub stored_settings: Vec<String>,
 }
 
 /// A DescribeConfigs for exactly this key of a group gets its [`LimitOrigins`] as JSON, without the limits on keys.

@@ -20,6 +20,7 @@ pub mod broker;
 mod elastic;
 pub mod group;
 pub(crate) mod group_pattern;
+pub mod inherited;
 mod resolve;
 pub mod settings;
 mod share;

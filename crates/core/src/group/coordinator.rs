@@ -140,7 +140,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Timings of the members of a group that speak the consumer protocol.
-    pub(super) fn timings(&self, group: &str) -> ConsumerGroupSettings {
+    pub(crate) fn timings(&self, group: &str) -> ConsumerGroupSettings {
         let of_broker = ConsumerGroupSettings {
             session_timeout_ms: self.settings.consumer_session_timeout_ms,
             heartbeat_interval_ms: self.settings.heartbeat_interval_ms,
@@ -218,6 +218,23 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.bind_recovered(now.mono_ms, &group, &member);
         }
         self.timers.note_recovered(concerns);
+    }
+
+    /// Gives the group's present session timeout to the members of the consumer protocol that have been silent since the
+    /// recovery, if it is longer than `former_ms`. A node learns the timeout from Kafka only after the recovery.
+    pub(crate) fn lengthen_first_sessions(&mut self, group: &str, former_ms: i32) {
+        let Ok(by_ms) = u64::try_from(self.timings(group).session_timeout_ms - former_ms) else {
+            return;
+        };
+        for state in self
+            .model
+            .view(group)
+            .members()
+            .filter(|state| !state.member.is_classic())
+        {
+            let session = TimerKey::new(group, &state.member.member_id, TimerKind::Session);
+            self.timers.lengthen_recovered(session, by_ms);
+        }
     }
 
     /// Shortens the sessions of the members like `caller` that have been silent since the recovery.

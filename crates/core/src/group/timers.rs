@@ -149,6 +149,14 @@ impl Timers {
         }
     }
 
+    /// Moves a recovered deadline back by `by_ms`. It still counts as recovered.
+    pub(crate) fn lengthen_recovered(&mut self, key: TimerKey, by_ms: u64) {
+        if let Some((&first_ms, at_ms)) = self.recovered.get(&key).zip(self.get(&key)) {
+            self.set(key.clone(), at_ms.saturating_add(by_ms));
+            self.recovered.insert(key, first_ms.saturating_add(by_ms));
+        }
+    }
+
     /// Forgets a deadline.
     pub(crate) fn cancel(&mut self, key: &TimerKey) {
         self.recovered.remove(key);

@@ -249,16 +249,12 @@ impl Node {
 
     fn candidates(&self, resource: &Resource, key: &'static ConfigKey) -> Vec<Candidate> {
         let none = Values::new();
-        let of_group;
         let own = match resource {
             Resource::Topic(name) => Some((
                 self.topic_by_name(name).map_or(&none, |topic| &topic.configs),
                 Source::Topic,
             )),
-            Resource::Group(id) => {
-                of_group = self.shares.configs(id, &self.state);
-                Some((of_group.as_deref().unwrap_or(&none), Source::Group))
-            }
+            Resource::Group(id) => Some((self.state.group_configs(id).unwrap_or(&none), Source::Group)),
             Resource::ClusterDefault | Resource::Broker => None,
         };
         // What is set on this broker is nothing to all brokers.

@@ -34,6 +34,7 @@ mod compaction;
 mod configs;
 mod data_format;
 mod drill;
+mod inherited;
 mod logs;
 mod observed;
 mod offsets_topic;
@@ -57,6 +58,7 @@ mod topics;
 mod transactions;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
+pub use inherited::KAFKA_BOUNDS;
 pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
 pub use order_trials::DueTrial;
 pub use parcel::{Parcel, ParcelTopic};
@@ -69,12 +71,14 @@ pub use settings_draft::{Requested, SettingsChange, SettingsDraft};
 pub use shared_settings::{
     Difference, FIRST_GROUP_KEY, SharedSettings, Subjects, differences, is_covered, subjects_between,
 };
+pub use shares::ACCEPTS_LETTERS;
 pub use snapshot::SnapshotDraft;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
 use crate::Refused;
 use crate::compaction::Change;
-use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Values};
+use crate::config::inherited::Inherited;
+use crate::config::{BrokerSettings, Layers, Values};
 use crate::group::{self, Coordinator, GroupSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
 use crate::log::Log;
@@ -133,6 +137,7 @@ pub struct Node {
     groups: Coordinator,
     drills: drill::DrillLeases,
     shares: ShareGroups,
+    inherited: Inherited,
     transactions: Transactions,
     /// Derived from the configuration.
     settings: BrokerSettings,
@@ -183,6 +188,7 @@ impl Node {
             groups,
             drills: BTreeMap::new(),
             shares: ShareGroups::default(),
+            inherited: Inherited::default(),
             transactions: Transactions::default(),
             settings,
             producers_total,
@@ -272,6 +278,7 @@ impl Node {
             logs: &self.logs,
             drills: &self.drills,
             shares: &self.shares,
+            inherited: &self.inherited,
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
@@ -287,6 +294,7 @@ impl Node {
             logs: &self.logs,
             drills: &self.drills,
             shares: &self.shares,
+            inherited: &self.inherited,
             layers: self.layers(),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
@@ -444,19 +452,13 @@ impl Node {
                 self.settings = BrokerSettings::new(self.layers());
                 let settings = GroupSettings::of_broker(self.layers());
                 self.groups.set_settings(settings);
-                let configured: Vec<String> = self.state.all_group_configs().keys().cloned().collect();
+                let stored = self.state.all_group_configs().keys();
+                let configured: Vec<String> = stored.chain(self.inherited.groups.keys()).cloned().collect();
                 configured.iter().for_each(|group| self.refresh_group(group));
                 self.refresh_logs(|_| true);
             }
             Resource::Group(group) => self.refresh_group(group),
         }
-    }
-
-    fn refresh_group(&mut self, group: &str) {
-        let configs = self.state.group_configs(group);
-        let settings = configs.map(|configs| ConsumerGroupSettings::new(configs, self.layers()));
-        self.groups.set_own_settings(group, settings);
-        self.groups.set_brakes(group, configs);
     }
 
     fn refresh_logs(&mut self, concerns: impl Fn(&Topic) -> bool) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::config::inherited::Inherited;
 use crate::config::{BrokerSettings, Layers, Reader, Scope, Source, Values};
 use crate::elastic::{
     CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder, SignKind,
@@ -26,6 +27,7 @@ pub struct Partitions<'a> {
     pub(super) layers: Layers<'a>,
     pub(super) drills: &'a super::drill::DrillLeases,
     pub(super) shares: &'a crate::share::ShareGroups,
+    pub(super) inherited: &'a Inherited,
     pub(super) settings: &'a BrokerSettings,
     pub(super) lifts_budgets: bool,
     /// A group, and the settings that it is judged by before they are stored.
@@ -41,6 +43,16 @@ impl Partitions<'_> {
         match self.proposed {
             Some((id, values)) if id == group => Some(values),
             _ => self.state.group_configs(group),
+        }
+    }
+
+    /// Returns a reader of one setting that a group may take from Kafka.
+    fn reader_of(&self, group: &str, name: &str) -> Reader<'_> {
+        let own = self.inherited.deciding(group, self.group_configs(group), name);
+        Reader {
+            scope: Scope::Group,
+            own: own.map(|own| (own, Source::Group)),
+            layers: self.layers,
         }
     }
 
@@ -127,19 +139,13 @@ impl Topics for Partitions<'_> {
     }
 
     fn dead_letter_limit(&self, group: &str) -> Option<i16> {
-        let own = self
-            .group_configs(group)
-            .filter(|own| super::shares::dead_letter_topic(own).is_some())?;
-        let reader = Reader {
-            scope: Scope::Group,
-            own: Some((own, Source::Group)),
-            layers: self.layers,
-        };
-        Some(i16::try_from(reader.count("share.delivery.count.limit")).unwrap_or(i16::MAX))
+        const LIMIT: &str = "share.delivery.count.limit";
+        self.dead_letter_topic(group)?;
+        Some(i16::try_from(self.reader_of(group, LIMIT).count(LIMIT)).unwrap_or(i16::MAX))
     }
 
     fn dead_letter_topic(&self, group: &str) -> Option<&str> {
-        super::shares::dead_letter_topic(self.group_configs(group)?)
+        super::shares::dead_letter_topic(self.inherited, group, self.group_configs(group))
     }
 
     fn connector(&self, group: &str) -> Option<&str> {
@@ -270,12 +276,8 @@ impl Topics for Partitions<'_> {
     }
 
     fn has_default_heartbeat_interval(&self, group: &str) -> bool {
-        let reader = Reader {
-            scope: Scope::Group,
-            own: self.group_configs(group).map(|own| (own, Source::Group)),
-            layers: self.layers,
-        };
-        reader.is_default("consumer.heartbeat.interval.ms")
+        const INTERVAL: &str = "consumer.heartbeat.interval.ms";
+        self.reader_of(group, INTERVAL).is_default(INTERVAL)
     }
 
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {

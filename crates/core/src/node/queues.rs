@@ -240,6 +240,7 @@ impl Node {
             groups,
             drills,
             shares,
+            inherited,
             settings,
             queue_watches,
             ..
@@ -249,6 +250,7 @@ impl Node {
             logs,
             drills,
             shares,
+            inherited,
             layers: layers(options, state),
             settings,
             lifts_budgets: options.lifts_budgets,

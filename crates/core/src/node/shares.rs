@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::{Node, check_name, layers};
 use crate::Refused;
+use crate::config::inherited::Inherited;
 use crate::config::{Reader, Scope, Source, Values};
 use crate::group::elastic::FailingRecord;
 use crate::ids::Now;
@@ -17,12 +18,20 @@ fn needs_share_group(setting: &str) -> bool {
     setting.starts_with("elastic.share.")
 }
 
+/// The setting by which a topic accepts dead letters.
+pub const ACCEPTS_LETTERS: &str = "errors.deadletterqueue.group.enable";
+
 /// The size of a batch with one letter that has no copy, at least.
 const LETTER_BYTES_MIN: u64 = 300;
 
-/// Returns the dead-letter topic among the settings of a group.
-pub(super) fn dead_letter_topic(configs: &Values) -> Option<&str> {
-    Some(configs.get(DEAD_LETTER_TOPIC)?.trim()).filter(|name| !name.is_empty())
+/// Returns the dead-letter topic of a group that has stored these settings.
+pub(super) fn dead_letter_topic<'a>(
+    inherited: &'a Inherited,
+    group: &str,
+    stored: Option<&'a Values>,
+) -> Option<&'a str> {
+    let values = inherited.deciding(group, stored, DEAD_LETTER_TOPIC)?;
+    Some(values.get(DEAD_LETTER_TOPIC)?.trim()).filter(|name| !name.is_empty())
 }
 
 impl Node {
@@ -37,6 +46,7 @@ impl Node {
             state: &self.state,
             logs: &self.logs,
             layers: layers(&self.options, &self.state),
+            inherited: &self.inherited,
             consumer_groups: &self.groups,
         };
         self.shares.open(context, now)
@@ -44,7 +54,8 @@ impl Node {
 
     /// Returns the settings of a share group, which need not exist.
     pub fn share_settings(&self, group: &str) -> ShareSettings {
-        ShareSettings::new(self.shares.configs(group, &self.state).as_deref(), self.layers())
+        let configs = self.inherited.below(group, self.state.group_configs(group));
+        ShareSettings::new(configs.as_deref(), self.layers())
     }
 
     /// Returns the names of the topics that a group of either kind subscribes to or has a position in.
@@ -94,23 +105,29 @@ impl Node {
     }
 
     /// Returns the partition of a dead-letter topic for the letters of a source partition, or what an operator must do.
-    pub fn dead_letter_partition(&self, name: &str, source_index: i32) -> Result<i32, Refused> {
-        const ENABLE: &str = "errors.deadletterqueue.group.enable";
+    /// `in_kafka` is the value of [`ACCEPTS_LETTERS`] that the topic has in Kafka, which applies unless one is stored.
+    pub fn dead_letter_partition(
+        &self,
+        name: &str,
+        source_index: i32,
+        in_kafka: Option<&String>,
+    ) -> Result<i32, Refused> {
         let reject = |message: String| Err(Refused::new(ErrorCode::InvalidConfig, message));
         match self.topic_by_name(name) {
             Some(topic)
                 if topic
                     .configs
-                    .get(ENABLE)
+                    .get(ACCEPTS_LETTERS)
+                    .or(in_kafka)
                     .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) =>
             {
                 Ok(source_index % topic.partitions().max(1))
             }
             Some(_) => reject(format!(
-                "the dead-letter topic {name} does not have {ENABLE}=true; set it"
+                "the dead-letter topic {name} does not have {ACCEPTS_LETTERS}=true; set it"
             )),
             None => reject(format!(
-                "the dead-letter topic {name} does not exist; create it with {ENABLE}=true"
+                "the dead-letter topic {name} does not exist; create it with {ACCEPTS_LETTERS}=true"
             )),
         }
     }
@@ -134,7 +151,7 @@ impl Node {
             resource: Resource::Group(id),
             configs,
         } = command
-            && dead_letter_topic(configs).is_none()
+            && dead_letter_topic(&self.inherited, id, Some(configs)).is_none()
         {
             self.groups.end_searches(id);
         }
@@ -213,8 +230,9 @@ impl Node {
         };
         let before = self.topic_by_name(name);
         let was_fit = before.is_none_or(|topic| self.why_unfit_for_letters(&topic.configs).is_none());
-        let mut groups = self.state.all_group_configs().values();
-        if was_fit && groups.any(|own| dead_letter_topic(own) == Some(name)) {
+        let mut groups = self.state.all_group_configs().iter();
+        if was_fit && groups.any(|(id, own)| dead_letter_topic(&self.inherited, id, Some(own)) == Some(name))
+        {
             let message = format!("{name} is the dead-letter topic of a group, and would not work: {why}");
             return Err(Refused::new(ErrorCode::InvalidConfig, message));
         }

@@ -29,7 +29,6 @@ mod change;
 mod fault;
 mod fresh;
 mod head;
-mod inherited;
 mod letters;
 mod look_ahead;
 mod members;
@@ -53,7 +52,6 @@ pub use acquire::{Delivery, LogView, Plan, ReadTask, ScanTask, Scanned, TimeTask
 pub use admin::{Blocker, PartitionView};
 pub use change::ShareChange;
 pub use fault::ShareFault;
-pub use inherited::KafkaSettings;
 pub use letters::{Letter, Letters, REDRIVE_GROUP_HEADER};
 pub use members::{Heartbeat, HeartbeatResponse, Member};
 pub use progress::Progress;
@@ -61,7 +59,8 @@ pub use sessions::{Acknowledgement, SessionRef, SessionRequest};
 pub use settings::{Order, ShareSettings};
 pub use truncation::LeaderEpoch;
 
-use crate::config::{Layers, Values};
+use crate::config::Layers;
+use crate::config::inherited::Inherited;
 use crate::group::Coordinator;
 use crate::ids::{LogId, Now, TopicId};
 use crate::log::Log;
@@ -99,8 +98,6 @@ pub struct ShareGroup {
     partitions: BTreeMap<PartitionKey, Partition>,
     /// It is about to move to another shard; volatile.
     is_leaving: bool,
-    /// In upstream mode, the settings that it takes from Kafka; volatile.
-    inherited: Values,
     deadline: Deadline,
 }
 
@@ -124,6 +121,7 @@ pub(crate) struct Context<'a> {
     pub(crate) state: &'a State,
     pub(crate) logs: &'a BTreeMap<LogId, Log>,
     pub(crate) layers: Layers<'a>,
+    pub(crate) inherited: &'a Inherited,
     pub(crate) consumer_groups: &'a Coordinator,
 }
 
@@ -185,7 +183,8 @@ impl<'a> Shares<'a> {
 
     /// Returns the settings of a group, which need not exist.
     pub fn settings(&self, group: &str) -> ShareSettings {
-        let configs = self.all.configs(group, self.context.state);
+        let stored = self.context.state.group_configs(group);
+        let configs = self.context.inherited.below(group, stored);
         ShareSettings::new(configs.as_deref(), self.context.layers)
     }
 

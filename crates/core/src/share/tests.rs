@@ -390,38 +390,3 @@ fn a_group_that_moves_to_a_shard_with_another_ordering_key_resumes_at_its_start(
         assert_eq!(partition.progress.slot_resume(2), resume, "{key}");
     }
 }
-
-#[test]
-fn kafkas_values_apply_unless_the_node_has_others() {
-    let values = |pairs: &[(&str, &str)]| {
-        let owned = pairs
-            .iter()
-            .map(|(name, value)| (name.to_string(), value.to_string()));
-        Values::from_iter(owned)
-    };
-    let mut world = World::new(&[], [1]);
-    let mut shares = world.node.shares_mut(world.now);
-    let mut of_kafka = KafkaSettings {
-        own: values(&[
-            ("share.auto.offset.reset", "latest"),
-            ("share.isolation.level", "read_committed"),
-            ("share.of.a.later.kafka", "1"),
-            ("elastic.share.order", "key"),
-        ]),
-        defaults: values(&[("share.delivery.count.limit", "9")]),
-    };
-    let inherited = shares.inheritable("g", of_kafka.clone()).unwrap();
-    shares.inherit("g", inherited);
-    let settings = shares.settings("g");
-    assert!(settings.is_read_committed);
-    assert_eq!(
-        (settings.reset, settings.delivery_limit, settings.order),
-        (OffsetReset::Earliest, 9, Order::None)
-    );
-    of_kafka
-        .own
-        .extend(values(&[("share.auto.offset.reset", "unheard_of")]));
-    assert!(shares.inheritable("g", of_kafka.clone()).is_ok());
-    let refused = shares.inheritable("other", of_kafka).unwrap_err();
-    assert!(refused.message().contains("unheard_of"), "{refused:?}");
-}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use anabranch_core::config::Values;
 use anabranch_core::elastic::{Mode, RecordOrder};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{Lsn, TopicId};
@@ -51,6 +52,7 @@ fn status_of(node: &Node, group: &str) -> GroupStatus {
     }
     let orders = read.iter().map(|topic| topics.record_order("", *topic));
     let inherited_order = orders.min().unwrap_or_default();
+    let stored = node.state().group_configs(group).into_iter();
     GroupStatus {
         exists: state.is_some(),
         order: order_name(node.order_of(group)).to_owned(),
@@ -61,5 +63,6 @@ fn status_of(node: &Node, group: &str) -> GroupStatus {
             .gains()
             .any(|(id, gain)| id == group && gain.obstacle.is_none()),
         can_be_released: false,
+        stored_settings: stored.flat_map(Values::keys).cloned().collect(),
     }
 }

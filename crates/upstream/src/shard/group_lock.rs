@@ -23,7 +23,7 @@ use super::acknowledgement::KafkaOffsets;
 use super::mirror::{Mirror, State};
 use super::passage::{self, Passage};
 use super::static_joins::{StaticJoin, StaticJoins};
-use super::{Host, RESERVED_PREFIX, Shard, topics};
+use super::{Host, RESERVED_PREFIX, Shard, group_settings, topics};
 use crate::cluster::Cluster;
 use crate::directory::Item;
 use crate::lock;
@@ -383,6 +383,7 @@ impl Admission {
             return Err(Refused::new(ErrorCode::InvalidGroupId, text));
         }
         super::spread::admit_early(shard, &self.group, &self.topics).await?;
+        group_settings::before_join(shard, &self.group).await;
         let failed = |failure| retriable(format!("the topics cannot be looked up: {failure}"));
         let unwatched = topics::unwatched(shard, &self.topics);
         topics::adopt(shard, &unwatched).await.map_err(failed)?;
@@ -473,6 +474,7 @@ pub(super) async fn resume(shard: &Shard<impl Host>, concerns: impl Fn(&str) -> 
         let held = all.filter(|(id, group)| node.groups().has_members(id) || !group.cursors.is_empty());
         Vec::from_iter(held.map(|(id, _)| id.clone()))
     });
+    group_settings::after_recovery(shard, &held).await;
     let (checking, mut checked) = mpsc::channel(1);
     for group in held {
         let lock = shard.locks.of(&group);

@@ -2,6 +2,7 @@
 //! and its retention deletes the letters of one that is behind too early.
 
 use anabranch_core::Refused;
+use anabranch_core::node::ACCEPTS_LETTERS;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchHeader, set_max_timestamp};
 use anabranch_wire::msg::ProduceRequest;
@@ -9,11 +10,47 @@ use anabranch_wire::msg::produce::{PartitionProduceData, PartitionProduceRespons
 use bytes::Bytes;
 
 use super::{Host, Shard, topics};
-use crate::Failure;
 use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::{Failure, directory};
 
 /// The start of the accepted timestamps advances until a second attempt arrives, by less than this many milliseconds.
 const RETRY_MARGIN_MS: i64 = 10_000;
+
+/// Returns whether Kafka has [`ACCEPTS_LETTERS`], as from 4.4 on. It asks about the topics of the state, which the node may describe.
+///
+/// # Errors
+/// Kafka does not respond.
+pub async fn kafka_stores_letter_setting(shard: &Shard<impl Host>) -> Result<bool, Failure> {
+    let settings = &shard.settings;
+    let names = [
+        settings.state_topic.clone(),
+        directory::topic_name(&settings.deployment),
+    ];
+    let described = crate::topics::configs(&settings.cluster, &names, &[ACCEPTS_LETTERS]).await?;
+    let mut found = described.values().flatten();
+    Ok(found.any(|configs| configs.contains_key(ACCEPTS_LETTERS)))
+}
+
+/// Returns the partition of a dead-letter topic. Asks Kafka whether the topic accepts letters, unless the node stores that.
+async fn partition(shard: &Shard<impl Host>, topic: &str, source_index: i32) -> Result<i32, Refused> {
+    let by_node = shard.read(|node| node.dead_letter_partition(topic, source_index, None));
+    let Err(refused) = by_node else { return by_node };
+    let names = [topic.to_owned()];
+    let described = crate::topics::configs(&shard.settings.cluster, &names, &[ACCEPTS_LETTERS]).await;
+    match described.and_then(|mut all| all.remove(topic).transpose()) {
+        Ok(configs) => {
+            let in_kafka = configs.as_ref().and_then(|configs| configs.get(ACCEPTS_LETTERS));
+            shard.read(|node| node.dead_letter_partition(topic, source_index, in_kafka))
+        }
+        Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition)) => Err(refused),
+        Err(failure) => Err(Refused::new(
+            failure.code_or(ErrorCode::RequestTimedOut),
+            format!(
+                "the node's account cannot read {ACCEPTS_LETTERS} of topic {topic} by DescribeConfigs: {failure}"
+            ),
+        )),
+    }
+}
 
 /// Produces dead letters as the service account, with `acks=all`.
 pub async fn write_letters(
@@ -33,7 +70,7 @@ pub async fn write_letters(
     topics::adopt(shard, &topics::missing(shard, [topic]))
         .await
         .map_err(failed)?;
-    let index = shard.read(|node| node.dead_letter_partition(topic, source_index))?;
+    let index = partition(shard, topic, source_index).await?;
     if let Some(kafka_ms) = cluster.shared.clock.now_ms(&cluster.runtime) {
         batch = dated(&batch, kafka_ms);
     }

@@ -28,7 +28,7 @@ use super::mirrored_offsets::{HEARTBEAT_INTERVAL, Mirrored};
 use super::offsets::{drop_cursors, drop_outdated};
 use super::other_members::remove_others;
 use super::role::PATIENCE;
-use super::{Host, Shard, passage, truncation};
+use super::{Host, Shard, group_settings, passage, truncation};
 use crate::description::Description;
 use crate::kafka::{Mutant, Task, unless};
 use crate::placeholder::{self, Occupants, Placeholder, SESSION};
@@ -278,6 +278,7 @@ impl<H: Host> Mirror<H> {
         if let Occupants::Others(who) = self.placeholder.occupants().await.map_err(refused)? {
             return Err(waits(&who));
         }
+        group_settings::before_join(&self.shard, &self.group).await;
         let imported = async {
             self.join().await?;
             self.import().await

@@ -14,7 +14,8 @@
 //! | [`empty_groups`] | Kafka's offsets of the groups whose members have left, for metrics |
 //! | [`topics`], `adoption`, `topic_settings`, `topic_usage` | Kafka's topics in the state; adding many at once; their settings; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
-//! | [`shares`], `share_locks`, `share_mirror`, `share_settings` | what share groups need from Kafka; which have their id locked; the task of one; its settings in Kafka |
+//! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
+//! | [`group_settings`] | the settings that groups have in Kafka, and the brokers' bounds |
 //! | `letters` | writing dead letters, and their timestamps |
 
 pub mod acknowledgement;
@@ -24,6 +25,7 @@ pub mod data_format;
 pub mod empty_groups;
 mod former_topics;
 pub mod group_lock;
+pub mod group_settings;
 mod lease;
 mod letters;
 mod mirror;
@@ -37,7 +39,6 @@ mod role;
 mod session_grace;
 mod share_locks;
 mod share_mirror;
-mod share_settings;
 pub mod shares;
 mod split_bounds;
 mod split_mark;
@@ -49,7 +50,6 @@ mod topic_usage;
 pub mod topics;
 mod truncation;
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use anabranch_core::group::history::{Event, EventKind};
@@ -177,8 +177,7 @@ pub struct ShardState {
     runtime: Runtime,
     mark: split_mark::SplitMark,
     share_locks: share_locks::ShareLocks,
-    /// Kafka did not know the resource type "group" when it was last asked for the settings of one.
-    lacks_group_settings: AtomicBool,
+    readings: group_settings::Readings,
     empty_groups: empty_groups::EmptyGroups,
     topics: topics::Directory,
     adoptions: adoption::Batches,
@@ -203,7 +202,7 @@ impl ShardState {
             mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
             settings: settings.clone(),
             share_locks: share_locks::ShareLocks::default(),
-            lacks_group_settings: AtomicBool::new(false),
+            readings: group_settings::Readings::default(),
             empty_groups: empty_groups::EmptyGroups::default(),
             topics: topics::Directory::default(),
             adoptions: adoption::Batches::default(),

@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::split_bounds::Unreported;
 use super::spread::{self, Seat};
 use super::{
-    FIRST_WRITE, Host, Settings, Shard, ShardState, data_format, group_lock, lease, offsets, session_grace,
-    share_locks, topics,
+    FIRST_WRITE, Host, Settings, Shard, ShardState, data_format, group_lock, group_settings, lease, offsets,
+    session_grace, share_locks, topics,
 };
 use crate::Failure;
 use crate::directory::Profile;
@@ -384,6 +384,7 @@ impl<D: Driver> Supervisor<'_, D> {
             return Err(Error::Deposed);
         }
         share_locks::resume(&shard, |_| true);
+        group_settings::follow(&shard);
         shard.spawn(topics::watch_bounds(shard.clone()));
         shard.spawn(topics::watch_topics(shard.clone()));
         shard.spawn(offsets::watch_given_back(shard.clone()));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::Refused;
-use anabranch_core::config::Values;
+use anabranch_core::config::inherited::GroupType;
 use anabranch_core::group::{FetchedOffset, InheritedOffsets};
 use anabranch_core::ids::{Lsn, Offset, TopicId};
 use anabranch_core::node::Node;
@@ -23,8 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::share_locks::{Errand, Status};
-use super::share_settings::{self, Unknown};
-use super::{Host, Shard, topics};
+use super::{Host, Shard, group_settings, topics};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 use crate::placeholder::{self, LeaderEpochs, Occupants, Offsets, Placeholder, SESSION};
@@ -36,7 +35,6 @@ const NO_OFFSET: Offset = -1;
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-const SETTINGS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Records are delivered for so long after a heartbeat, which ends before Kafka lets others in.
 const HELD_FOR: Duration = SESSION.saturating_sub(Duration::from_secs(15));
@@ -92,8 +90,6 @@ pub(super) struct ShareMirror<H> {
     /// The offsets that Kafka may have. Those that are in doubt have no metadata here.
     mirrored: Offsets,
     warned_at: Option<Instant>,
-    /// When the group's settings in Kafka were last asked for.
-    settings_asked_at: Instant,
 }
 
 impl<H: Host> ShareMirror<H> {
@@ -108,7 +104,6 @@ impl<H: Host> ShareMirror<H> {
             confirmed_at: None,
             mirrored: Offsets::new(),
             warned_at: None,
-            settings_asked_at: shard.now(),
         }
     }
 
@@ -134,7 +129,6 @@ impl<H: Host> ShareMirror<H> {
                 let _ = self.placeholder.leave().await;
                 return self.shard.share_locks.remove(&self.group);
             }
-            self.follow_settings().await;
             errand = self
                 .shard
                 .runtime
@@ -178,30 +172,12 @@ impl<H: Host> ShareMirror<H> {
         Ok(self.mirror().await?)
     }
 
-    /// Takes up changes of the group's settings in Kafka, without delaying the next heartbeat for long.
-    async fn follow_settings(&mut self) {
-        if self.shard.now() < self.settings_asked_at + SETTINGS_INTERVAL {
-            return;
-        }
-        self.settings_asked_at = self.shard.now();
-        let refresh = share_settings::refresh(&self.shard, &self.group);
-        let refreshed = self.shard.runtime.within(HEARTBEAT_INTERVAL, refresh).await;
-        if let Some(Err(Unknown::Lasting(refused))) = refreshed {
-            self.warn(refused.message());
-        }
-    }
-
-    /// Returns the values that the group takes from Kafka. A group that exists is served without them, if Kafka denies them.
-    async fn settings(&mut self) -> Result<Option<Values>, Obstacle> {
-        self.settings_asked_at = self.shard.now();
-        match share_settings::fetch(&self.shard, &self.group).await {
-            Ok(values) => Ok(Some(values)),
-            Err(Unknown::Transient(failure)) => Err(Obstacle::Request(failure)),
-            Err(Unknown::Lasting(refused)) if self.exists() => {
-                self.warn(refused.message());
-                Ok(None)
-            }
-            Err(Unknown::Lasting(refused)) => Err(Obstacle::Local(refused)),
+    /// Reads the group's settings in Kafka. A group that exists is served even if they cannot all apply.
+    async fn read_settings(&self) -> Result<(), Obstacle> {
+        group_settings::read(&self.shard, &self.group).await?;
+        match group_settings::obstacle(&self.shard, &self.group, GroupType::Share) {
+            Some(refused) if !self.exists() => Err(Obstacle::Local(refused)),
+            _ => Ok(()),
         }
     }
 
@@ -270,7 +246,7 @@ impl<H: Host> ShareMirror<H> {
             return Err(Obstacle::Taken(who));
         }
         let before = self.committed().await?;
-        let settings = self.settings().await?;
+        self.read_settings().await?;
         let listed = before
             .into_iter()
             .map(|(topic, all)| (topic, all.into_keys().collect()))
@@ -281,18 +257,15 @@ impl<H: Host> ShareMirror<H> {
         let offsets = self.committed().await?;
         let missing = topics::missing(&self.shard, offsets.keys().map(String::as_str));
         topics::adopt(&self.shard, &missing).await?;
-        self.mirrored = self.import(&offsets, settings).map_err(Obstacle::Local)?;
+        self.mirrored = self.import(&offsets).map_err(Obstacle::Local)?;
         Ok(())
     }
 
     /// Creates the group unless it exists, and takes the offsets that are newer than its own. Returns all of them.
-    fn import(&self, offsets: &InheritedOffsets, settings: Option<Values>) -> Result<Offsets, Refused> {
+    fn import(&self, offsets: &InheritedOffsets) -> Result<Offsets, Refused> {
         let (is_new, mut found) = (!self.exists(), Offsets::new());
         self.shard.share(|shares| {
             shares.ensure_group(&self.group)?;
-            if let Some(values) = settings {
-                shares.inherit(&self.group, values);
-            }
             for (name, one) in each(offsets) {
                 let Some(topic) = shares.state().topic_by_name(name) else {
                     continue;

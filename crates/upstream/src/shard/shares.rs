@@ -17,10 +17,9 @@ use anabranch_engine::journal::Appender;
 use anabranch_engine::share::ShareFetch;
 use anabranch_wire::ErrorCode;
 
-pub use super::letters::write_letters;
-use super::share_settings::Unknown;
+pub use super::letters::{kafka_stores_letter_setting, write_letters};
 use super::{
-    Host, Locked, RESERVED_PREFIX, Shard, bounds, share_locks, share_mirror, share_settings, topics,
+    Host, Locked, RESERVED_PREFIX, Shard, bounds, group_settings, share_locks, share_mirror, topics,
 };
 
 /// How long a fetch waits for its group's lock in Kafka.
@@ -63,11 +62,9 @@ pub async fn admit(shard: &Shard<impl Host>, group: &str, names: &[String]) -> R
     if is_new {
         return Ok(());
     }
-    // Where the group starts in a further topic may have been set just now. The group's mirror reports a lasting failure.
-    match share_settings::refresh(shard, group).await {
-        Err(Unknown::Transient(failure)) => Err(share_mirror::refusal(&failure)),
-        Ok(()) | Err(Unknown::Lasting(_)) => Ok(()),
-    }
+    // Where the group starts in a further topic may have been set just now.
+    let read = group_settings::read(shard, group).await;
+    read.map(drop).map_err(|failure| share_mirror::refusal(&failure))
 }
 
 /// Deletes an empty group durably, with its offsets and its lock in Kafka.

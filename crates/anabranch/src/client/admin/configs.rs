@@ -1,7 +1,8 @@
 //! Configuration of topics, groups and brokers.
 
 use anabranch_client::Route;
-use anabranch_core::config::{Source, Values};
+use anabranch_core::config::inherited::is_elastic;
+use anabranch_core::config::{Scope, Source, Values, lookup};
 use anabranch_server::admin::model::DataFormat;
 use anabranch_server::discovery::{self, GroupStatus, LimitOrigins};
 use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
@@ -212,12 +213,14 @@ impl Admin {
             .collect())
     }
 
-    /// Returns the settings that each group has of its own, in the order of `groups`.
+    /// Returns the settings that each group has of its own, in the order of `groups`. It leaves out those that only Kafka
+    /// knows, which no file can have.
     pub(crate) fn own_settings(&self, groups: &[String]) -> Outcome<PerName<Values>> {
         let own = |entries: Vec<ConfigEntry>| {
             let own = entries
                 .into_iter()
-                .filter(|entry| entry.source == Source::Group as i32);
+                .filter(|entry| entry.source == Source::Group as i32)
+                .filter(|entry| is_elastic(&entry.name) || lookup(Scope::Group, &entry.name).is_some());
             own.map(|entry| (entry.name, entry.value)).collect()
         };
         let all = self.group_configs(groups)?.into_iter();

@@ -135,8 +135,12 @@ impl Present {
         for name in FileLimits::LISTED.into_iter().chain(OrderSettings::RECORDED) {
             self.keep(&mut after, name);
         }
-        // At a node these are stored in Kafka, where others may have set them.
-        let is_of_kafka = |name: &&String| self.status.can_be_released && !name.starts_with("elastic.");
+        // Kafka stores these, and others may have set them.
+        let is_of_kafka = |name: &&String| {
+            self.status.can_be_released
+                && !name.starts_with("elastic.")
+                && !self.status.stored_settings.contains(name)
+        };
         for name in own
             .keys()
             .filter(is_of_kafka)

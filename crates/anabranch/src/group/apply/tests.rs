@@ -194,7 +194,7 @@ fn the_limits_of_a_file_are_sent_when_they_differ_from_the_former_or_no_longer_h
 }
 
 #[test]
-fn a_setting_of_kafka_that_the_file_lacks_stays_at_a_node() {
+fn a_setting_of_kafka_that_the_file_lacks_stays_if_kafka_stores_it() {
     for is_node in [false, true] {
         let mut group = present("slices.max=2", |_| {});
         group.status.can_be_released = is_node;
@@ -203,6 +203,8 @@ fn a_setting_of_kafka_that_the_file_lacks_stays_at_a_node() {
             .insert("share.auto.offset.reset".to_owned(), "earliest".to_owned());
         let after = group.listed(&Values::new()).after;
         assert_eq!(after.len(), usize::from(is_node), "{after:?}");
+        group.status.stored_settings = group.own.keys().cloned().collect();
+        assert_eq!(group.listed(&Values::new()).after, Values::new());
     }
 }
 

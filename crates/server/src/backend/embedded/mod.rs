@@ -112,7 +112,7 @@ impl Backend for Embedded {
         batch: Bytes,
     ) -> Later<'a, (), Refused> {
         Box::pin(async move {
-            let index = self.with(|core| core.node().dead_letter_partition(topic, source_index))?;
+            let index = self.with(|core| core.node().dead_letter_partition(topic, source_index, None))?;
             let appended = self.produce(topic, index, batch).await?;
             let durable = self.shared.durable.reached(appended.after).await;
             durable.map_err(|_| Refused::new(ErrorCode::KafkaStorageError, "the disk has failed"))

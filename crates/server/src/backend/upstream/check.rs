@@ -404,7 +404,7 @@ impl Inspector<'_> {
         self.found.push(match response.map(|response| error_code(response.error_code)) {
             Ok(ErrorCode::GroupAuthorizationFailed) => {
                 self.commands.allow(&[Operation::Read], "group", group);
-                let text = format!("the service account lacks Read on the group {group}; it also needs that on each group that uses a node");
+                let text = format!("the service account lacks Read on the group {group}; it also needs Read and DescribeConfigs on each group that uses a node");
                 Checked::Error(text, SEE_COMMANDS)
             }
             Ok(_) => Checked::Good(format!("the service account may join the group {group}")),

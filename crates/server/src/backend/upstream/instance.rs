@@ -265,9 +265,11 @@ impl Instance {
         let dispatch = Dispatch::new(&self.broker, route);
         let (broker, admin) = (&self.broker, sockets.admin(&self.broker, info));
         if let Some((peers, tenure)) = self.shard.peers.clone().zip(self.shard.tenure()) {
-            self.tasks.push(tokio::spawn(
-                peers.run(Arc::clone(broker), Relayed::new(admin.clone())),
-            ));
+            self.tasks.push(tokio::spawn(peers.run(
+                Arc::clone(&self.shard),
+                Arc::clone(broker),
+                Relayed::new(admin.clone()),
+            )));
             self.tasks.push(tokio::spawn(follow_security(
                 Arc::clone(broker),
                 tenure.security_changes(),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anabranch_core::Refused;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use anabranch_upstream::directory::{Item, Mailbox, Question, Responses};
+use anabranch_upstream::shard::group_settings::{self, Changes};
 use anabranch_upstream::shard::spread::{Location, Stay, Tenure};
 use anabranch_wire::ErrorCode;
 use axum::body::{Body, BodyDataStream, to_bytes};
@@ -62,7 +63,31 @@ enum Ask {
         group: String,
         changes: Vec<(String, i8, Option<String>)>,
         replaces: bool,
+        #[serde(default)]
+        in_kafka: Option<KafkaStep>,
     },
+}
+
+/// How far Kafka's part of a change of a group's settings has come.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum KafkaStep {
+    /// The group's node checks that it would apply the values.
+    Planned(Changes),
+    /// The group's node reads them from Kafka.
+    Stored(Changes),
+}
+
+impl KafkaStep {
+    async fn run(&self, shard: &Shard, group: &str) -> Result<(), Refused> {
+        match self {
+            Self::Planned(changes) => group_settings::check_changes(shard, group, changes),
+            Self::Stored(changes) => {
+                let read = group_settings::await_changes(shard, group, changes).await;
+                read.map_err(|failure| Refused::new(ErrorCode::RequestTimedOut, failure.to_string()))
+            }
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -338,6 +363,7 @@ impl Peers {
         group: &str,
         changes: &[AlterConfig],
         replaces: bool,
+        in_kafka: KafkaStep,
     ) -> Result<(), Refused> {
         let (subject, deadline) = (Subject::Group(group.to_owned()), Instant::now() + SEARCH_TIME);
         let changes = changes
@@ -348,6 +374,7 @@ impl Peers {
             group: group.to_owned(),
             changes,
             replaces,
+            in_kafka: Some(in_kafka),
         };
         while !self.tenure.locate(item(&subject)).is_served() {
             if let Some(node) = self.node_of(&subject)
@@ -370,19 +397,20 @@ impl Peers {
     }
 
     /// Serves the other nodes.
-    pub(super) async fn run(self, broker: Arc<Broker>, api: Relayed) {
+    pub(super) async fn run(self, shard: Arc<Shard>, broker: Arc<Broker>, api: Relayed) {
         let mailbox = Arc::clone(&self.mailbox);
         mailbox
             .run(move |question| {
                 until_drained(
                     &broker,
-                    self.clone().respond(Arc::clone(&broker), api.clone(), question),
+                    self.clone()
+                        .respond(Arc::clone(&shard), Arc::clone(&broker), api.clone(), question),
                 );
             })
             .await;
     }
 
-    async fn handle(&self, broker: &Broker, api: Relayed, ask: &[u8]) -> Option<Response> {
+    async fn handle(&self, shard: &Shard, broker: &Broker, api: Relayed, ask: &[u8]) -> Option<Response> {
         Some(match serde_json::from_slice(ask).ok()? {
             Ask::Http(asked) => {
                 let mut request = Request::builder().method(asked.method.as_str()).uri(asked.uri);
@@ -400,6 +428,7 @@ impl Peers {
                 group,
                 changes,
                 replaces,
+                in_kafka,
             } => {
                 let change = |(name, op, value)| {
                     Some(AlterConfig {
@@ -410,7 +439,11 @@ impl Peers {
                 };
                 let changes: Vec<_> = changes.into_iter().map(change).collect::<Option<_>>()?;
                 let check = async {
-                    let refused = super::api::check_group_configs(broker, &group, &changes, replaces).err();
+                    let mut refused =
+                        super::api::check_group_configs(broker, &group, &changes, replaces).err();
+                    if let Some(step) = in_kafka.filter(|_| refused.is_none()) {
+                        refused = step.run(shard, &group).await.err();
+                    }
                     axum::Json(refused.map(|why| (why.code().code(), why.message().to_owned())))
                         .into_response()
                 };
@@ -419,7 +452,7 @@ impl Peers {
         })
     }
 
-    async fn respond(self, broker: Arc<Broker>, api: Relayed, question: Question) {
+    async fn respond(self, shard: Arc<Shard>, broker: Arc<Broker>, api: Relayed, question: Question) {
         let failure = |text: &str| {
             refused(
                 StatusCode::BAD_GATEWAY,
@@ -427,7 +460,7 @@ impl Peers {
                 &format!("node {} {text}", self.own),
             )
         };
-        let response = self.handle(&broker, api, &question.payload).await;
+        let response = self.handle(&shard, &broker, api, &question.payload).await;
         let mut response = response.unwrap_or_else(|| failure("does not know this request; upgrade it"));
         while !is_stream(&response) {
             let status = response.status().as_u16().to_be_bytes();

@@ -201,7 +201,7 @@ async fn a_dead_letter_has_the_time_of_kafkas_clock() {
 }
 
 #[tokio::test]
-async fn the_settings_of_a_group_in_kafka_apply_unless_the_node_stores_others() {
+async fn the_settings_of_a_group_in_kafka_apply_wherever_they_were_sent() {
     const RESET: &str = "share.auto.offset.reset";
     for (at_node, first) in [(None, 0), (Some("latest"), 2)] {
         let kafka = upstream::kafka().await;

@@ -148,26 +148,19 @@ async fn a_slow_write_to_kafka_is_not_blamed_on_a_disk() {
 }
 
 #[tokio::test]
-async fn the_groups_with_settings_are_the_nodes() {
+async fn the_groups_with_settings_are_kafkas_and_the_nodes() {
     const GROUP: i8 = 32;
     let kafka = kafka().await;
     let node = node(&kafka).await;
     let mut through = client(&node).await;
-    for (client, group) in [(&mut kafka.client().await, "in-kafka"), (&mut through, "here")] {
-        let resources = vec![incremental_alter_configs::AlterConfigsResource {
-            resource_type: GROUP,
-            resource_name: group.to_owned(),
-            configs: vec![incremental_alter_configs::AlterableConfig {
-                name: "consumer.session.timeout.ms".to_owned(),
-                config_operation: 0,
-                value: Some("50000".to_owned()),
-            }],
-        }];
-        let request = IncrementalAlterConfigsRequest {
-            resources,
-            validate_only: false,
-        };
-        assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
+    for (group, name) in [
+        ("in-kafka", "consumer.session.timeout.ms"),
+        ("both", "consumer.session.timeout.ms"),
+        ("both", "elastic.rate.ahead.ms"),
+        ("here", "elastic.rate.ahead.ms"),
+    ] {
+        let request = request::set_config(GROUP, group, name, "50000");
+        assert_eq!(through.call(1, &request).await.responses[0].error_code, 0);
     }
     for resource_types in [vec![GROUP], vec![2, GROUP], Vec::new()] {
         let listed = through
@@ -177,10 +170,9 @@ async fn the_groups_with_settings_are_the_nodes() {
             .config_resources
             .iter()
             .filter(|resource| resource.resource_type == GROUP);
-        assert_eq!(
-            Vec::from_iter(groups.map(|resource| &resource.resource_name)),
-            ["here"]
-        );
+        let mut names = Vec::from_iter(groups.map(|resource| &resource.resource_name));
+        names.sort();
+        assert_eq!(names, ["both", "here", "in-kafka"]);
     }
     assert_eq!(through.call(5, &ListGroupsRequest::default()).await.groups, []);
 }

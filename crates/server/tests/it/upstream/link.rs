@@ -73,10 +73,53 @@ pub(crate) struct Faults {
     pub(crate) has_no_group_settings: bool,
     /// Its groups of KIP-848 appear as groups of the streams protocol.
     pub(crate) has_streams_groups: bool,
+    /// Groups and topics have no settings for dead letters, as before Kafka 4.4.
+    pub(super) has_no_letter_settings: bool,
+    /// The node may describe the settings of no group.
+    pub(super) denies_settings: bool,
+    /// The name of a setting of a later Kafka, which every group has set to 1.
+    pub(super) later_setting: Option<&'static str>,
     /// The `default.replication.factor` that CreateTopics reports, as if brokers were registered and down.
     pub(super) default_replicas: Option<i16>,
     /// Returns whether a topic policy allows a new topic.
     pub(super) policy: Option<fn(&create_topics::CreatableTopic) -> bool>,
+}
+
+impl Faults {
+    fn concern_settings(&self) -> bool {
+        self.has_no_group_settings
+            || self.has_no_letter_settings
+            || self.denies_settings
+            || self.later_setting.is_some()
+    }
+
+    fn change_settings(&self, result: &mut describe_configs::DescribeConfigsResult) {
+        let is_group = result.resource_type == 32;
+        if self.has_no_letter_settings {
+            result
+                .configs
+                .retain(|config| !config.name.starts_with("errors."));
+        }
+        if let Some(name) = self.later_setting.filter(|_| is_group) {
+            result
+                .configs
+                .push(describe_configs::DescribeConfigsResourceResult {
+                    name: name.to_owned(),
+                    value: Some("1".to_owned()),
+                    config_source: 8,
+                    ..Default::default()
+                });
+        }
+        let error = if is_group && self.has_no_group_settings {
+            ErrorCode::InvalidRequest
+        } else if is_group && self.denies_settings {
+            ErrorCode::GroupAuthorizationFailed
+        } else {
+            return;
+        };
+        result.error_code = error.code();
+        result.configs.clear();
+    }
 }
 
 pub(crate) struct Link {
@@ -347,17 +390,18 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
             )
             .await
         }
-        (ApiKey::DescribeConfigs, _) if faults.has_no_group_settings => {
-            let reject = |response: &mut DescribeConfigsResponse| {
-                for result in response
-                    .results
-                    .iter_mut()
-                    .filter(|result| result.resource_type == 32)
-                {
-                    result.error_code = ErrorCode::InvalidRequest.code();
-                }
-            };
-            exchange(kafka, incoming, |_: &mut DescribeConfigsRequest| {}, reject).await
+        (ApiKey::DescribeConfigs, _) if faults.concern_settings() => {
+            exchange(
+                kafka,
+                incoming,
+                |_: &mut DescribeConfigsRequest| {},
+                |response| {
+                    for result in &mut response.results {
+                        faults.change_settings(result);
+                    }
+                },
+            )
+            .await
         }
         (ApiKey::CreateTopics, _) if faults.default_replicas.is_some() => {
             let factor = faults.default_replicas?;

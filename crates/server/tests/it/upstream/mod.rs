@@ -13,6 +13,7 @@ mod empty_groups;
 mod fitness;
 pub(crate) mod groups;
 mod journal;
+mod kafka_settings;
 mod late_changes;
 pub(crate) mod link;
 mod mirror;

@@ -4,22 +4,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_core::group::{Effects, Observed};
+use anabranch_core::config::inherited::GroupType;
+use anabranch_core::group::{Brakes, Effects, Observed};
 use tokio::time::Instant;
 
 use super::taking::NotTaken;
 use super::urgent::UrgentPartitions;
 use super::{Passage, copy_offsets, observe, released, remove_stale_placeholder, suspended};
 use crate::description::{Description, direct_members};
-use crate::shard::Host;
 use crate::shard::group_lock::retriable;
 use crate::shard::mirror::{Mirror, Reply, State};
+use crate::shard::{Host, group_settings};
 use crate::{Failure, lock};
 
 const TICK: Duration = Duration::from_millis(250);
 
 /// How often Kafka is asked for the group's members and offsets.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The group's settings in Kafka are read at most so long before an attempt to take it.
+const SETTINGS_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A group is not taken for so long after it had a direct member, which may only be restarting.
 const DIRECT_MEMBER_TIME: Duration = Duration::from_secs(30);
@@ -65,7 +69,7 @@ impl<H: Host> Mirror<H> {
             let is_newly_suspended = is_suspended && !was_suspended;
             was_suspended = is_suspended;
             failed.take_if(|(_, until)| is_newly_suspended || self.shard.now() >= *until);
-            let is_wanted = self.review(failed.as_ref().map(|(why, _)| why), is_suspended);
+            let is_wanted = self.review(failed.as_ref().map(|(why, _)| why), &brakes);
             self.follow_suspended_parts(&brakes, is_wanted);
             if !is_wanted && !is_requested {
                 continue;
@@ -73,6 +77,8 @@ impl<H: Host> Mirror<H> {
             let taken = if brakes.is_suspended {
                 patience = PATIENCE_MIN;
                 self.take_immediately().await
+            } else if let Err(why) = self.check_settings().await {
+                Err(why)
             } else if is_suspended {
                 patience = PATIENCE_MIN;
                 self.take_for_request().await
@@ -105,6 +111,21 @@ impl<H: Host> Mirror<H> {
                 }
             }
         }
+    }
+
+    /// Returns why the group's settings in Kafka keep it there, by their last reading.
+    fn obstacle_in_settings(&self) -> Option<String> {
+        let refused = group_settings::obstacle(&self.shard, &self.group, GroupType::Consumer)?;
+        Some(format!(
+            "Kafka coordinates the group, since {}",
+            refused.message()
+        ))
+    }
+
+    async fn check_settings(&self) -> Result<(), NotTaken> {
+        group_settings::read_if_older(&self.shard, &self.group, SETTINGS_AGE_MAX).await?;
+        self.obstacle_in_settings()
+            .map_or(Ok(()), |why| Err(NotTaken::Obstacle(why)))
     }
 
     fn reject_requests(&self, why: &str) {
@@ -187,20 +208,22 @@ impl<H: Host> Mirror<H> {
     }
 
     /// Reports to the coordinator why the group cannot be taken. Returns whether it is to be taken now.
-    fn review(&self, failure: Option<&String>, is_suspended: bool) -> bool {
+    fn review(&self, failure: Option<&String>, brakes: &Brakes) -> bool {
+        // No setting matters while the members get no records.
+        let in_settings = self.obstacle_in_settings().filter(|_| !brakes.is_suspended);
         let (passage, has_lease) = (lock(&self.lock.passage), self.shard.lease.holds());
         let obstacle = if passage.direct_members > 0 {
             Some(format!(
                 "Kafka coordinates the group, since {}",
                 direct_members(passage.direct_members)
             ))
-        } else if passage.awaits_direct_member(self.shard.now()) && !is_suspended {
+        } else if passage.awaits_direct_member(self.shard.now()) && !brakes.suspends_any() {
             let seconds = DIRECT_MEMBER_TIME.as_secs();
             Some(format!(
                 "Kafka coordinates the group until its last direct member has been gone for {seconds} s"
             ))
         } else if has_lease {
-            failure.cloned()
+            in_settings.or_else(|| failure.cloned())
         } else {
             Some("Kafka coordinates the group while the state topic cannot be written".to_owned())
         };

@@ -2,6 +2,7 @@
 
 use anabranch_wire::ErrorCode;
 
+use crate::config::ConsumerGroupSettings;
 use crate::group::JoinAnswer;
 use crate::group::tests::fixture::{Bench, modern};
 
@@ -103,4 +104,21 @@ fn a_member_that_only_commits_stays_once_it_need_not_rejoin() {
     bench.leave(&newcomer.member_id, None);
     commit_for(&mut bench, (&owner, &newcomer), 60_000);
     assert!(is_member(&bench, &owner.member_id));
+}
+
+#[test]
+fn a_longer_timeout_that_is_learned_after_a_recovery_applies_to_the_first_session() {
+    let mut bench = Bench::new(&[("t", 1)]);
+    bench.consumer(&modern("a", &["t"])).unwrap();
+    bench.restart();
+    let times = ConsumerGroupSettings {
+        session_timeout_ms: 180_000,
+        heartbeat_interval_ms: 1_000,
+    };
+    bench.coordinator.set_own_settings("g", Some(times));
+    bench.coordinator.lengthen_first_sessions("g", 45_000);
+    bench.pass(179_999);
+    assert!(is_member(&bench, "a"));
+    bench.pass(1);
+    assert!(!bench.coordinator.is_member("g", "a"));
 }

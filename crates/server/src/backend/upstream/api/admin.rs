@@ -1,5 +1,6 @@
 //! Forwards the admin APIs about Kafka itself: ACLs, users, quotas, replicas, the quorum and transactions.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ pub(super) fn forward(routed: Routed<'_, '_>, route: Route) -> Handled {
     let key = call.header.api_key;
     if key == ListConfigResources {
         let types = decode::<ListConfigResourcesRequest>(call, incoming)?.resource_types;
-        // The settings of groups are the shard's, so Kafka is not asked, and may be too old for the request.
+        // The shard has settings of groups too, so the node responds even if Kafka is too old for the request.
         if types == [GROUP] {
             return served(routed, |_| vec![configured(BROKER, "")], list_configured_groups);
         }
@@ -175,15 +176,41 @@ fn reassign(shard: Arc<Shard>, call: Call<'_>, request: AlterPartitionReassignme
     pass(shard, call, request, Target::Controller, timeout_ms)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
+/// Adds the groups that a list lacks.
+fn add_groups(all: &mut Vec<list_config_resources::ConfigResource>, groups: &BTreeSet<String>) {
+    let mut groups = groups.clone();
+    for listed in all.iter().filter(|listed| listed.resource_type == GROUP) {
+        groups.remove(&listed.resource_name);
+    }
+    add(all, groups, |group, to| {
+        (to.resource_type, to.resource_name) = (GROUP, group);
+    });
+}
+
+/// Lists the groups that have settings at the shard, and those in Kafka if it lists them to the client.
 fn list_configured_groups(shard: Arc<Shard>, call: Call<'_>, request: ListConfigResourcesRequest) -> Handled {
     if !shard.is_owner {
         return Err(Close::Standby);
     }
-    api::configs::list_resources(call, request)
+    if call.access.is_none() && shard.node.has_identity {
+        return api::configs::list_resources(call, request);
+    }
+    call.prepare(|mut call| async move {
+        let listed = match call_any(&shard, &call, Target::Any, 1..=1, &request, patience(0)).await {
+            Ok(response) => response.config_resources,
+            Err(failure) if failure.is_transient() => return Err(lost(failure)),
+            Err(_) => Vec::new(),
+        };
+        let groups = listed.into_iter().map(|group| group.resource_name).collect();
+        let mut call = call.call();
+        call.amend(move |response: &mut ListConfigResourcesResponse| {
+            add_groups(&mut response.config_resources, &groups);
+        });
+        api::configs::list_resources(call, request)
+    })
 }
 
-/// Lists the nodes and the shard's groups in place of Kafka's, whose configurations a client cannot reach.
+/// Lists the nodes in place of Kafka's brokers, whose configurations a client cannot reach, and adds the shard's groups.
 fn list_config_resources(
     shard: Arc<Shard>,
     mut call: Call<'_>,
@@ -197,7 +224,7 @@ fn list_config_resources(
     }
     let groups = call.broker.with(|core| {
         let groups = core.node().state().groups_with_configs();
-        Vec::from_iter(groups.filter(|_| wants_groups).map(str::to_owned))
+        groups.filter(|_| wants_groups).map(str::to_owned).collect()
     });
     call.amend(move |response: &mut ListConfigResourcesResponse| {
         if response.error_code != 0 {
@@ -205,10 +232,8 @@ fn list_config_resources(
         }
         let all = &mut response.config_resources;
         let has_brokers = all.iter().any(|one| one.resource_type == BROKER);
-        all.retain(|one| !matches!(one.resource_type, BROKER | BROKER_LOGGER | GROUP));
-        add(all, &groups, |group, to| {
-            (to.resource_type, to.resource_name) = (GROUP, group.clone());
-        });
+        all.retain(|one| !matches!(one.resource_type, BROKER | BROKER_LOGGER));
+        add_groups(all, &groups);
         add(all, nodes.iter().filter(|_| has_brokers), |node, to| {
             (to.resource_type, to.resource_name) = (BROKER, node.node_id.to_string());
         });

@@ -1,35 +1,49 @@
-//! Configurations. A topic's are Kafka's, but for `elastic.*`. Those of groups and brokers are the shard's.
+//! Configurations. Those of topics and groups are Kafka's, but for `elastic.*` and [what Kafka lacks](super::kafka_configs).
+//! Those of brokers are the shard's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
+use anabranch_core::config::inherited::is_elastic;
 use anabranch_core::config::{Scope, find};
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::CONFIG_VALUE_BYTES_MAX;
 use anabranch_core::meta::{self, Command};
-use anabranch_core::node::{AlterConfig, AlterOp, Node, Requested};
+use anabranch_core::node::{ACCEPTS_LETTERS, AlterConfig, AlterOp, Node, Requested};
 use anabranch_core::ordering::{self, OrderBy};
-use anabranch_upstream::cluster::{TIMEOUT, Target};
-use anabranch_upstream::shard::{spread, topics};
-use anabranch_upstream::{Failure, error_code};
+use anabranch_upstream::Failure;
+use anabranch_upstream::shard::{shares, spread, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::identity::call_any;
-use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, versions};
+use super::kafka_configs::{self, KafkaPart, concerns_letters, forward, unconfirmed};
+use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode};
+use crate::api::check_partitions;
 use crate::api::dispatch::{Call, OwnedCall};
-use crate::api::{self, check_names, check_partitions};
+use crate::backend::upstream::peers::KafkaStep;
 use crate::broker::Broker;
 
 pub(super) const TOPIC: i8 = 2;
 pub(super) const GROUP: i8 = 32;
 
-/// Returns whether the shard keeps a setting. The node writes dead letters itself, and Kafka before 4.4 lacks their settings.
-pub(super) fn is_elastic(key: &str) -> bool {
-    key.starts_with("elastic.") || key.starts_with("errors.deadletterqueue.")
+/// Returns whether the shard may store a setting of a topic or of the brokers. Kafka before 4.4 lacks those of dead letters.
+pub(super) fn may_be_kept(key: &str) -> bool {
+    is_elastic(key) || concerns_letters(key)
+}
+
+/// Removes the changes of a topic that Kafka stores from those that the shard may, and returns them.
+pub(super) async fn take_kafkas(
+    shard: &Shard,
+    changes: &mut Vec<AlterConfig>,
+) -> Result<Vec<AlterConfig>, Failure> {
+    let is_shared = |change: &AlterConfig| change.name == ACCEPTS_LETTERS;
+    let is_kafkas = changes.iter().any(is_shared) && shares::kafka_stores_letter_setting(shard).await?;
+    Ok(changes
+        .extract_if(.., |change| is_kafkas && is_shared(change))
+        .collect())
 }
 
 pub(super) fn describe_resources(request: &DescribeConfigsRequest) -> Vec<Resource> {
@@ -54,55 +68,6 @@ pub(super) fn incremental_resources(request: &IncrementalAlterConfigsRequest) ->
         .iter()
         .map(|one| configured(one.resource_type, &one.resource_name))
         .collect()
-}
-
-pub(super) fn describe(shard: Arc<Shard>, call: Call<'_>, request: DescribeConfigsRequest) -> Handled {
-    check_names(request.resources.len())?;
-    let mut of_topics = request.clone();
-    of_topics.resources.retain(|one| one.resource_type == TOPIC);
-    if of_topics.resources.is_empty() {
-        return api::configs::describe(call, request);
-    }
-    call.prepare(|mut call| async move {
-        let missing = topics::missing(
-            &shard,
-            of_topics.resources.iter().map(|one| one.resource_name.as_str()),
-        );
-        topics::adopt(&shard, &missing).await.map_err(lost)?;
-        let cluster = &shard.node.cluster;
-        let described = cluster
-            .call(
-                Target::Any,
-                versions::<DescribeConfigsRequest>(&call),
-                &of_topics,
-                TIMEOUT,
-            )
-            .await;
-        let described = described.map_err(lost)?.results.into_iter();
-        let of_kafka: BTreeMap<_, _> = described
-            .map(|result| (result.resource_name.clone(), result))
-            .collect();
-        let mut call = call.call();
-        call.amend(move |response: &mut DescribeConfigsResponse| {
-            for result in response
-                .results
-                .iter_mut()
-                .filter(|result| result.resource_type == TOPIC)
-            {
-                let Some(mut merged) = of_kafka.get(&result.resource_name).cloned() else {
-                    continue;
-                };
-                merged.configs.retain(|config| !is_elastic(&config.name));
-                if merged.error_code == 0 {
-                    merged
-                        .configs
-                        .extend(result.configs.drain(..).filter(|config| is_elastic(&config.name)));
-                }
-                *result = merged;
-            }
-        });
-        api::configs::describe(call, request)
-    })
 }
 
 fn check_mode(changes: &[AlterConfig]) -> Result<(), Refused> {
@@ -135,7 +100,7 @@ fn decide(
     check_mode(changes)?;
     let has_effect = |key: &str| {
         let prefixes = ["group.", "offset", "metrics.group."];
-        kind == GROUP || is_elastic(key) || prefixes.iter().any(|prefix| key.starts_with(prefix))
+        kind == GROUP || may_be_kept(key) || prefixes.iter().any(|prefix| key.starts_with(prefix))
     };
     if let Some(one) = changes.iter().find(|one| !has_effect(&one.name)) {
         let text = format!(
@@ -153,7 +118,7 @@ fn decide(
             .into_iter()
             .flat_map(|topic| &topic.configs);
         let kept = kept
-            .filter(|(key, _)| !is_elastic(key))
+            .filter(|(key, _)| !may_be_kept(key))
             .map(|(key, value)| (key.clone(), Some(value.clone())));
         let all = changes
             .iter()
@@ -224,95 +189,6 @@ pub(crate) fn check_group_configs(
     check(broker, (GROUP, id), changes, replaces)
 }
 
-/// Sends Kafka's part of a change of a topic.
-async fn forward(
-    shard: &Shard,
-    call: &OwnedCall,
-    name: &str,
-    changes: Vec<AlterConfig>,
-    replaces: bool,
-    validate_only: bool,
-) -> Result<(), Refused> {
-    let resource_name = name.to_owned();
-    let result = if replaces {
-        let configs = changes
-            .into_iter()
-            .map(|one| alter_configs::AlterableConfig {
-                name: one.name,
-                value: one.value,
-            })
-            .collect();
-        let resources = vec![alter_configs::AlterConfigsResource {
-            resource_type: TOPIC,
-            resource_name,
-            configs,
-        }];
-        let response = call_any(
-            shard,
-            call,
-            Target::Any,
-            0..=2,
-            &AlterConfigsRequest {
-                resources,
-                validate_only,
-            },
-            2 * TIMEOUT,
-        )
-        .await;
-        response.map(|mut response| {
-            response
-                .responses
-                .pop()
-                .map(|one| (one.error_code, one.error_message))
-        })
-    } else {
-        let config = |one: AlterConfig| incremental_alter_configs::AlterableConfig {
-            name: one.name,
-            config_operation: one.op as i8,
-            value: one.value,
-        };
-        let configs = changes.into_iter().map(config).collect();
-        let resources = vec![incremental_alter_configs::AlterConfigsResource {
-            resource_type: TOPIC,
-            resource_name,
-            configs,
-        }];
-        let response = call_any(
-            shard,
-            call,
-            Target::Any,
-            0..=1,
-            &IncrementalAlterConfigsRequest {
-                resources,
-                validate_only,
-            },
-            2 * TIMEOUT,
-        )
-        .await;
-        response.map(|mut response| {
-            response
-                .responses
-                .pop()
-                .map(|one| (one.error_code, one.error_message))
-        })
-    };
-    match result.map_err(|failure| unconfirmed(&failure))? {
-        Some((0, _)) => Ok(()),
-        Some((code, message)) => Err(Refused::new(error_code(code), message.unwrap_or_default())),
-        None => Err(Refused::new(
-            ErrorCode::UnknownServerError,
-            "Kafka's response lacks the topic",
-        )),
-    }
-}
-
-fn unconfirmed(failure: &Failure) -> Refused {
-    Refused::new(
-        ErrorCode::RequestTimedOut,
-        format!("Kafka has not confirmed the change: {failure}"),
-    )
-}
-
 /// Checks the shard's part of the changes of one resource, sends Kafka's, and returns the shard's. The resources of a
 /// request share `refreshed`, the result of reading the other nodes' settings.
 async fn alter_one(
@@ -325,14 +201,17 @@ async fn alter_one(
     validate_only: bool,
 ) -> Result<Vec<AlterConfig>, Refused> {
     let broker = &call.broker;
-    if resource.0 != TOPIC || replaces || changes.iter().any(|one| is_elastic(&one.name)) {
+    if resource.0 != TOPIC || replaces || changes.iter().any(|one| may_be_kept(&one.name)) {
         let result = refreshed.get_or_init(|| spread::refresh_settings(shard)).await;
         result
             .clone()
             .map_err(|why| Refused::new(ErrorCode::RequestTimedOut, why))?;
     }
     if resource.0 == GROUP {
-        super::share::check_configs(shard, call, resource.1, &changes).await?;
+        let in_kafka = KafkaPart::of(shard, resource.1, &changes, replaces).await?;
+        // Kafka checks its own settings, but the node has further rules for dead letters.
+        changes.retain(|one| !in_kafka.has(&one.name) || concerns_letters(&one.name));
+        super::share::check_configs(shard, call, resource.1, &changes, &in_kafka.untouched).await?;
         // The shard checks the policy of a dead-letter topic, or of one with an ordering key, if it knows it.
         let named = changes
             .iter()
@@ -353,17 +232,31 @@ async fn alter_one(
             .await
             .map_err(|failure| unconfirmed(&failure))?;
         if let Some(peers) = &shard.peers {
-            peers.check_configs(resource.1, &changes, replaces).await?;
+            let planned = KafkaStep::Planned(in_kafka.values());
+            peers
+                .check_configs(resource.1, &changes, replaces, planned)
+                .await?;
+        }
+        if !in_kafka.is_empty() {
+            check(broker, resource, &changes, replaces)?;
+            in_kafka.send(shard, call, resource.1, validate_only).await?;
+            changes.retain(|one| !in_kafka.has(&one.name));
+            changes.extend(in_kafka.removals().filter(|_| !replaces));
         }
     }
     if resource.0 == TOPIC {
         topics::adopt(shard, &topics::missing(shard, [resource.1]))
             .await
             .map_err(|failure| unconfirmed(&failure))?;
-        let of_kafka: Vec<_> = changes.extract_if(.., |one| !is_elastic(&one.name)).collect();
+        let mut of_kafka: Vec<_> = changes.extract_if(.., |one| !may_be_kept(&one.name)).collect();
         check(broker, resource, &changes, replaces)?;
+        let taken = take_kafkas(shard, &mut changes).await;
+        for one in taken.map_err(|failure| kafka_configs::unreachable(&failure))? {
+            changes.extend((!replaces).then(|| kafka_configs::removal(&one.name)));
+            of_kafka.push(one);
+        }
         if replaces || !of_kafka.is_empty() {
-            forward(shard, call, resource.1, of_kafka, replaces, validate_only).await?;
+            forward(shard, call, resource, of_kafka, replaces, validate_only).await?;
         }
     }
     Ok(changes)

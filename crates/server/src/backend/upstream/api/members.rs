@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
+use anabranch_upstream::shard::group_settings;
 use anabranch_upstream::shard::passage::{Forwarder, take_before_join};
 use anabranch_upstream::shard::release::NO_CONSUMER_PROTOCOL;
 use anabranch_upstream::shard::topics;
@@ -17,6 +18,7 @@ use super::super::instance::ShardHost;
 use super::{Handled, Resource, Shard, group, topic};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names};
+use crate::broker::Broker;
 use crate::net::throttle::Response;
 
 /// Kafka would match the pattern with the permissions of the service account.
@@ -250,8 +252,8 @@ pub(super) fn consumer_heartbeat(
     )
 }
 
-fn covers_own_letters(call: &Call<'_>, admission: &Admission) -> bool {
-    let core = call.broker.lock();
+fn covers_own_letters(broker: &Broker, admission: &Admission) -> bool {
+    let core = broker.lock();
     let Some(letters) = core.node().share_settings(&admission.group).dead_letter_topic else {
         return false;
     };
@@ -270,17 +272,17 @@ fn subscribe(
 ) -> Handled {
     let serve = api::consumer_groups::heartbeat;
     check_names(admission.topics.len())?;
-    let has_own_letters = covers_own_letters(&call, &admission);
     if let Some(entered) = admission.try_admit(&shard) {
-        if has_own_letters {
+        if covers_own_letters(call.broker, &admission) {
             entered.pin(OWN_LETTERS);
         }
         return serve_join((&shard, &admission, &entered), call, request, serve);
     }
     call.prepare(|mut call| async move {
+        group_settings::before_join(&shard, &admission.group).await;
         let why_held = if admission.pattern.is_some() && call.access.is_some() {
             OWN_PATTERNS
-        } else if has_own_letters {
+        } else if covers_own_letters(&call.broker, &admission) {
             OWN_LETTERS
         } else {
             let response = match admission.enter(&shard).await {

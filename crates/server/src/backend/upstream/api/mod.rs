@@ -7,8 +7,10 @@ mod admin;
 mod brokers;
 mod cluster;
 mod configs;
+mod described_configs;
 mod groups;
 mod identity;
+mod kafka_configs;
 mod members;
 mod offsets;
 mod placed;
@@ -228,7 +230,7 @@ fn handle(routed: Routed<'_, '_>) -> Handled {
         ),
         Key::OffsetCommit => served(routed, offsets::commit_resources, resets::commit),
         Key::OffsetFetch => served(routed, offsets::fetch_resources, offsets::fetch),
-        Key::DescribeConfigs => served(routed, configs::describe_resources, configs::describe),
+        Key::DescribeConfigs => served(routed, configs::describe_resources, described_configs::describe),
         Key::AlterConfigs => served(routed, configs::alter_resources, configs::alter),
         Key::IncrementalAlterConfigs => {
             served(routed, configs::incremental_resources, configs::incremental_alter)

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anabranch_core::Refused;
-use anabranch_core::meta::Resource as Configured;
+use anabranch_core::config::Values;
+use anabranch_core::meta::{Command, Resource as Configured};
 use anabranch_core::node::AlterConfig;
 use anabranch_core::security::Operation;
 use anabranch_upstream::shard::shares;
@@ -12,6 +13,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::*;
 
+use super::kafka_configs::concerns_letters;
 use super::offsets::{commit_resources, rejected_commit};
 use super::{Handled, Resource, Routed, Shard, group, learn, served, topic};
 use crate::api::check_names;
@@ -280,14 +282,15 @@ pub(super) async fn delete_group(
     Ok(Some((error_of(broker, deleted.err()).0, after)))
 }
 
-/// Checks that a client may make these changes to a group's dead-letter settings.
+/// Checks that a client may make these changes to a group's dead-letter settings, beside its values `in_kafka`.
 pub(super) async fn check_configs(
     shard: &Shard,
     call: &OwnedCall,
     id: &str,
     changes: &[AlterConfig],
+    in_kafka: &Values,
 ) -> Result<(), Refused> {
-    let concerns = |one: &&AlterConfig| one.name.starts_with("errors.deadletterqueue.");
+    let concerns = |one: &&AlterConfig| concerns_letters(&one.name);
     let (Some(access), Some(_)) = (&call.access, changes.iter().find(concerns)) else {
         return Ok(());
     };
@@ -316,7 +319,12 @@ pub(super) async fn check_configs(
     let commands = core
         .node()
         .incremental_alter_configs(&Configured::Group(id.to_owned()), changes)?;
-    commands
-        .iter()
-        .try_for_each(|command| check_dead_letters_of(access, core.node(), command, &placed))
+    commands.into_iter().try_for_each(|mut command| {
+        if let Command::SetConfigs { configs, .. } = &mut command {
+            for (name, value) in in_kafka {
+                configs.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
+        check_dead_letters_of(access, core.node(), &command, &placed)
+    })
 }

@@ -13,7 +13,7 @@ use anabranch_wire::msg::create_topics::CreatableTopicResult;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Request;
 
-use super::configs::{self, is_elastic};
+use super::configs::{self, may_be_kept};
 use super::identity::call_any;
 use super::{Handled, Shard, lost, patience, versions};
 use crate::api::check_names;
@@ -47,7 +47,7 @@ pub(super) fn create(shard: Arc<Shard>, call: Call<'_>, mut request: CreateTopic
     let arrived_at = tokio::time::Instant::now();
     let (mut own, mut rejected) = (BTreeMap::new(), Vec::new());
     request.topics.retain_mut(|topic| {
-        let elastic = topic.configs.extract_if(.., |config| is_elastic(&config.name));
+        let elastic = topic.configs.extract_if(.., |config| may_be_kept(&config.name));
         let changes = Vec::from_iter(elastic.map(|config| AlterConfig {
             name: config.name,
             op: AlterOp::Set,
@@ -67,6 +67,16 @@ pub(super) fn create(shard: Arc<Shard>, call: Call<'_>, mut request: CreateTopic
         false
     });
     call.prepare(|mut call| async move {
+        for topic in &mut request.topics {
+            if let Some(changes) = own.get_mut(&topic.name) {
+                let of_kafka = configs::take_kafkas(&shard, changes).await.map_err(lost)?;
+                let config = |change: AlterConfig| create_topics::CreatableTopicConfig {
+                    name: change.name,
+                    value: change.value,
+                };
+                topic.configs.extend(of_kafka.into_iter().map(config));
+            }
+        }
         let mut response = match request.topics.is_empty() {
             true => CreateTopicsResponse::default(),
             false => to_controller(&shard, &call, &request, request.timeout_ms).await?,

@@ -135,6 +135,7 @@ async fn a_record_waits_while_the_nodes_account_may_not_write_its_letter() {
             .await;
     };
     allow(Describe).await;
+    allow(Operation::DescribeConfigs).await;
     fail_five_times(&node, 1).await;
     until(async || {
         let login = crate::security::http::basic(PASSWORD);
