@@ -49,7 +49,7 @@ usage: cargo xtask COMMAND [ARGS]
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
   soak     servers under changing clients must level off    (--minutes N, default 30; --upstream for two nodes)
   kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092; --sasl-port P)
-  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream, --fixed-shards; --share; --letters; --placement; --mutants; --tuned for long runs)
+  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream, --fixed-shards; --share; --letters; --placement; --mutants; --fingerprint; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)

@@ -194,6 +194,9 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
     );
     programs::build(build, &[SIMULATOR])?;
     run(&build.path(SIMULATOR), &args)?;
+    if args == ["--fingerprint"] {
+        return Ok("the hashes of all sets are above".into());
+    }
     if args.iter().any(|arg| arg == "--mutants")
         && !args.iter().any(|arg| arg == "--share" || arg == "--placement")
     {

@@ -3,7 +3,7 @@
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::sets::Set;
-use anabranch_sim::plan::{Backend, Layout};
+use anabranch_sim::plan::{Backend, Layout, tenants};
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
 use clap::Parser;
@@ -83,6 +83,9 @@ pub(crate) struct Args {
     /// Runs the seeds that are listed as failing, and fails if one of them no longer shows its violation.
     #[arg(long, exclusive = true)]
     pub(crate) known: bool,
+    /// Prints the hashes of the events and decisions of fixed sets of seeds, by which two builds are compared.
+    #[arg(long, exclusive = true)]
+    pub(crate) fingerprint: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     pub(crate) trace: bool,
@@ -101,6 +104,31 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    /// Adds to the first seed what `--order-by` and `--tenants` ask for.
+    pub(crate) fn with_seeds_moved(mut self) -> Self {
+        if self.order_by {
+            self.first = self.first.saturating_add(anabranch_sim::entity::FIRST_SEED);
+        }
+        if self.tenants {
+            self.first = self.first.saturating_add(tenants::FIRST_SEED);
+        }
+        self
+    }
+
+    pub(crate) fn twins(&self) -> anabranch_sim::twins::Options<'_> {
+        anabranch_sim::twins::Options {
+            seeds: self.first..self.first.saturating_add(self.seeds()),
+            case: self.case.as_deref(),
+            has_default_seeds: self.seeds.is_none() && self.first == 1,
+            is_basic: self.basic,
+            settings: &self.set,
+            failures: self.failures.as_deref(),
+            is_harm_only: self.no_harm,
+            is_traced: self.trace,
+            jobs: self.jobs(),
+        }
+    }
+
     pub(crate) fn seeds(&self) -> u64 {
         if self.case.is_some() {
             return self.seeds.unwrap_or(1);

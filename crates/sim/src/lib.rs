@@ -32,6 +32,7 @@ pub mod declaration;
 pub mod disk;
 pub mod entity;
 pub mod faults;
+pub mod fingerprint;
 pub mod focus;
 pub mod known;
 pub mod message;

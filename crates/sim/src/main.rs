@@ -13,6 +13,7 @@ use anabranch_sim::Outcome;
 use anabranch_sim::broker::brakes::Braking;
 use anabranch_sim::broker::deferring::Deferring;
 use anabranch_sim::declaration::Declaration;
+use anabranch_sim::fingerprint::Fingerprint;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
 use anabranch_sim::oracle::sets::Set;
@@ -40,6 +41,21 @@ const SEEDS_PER_PROGRESS: u64 = 1_000;
 /// The last lines of a story are enough, unless the whole trace is wanted.
 const STORY_LINES_MAX: usize = 70;
 
+/// The sets of `--fingerprint`.
+const FINGERPRINTED: [&str; 11] = [
+    "--seeds 300",
+    "--deferred --seeds 100",
+    "--braked --seeds 100",
+    "--barriers --seeds 100",
+    "--tenants --seeds 100",
+    "--order-by --seeds 100",
+    "--upstream --seeds 60",
+    "--upstream --deferred --seeds 60",
+    "--upstream --tenants --seeds 60",
+    "--twins --case all",
+    "--twins --seeds 40",
+];
+
 #[derive(Debug, Default)]
 struct Total {
     seeds: u64,
@@ -50,24 +66,20 @@ struct Total {
     twice: u64,
     /// The listed seeds that have failed.
     known: u64,
-    /// Of the courses of all runs, in their order: the same for two programs in which all runs are the same.
-    course: u64,
+    fingerprint: Fingerprint,
     sights: Sights,
     exemptions: ExemptionTotals,
     violations: Vec<(u64, &'static str)>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let mut args = Args::parse();
-    if args.order_by {
-        args.first = args.first.saturating_add(anabranch_sim::entity::FIRST_SEED);
-    }
-    if args.tenants {
-        args.first = args.first.saturating_add(tenants::FIRST_SEED);
-    }
+    let args = Args::parse().with_seeds_moved();
     let mut out = std::io::stdout().lock();
     if args.known {
         return Ok(ExitCode::from(u8::from(!anabranch_sim::known::check(&mut out)?)));
+    }
+    if args.fingerprint {
+        return print_fingerprints(&mut out).map(|()| ExitCode::SUCCESS);
     }
     if args.letters {
         let is_good = letters::run(
@@ -78,17 +90,7 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(u8::from(!is_good)));
     }
     if args.twins {
-        let options = anabranch_sim::twins::Options {
-            seeds: args.first..args.first.saturating_add(args.seeds()),
-            case: args.case.as_deref(),
-            has_default_seeds: args.seeds.is_none() && args.first == 1,
-            is_basic: args.basic,
-            settings: &args.set,
-            failures: args.failures.as_deref(),
-            is_harm_only: args.no_harm,
-            is_traced: args.trace,
-            jobs: args.jobs(),
-        };
+        let options = args.twins();
         let is_good = if args.advise {
             anabranch_sim::twins::advice::run(&mut out, &options)?
         } else {
@@ -142,6 +144,25 @@ fn main() -> anyhow::Result<ExitCode> {
     verdict(&mut out, &total, &missing, &excesses, started)
 }
 
+fn print_fingerprints(out: &mut impl Write) -> anyhow::Result<()> {
+    for set in FINGERPRINTED {
+        let words = std::iter::once("anabranch-sim").chain(set.split(' '));
+        let mut args = Args::try_parse_from(words)?.with_seeds_moved();
+        args.twice = 0;
+        let mut all = Fingerprint::default();
+        if args.twins {
+            all = anabranch_sim::twins::fingerprint(&args.twins())?;
+        } else {
+            run_all(&args, |done| {
+                all.add(done.outcome.fingerprint);
+                Ok(true)
+            })?;
+        }
+        writeln!(out, "{all}  {set}")?;
+    }
+    Ok(())
+}
+
 /// What came of a seed.
 struct Done {
     seed: u64,
@@ -163,7 +184,7 @@ fn run_one(seed: u64, args: &Args) -> Done {
     let outcome = args.run(seed, keep);
     let is_same = is_repeated.then(|| {
         let again = args.run(seed, Keep::Hash);
-        again.hash == outcome.hash && again.steps == outcome.steps && again.course == outcome.course
+        again.hash == outcome.hash && again.steps == outcome.steps && again.fingerprint == outcome.fingerprint
     });
     let story = match outcome.violation {
         Some(_) => story_of(args.run(seed, Keep::Whole)),
@@ -321,7 +342,7 @@ impl Total {
         self.sent += outcome.records.0;
         self.acked += outcome.records.1;
         self.lives += outcome.lives;
-        self.course = (self.course.rotate_left(5) ^ outcome.course).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.fingerprint.add(outcome.fingerprint);
         self.sights.add(&outcome.sights);
         self.exemptions.add(&outcome.exemptions);
     }
@@ -371,7 +392,7 @@ fn verdict(
     let is_good = total.violations.is_empty() && missing.is_empty() && excesses.is_empty();
     writeln!(
         out,
-        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} known ones, {} situations missed, {} ceilings exceeded, course {:016x}, {:.1} s",
+        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} known ones, {} situations missed, {} ceilings exceeded, {}, {:.1} s",
         if is_good { "ok" } else { "FAILED" },
         total.seeds,
         total.steps,
@@ -383,7 +404,7 @@ fn verdict(
         total.known,
         missing.len(),
         excesses.len(),
-        total.course,
+        total.fingerprint,
         started.elapsed().as_secs_f64(),
     )?;
     Ok(if is_good {

@@ -25,6 +25,7 @@ use crate::broker::{Broker, Cluster, Mutant, node_options};
 use crate::calm::{NEVER_MIXING_MS, Patience};
 use crate::client::Client;
 use crate::faults::Faults;
+use crate::fingerprint::Fingerprint;
 use crate::net::Net;
 use crate::oracle::deferrals::ENDS;
 use crate::oracle::enabling::Enabling;
@@ -59,8 +60,8 @@ pub struct Outcome {
     pub sights: Sights,
     /// The exemptions that oracles have used.
     pub exemptions: Exemptions,
-    /// Hash of its course: of when its events came, and of the draws before them.
-    pub course: u64,
+    /// The hashes of its events and decisions.
+    pub fingerprint: Fingerprint,
     /// Hash of the trace, if it was kept.
     pub hash: u64,
     /// The violation, if there was one.
@@ -238,7 +239,10 @@ impl Run {
             lives: self.broker.lives(),
             sights: self.sights,
             exemptions: self.oracle.exemptions.clone(),
-            course: self.world.course(),
+            fingerprint: Fingerprint {
+                course: self.world.course(),
+                decisions: self.oracle.decisions,
+            },
             hash: self.world.trace_hash(),
             violation: self.oracle.violation().cloned(),
             story: self

@@ -42,7 +42,7 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
         assert_eq!((first.hash, first.sights), (second.hash, second.sights));
         let untold = Run::new(seed, Keep::Nothing).finish();
         assert!(
-            untold.trace.is_empty() && untold.course == first.course,
+            untold.trace.is_empty() && untold.fingerprint == first.fingerprint,
             "seed {seed}"
         );
     }
@@ -56,8 +56,8 @@ fn meet_upstream(layout: Layout, wanted: &[Sight]) {
         let [first, second] = [(); 2].map(|()| Run::upstream(seed, layout, Keep::Hash, None).finish());
         assert_eq!(first.violation, None, "seed {seed}");
         assert_eq!(
-            (first.hash, first.course),
-            (second.hash, second.course),
+            (first.hash, first.fingerprint),
+            (second.hash, second.fingerprint),
             "seed {seed}"
         );
         sights.add(&first.sights);
@@ -105,7 +105,7 @@ fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
 #[test]
 fn seeds_differ() {
     let [first, second] = [1, 2].map(|seed| Run::new(seed, Keep::Hash).finish());
-    assert!(first.hash != second.hash && first.course != second.course);
+    assert!(first.hash != second.hash && first.fingerprint != second.fingerprint);
 }
 
 /// Does nothing until the faults have healed, and panics then.

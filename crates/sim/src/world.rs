@@ -9,6 +9,7 @@ use std::fmt;
 use anabranch_core::ids::Now;
 
 use crate::broker::Happening;
+use crate::fingerprint::Digest;
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Lane};
 use crate::rng::Rng;
@@ -83,7 +84,7 @@ pub struct World {
     queue: Vec<(u64, Event)>,
     step: u64,
     /// A hash of when events came, and of the draws before them.
-    course: u64,
+    course: Digest,
     trace: Trace,
 }
 
@@ -117,7 +118,7 @@ impl World {
             wall_skew_ms: 0,
             queue: Vec::new(),
             step: 0,
-            course: 0,
+            course: Digest::default(),
             trace: Trace {
                 keep,
                 hash: 0xcbf2_9ce4_8422_2325,
@@ -198,8 +199,7 @@ impl World {
         let (at_us, event) = self.queue.pop()?;
         self.now_us = at_us;
         self.step += 1;
-        self.course =
-            (self.course.rotate_left(5) ^ at_us ^ self.rng.state()).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.course.add(at_us ^ self.rng.state());
         Some(event)
     }
 
@@ -229,7 +229,7 @@ impl World {
 
     /// Hash of the course of the run: two programs with the same have had the same events at the same times, and have
     /// drawn the same numbers between them.
-    pub fn course(&self) -> u64 {
+    pub fn course(&self) -> Digest {
         self.course
     }
 

@@ -403,7 +403,7 @@ mod tests {
         for seed in 1..=3 {
             let (with, without) = (run(seed, 100, None), run(seed, 0, None));
             assert!(with.violation.is_none(), "seed {seed}: {:?}", with.violation);
-            assert_eq!(with.course, without.course, "seed {seed}");
+            assert_eq!(with.fingerprint.course, without.fingerprint.course, "seed {seed}");
             slices += with.sights.count(Sight::IntruderDeniedSlice);
         }
         assert!(slices > 0);

@@ -368,6 +368,7 @@ impl Process {
 
     fn tell_news(&mut self, ctx: &mut Ctx<'_>) {
         for notice in std::mem::take(&mut self.notices) {
+            ctx.oracle.decisions.add_bytes(notice.text.as_bytes());
             if notice.text.contains("expelled") {
                 ctx.saw(crate::sights::Sight::MemberExpelled);
             }

@@ -219,6 +219,8 @@ pub struct Oracles {
     pub chains: chains::Chains,
     pub deferrals: deferrals::Deferrals,
     pub tenants: tenants::Tenants,
+    /// The hash of the durable decisions and refusals, and of all notices.
+    pub decisions: crate::fingerprint::Digest,
     /// The step of the run.
     pub step: u64,
     /// The time of each step, in milliseconds since the start of the run.
@@ -233,6 +235,7 @@ impl Oracles {
         Self {
             batches: batches::Batches::default(),
             suspended: Default::default(),
+            decisions: Default::default(),
             ledger: ledger::Ledger::default(),
             agreement: agreement::Agreement::default(),
             durability: durability::Durability::default(),

@@ -44,6 +44,7 @@ pub const REPLAYED: &str = "the recorded inputs of a decision lead to it again";
 #[derive(Debug)]
 #[expect(missing_docs, reason = "each field is the oracle of the module of its name")]
 pub struct Watch<'a> {
+    pub decisions: &'a mut crate::fingerprint::Digest,
     pub epochs: &'a mut Epochs,
     pub progress: &'a mut Progress,
     pub slices: &'a mut Slices,
@@ -85,6 +86,7 @@ impl Oracles {
         let mut watch = Watch {
             now_ms: self.ms_at(self.step),
             removals: &mut self.removals,
+            decisions: &mut self.decisions,
             epochs: &mut self.epochs,
             progress: &mut self.progress,
             slices: &mut self.slices,
@@ -265,6 +267,7 @@ impl Watch<'_> {
                 Ok(())
             }
             GroupChange::Decided { group, decision } => {
+                self.decisions.add_bytes(&decision.encode());
                 self.enabling.check_decision(node, group, decision)?;
                 self.strangers.decided(node, group, decision)?;
                 self.decided(decision)
@@ -273,6 +276,7 @@ impl Watch<'_> {
                 Outcome::Refused { why_not, about }
                     if why_not == refusal.why_not && about == refusal.about =>
                 {
+                    self.decisions.add_bytes(&refusal.encode());
                     self.sights.extend(refused(&refusal.why_not));
                     Ok(())
                 }

@@ -32,6 +32,7 @@ use super::application::OffsetReset;
 use super::settings::Overrides;
 use super::time::{Micros, ORIGIN, seconds};
 use super::topics::TopicLayout;
+use crate::fingerprint::Fingerprint;
 
 pub(super) const GROUP: &str = "g";
 
@@ -106,7 +107,9 @@ pub(super) struct Broker {
     pub(super) responses: Vec<(usize, Response)>,
     /// `None` unless the run is traced.
     pub(super) trace: Option<Vec<String>>,
-    last_traced_refusal: Option<u64>,
+    pub(super) fingerprint: Fingerprint,
+    /// The number of the newest entry of the decision log that is in the fingerprint.
+    last_entry: Option<u64>,
 }
 
 /// Converts the broker's monotonic milliseconds to simulated time. `None` is never.
@@ -157,7 +160,8 @@ impl Broker {
             appended: BTreeSet::new(),
             responses: Vec::new(),
             trace: None,
-            last_traced_refusal: None,
+            fingerprint: Fingerprint::default(),
+            last_entry: None,
         };
         #[cfg(feature = "planted-faults")]
         if let Some(fault) = overrides.fault {
@@ -200,6 +204,7 @@ impl Broker {
             }
         }
         for notice in outcome.notices {
+            self.fingerprint.decisions.add_bytes(notice.text.as_bytes());
             self.note(format_args!("broker: {}", notice.text));
         }
         self.moved.extend(outcome.look_again);
@@ -461,25 +466,24 @@ impl Broker {
         }
         let due = time_of(self.engine.next_plan()).max(self.now + PLAN_PAUSE);
         self.next_plan = self.next_plan.min(due);
-        if self.trace.is_some() {
-            self.trace_refusals();
-        }
+        self.note_new_entries();
         Ok(())
     }
 
-    /// Traces the planner's new refusals. Its decisions come as notices.
-    fn trace_refusals(&mut self) {
-        let mut sentences = Vec::new();
-        for (stored, _) in self.engine.node().groups().stored_decisions(GROUP) {
-            if Some(stored.number()) > self.last_traced_refusal
-                && let Entry::Refused { refusal, .. } = &*stored.decode()
-            {
-                self.last_traced_refusal = Some(stored.number());
-                sentences.push(refusal.sentence());
+    /// Hashes the new entries of the decision log, and traces the refusals among them. Decisions come as notices too.
+    fn note_new_entries(&mut self) {
+        let newest_first = self.engine.node().groups().stored_decisions(GROUP).rev();
+        let new = newest_first.take_while(|(stored, _)| Some(stored.number()) > self.last_entry);
+        let new = Vec::from_iter(new.map(|(stored, _)| (stored.number(), stored.decode().into_owned())));
+        for (number, entry) in new.into_iter().rev() {
+            self.last_entry = Some(number);
+            match entry {
+                Entry::Decided(decision) => self.fingerprint.decisions.add_bytes(&decision.encode()),
+                Entry::Refused { refusal, .. } => {
+                    self.fingerprint.decisions.add_bytes(&refusal.encode());
+                    self.note(format_args!("planner: {}", refusal.sentence()));
+                }
             }
-        }
-        for sentence in sentences {
-            self.note(format_args!("planner: {sentence}"));
         }
     }
 }

@@ -52,6 +52,8 @@ use summary::Summary;
 pub(crate) use tenants::check_same_without_loud_key;
 use topics::TopicLayout;
 
+use crate::fingerprint::Fingerprint;
+
 /// Which applications to run, and how.
 #[derive(Debug)]
 pub struct Options<'a> {
@@ -91,6 +93,7 @@ struct Outcome {
     traces: String,
     /// The figures of both twins as text.
     figures: String,
+    fingerprint: Fingerprint,
 }
 
 impl Options<'_> {
@@ -150,10 +153,12 @@ impl Pair<'_> {
         let application = &self.application();
         let records = &input::records(application);
         let mut traces = String::new();
+        let mut fingerprint = Fingerprint::default();
         let mut run_twin = |twin: Twin| -> Result<History> {
-            let (history, trace) = run::run(application, records, twin, is_traced)
+            let (history, transcript) = run::run(application, records, twin, is_traced)
                 .with_context(|| format!("the {twin:?} twin has failed"))?;
-            for line in trace {
+            fingerprint.add(transcript.fingerprint);
+            for line in transcript.trace {
                 writeln!(traces, "{twin:?} {line}")?;
             }
             Ok(history)
@@ -188,6 +193,7 @@ impl Pair<'_> {
             comparison,
             traces,
             figures: text,
+            fingerprint,
         })
     }
 
@@ -199,6 +205,7 @@ impl Pair<'_> {
                 if let Some(case) = self.case {
                     summary.add_known(case.name, &outcome.comparison, self.known_failures);
                 }
+                summary.fingerprint.add(outcome.fingerprint);
                 summary.add(&name, &outcome.comparison, self.known_failures);
                 out.write_all(outcome.traces.as_bytes())?;
                 let mut is_good = true;
@@ -268,6 +275,27 @@ fn select(name: Option<&str>) -> Result<Vec<Option<&'static Case>>> {
 ///
 /// Fails if the case is unknown, the broker rejects a setting, or `out` or the file of failures cannot be written.
 pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
+    let summary = run_pairs(out, options)?;
+    writeln!(out, "{}\n{summary}", summary.fingerprint)?;
+    options.write_failures(&summary.failing_seeds())?;
+    if !options.is_harm_only {
+        return Ok(summary.passes());
+    }
+    let verdict = if summary.is_harmless() { "ok" } else { "FAILED" };
+    writeln!(out, "{verdict}: the oracles that forbid harm")?;
+    Ok(summary.is_harmless())
+}
+
+/// Runs both twins of each application, and returns the fingerprint of all.
+///
+/// # Errors
+///
+/// Those of [`run`].
+pub fn fingerprint(options: &Options<'_>) -> Result<Fingerprint> {
+    Ok(run_pairs(&mut std::io::sink(), options)?.fingerprint)
+}
+
+fn run_pairs(out: &mut impl Write, options: &Options<'_>) -> Result<Summary> {
     let overrides = Overrides::default().with(options.settings, Twin::Elastic);
     Broker::start(TopicLayout::single(1), overrides).context("cannot apply --set")?;
     let cases = select(options.case)?.into_iter();
@@ -302,12 +330,5 @@ pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
         }
         anyhow::Ok(())
     })?;
-    writeln!(out, "{summary}")?;
-    options.write_failures(&summary.failing_seeds())?;
-    if !options.is_harm_only {
-        return Ok(summary.passes());
-    }
-    let verdict = if summary.is_harmless() { "ok" } else { "FAILED" };
-    writeln!(out, "{verdict}: the oracles that forbid harm")?;
-    Ok(summary.is_harmless())
+    Ok(summary)
 }

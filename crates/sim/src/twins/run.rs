@@ -18,6 +18,7 @@ use super::member::{Event, Member, commit_request};
 use super::oracles::{MERGE_WATCH_S, merge_deadline_s, slots_by_member};
 use super::settings::Overrides;
 use super::time::{EventQueue, Micros, ORIGIN, micros, seconds};
+use crate::fingerprint::Fingerprint;
 use crate::rng::Rng;
 
 /// Members start within so many seconds of the broker, so that they do not commit and send heartbeats in step.
@@ -128,13 +129,21 @@ struct Run<'a> {
     steps: usize,
 }
 
-/// Runs one twin to its end. Returns what its members saw, and its trace if `is_traced`.
+/// What a run has left, beside its history.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Transcript {
+    /// Empty unless the run is traced.
+    pub(super) trace: Vec<String>,
+    pub(super) fingerprint: Fingerprint,
+}
+
+/// Runs one twin to its end. Returns what its members saw, and its transcript.
 pub(super) fn run(
     application: &Application,
     records: &[Record],
     twin: Twin,
     is_traced: bool,
-) -> Result<(History, Vec<String>)> {
+) -> Result<(History, Transcript)> {
     run_longer(application, records, twin, is_traced, 0)
 }
 
@@ -145,7 +154,7 @@ pub(super) fn run_longer(
     twin: Twin,
     is_traced: bool,
     extra: Micros,
-) -> Result<(History, Vec<String>)> {
+) -> Result<(History, Transcript)> {
     let mut broker = Broker::start(application.layout(), Overrides::of(application, twin))?;
     broker.trace = is_traced.then(Vec::new);
     let mut run = Run {
@@ -181,7 +190,11 @@ pub(super) fn run_longer(
         run.world.history.final_slots = slots_by_member(&snapshot);
     }
     run.world.history.ended = run.world.now();
-    Ok((run.world.history, run.world.broker.trace.unwrap_or_default()))
+    let transcript = Transcript {
+        trace: run.world.broker.trace.unwrap_or_default(),
+        fingerprint: run.world.broker.fingerprint,
+    };
+    Ok((run.world.history, transcript))
 }
 
 impl Run<'_> {
@@ -258,6 +271,11 @@ impl Run<'_> {
         let next_action = world.queue.next_time();
         ensure!(next_timer.min(next_action) < Micros::MAX, "no event is left");
         world.broker.now = next_timer.min(next_action).max(world.now());
+        world
+            .broker
+            .fingerprint
+            .course
+            .add(world.broker.now.cast_unsigned());
         if next_timer <= next_action {
             world.broker.on_timer()?;
             let ids = world.broker.keepers();

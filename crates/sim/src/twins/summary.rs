@@ -55,6 +55,7 @@ impl Losses {
 
 #[derive(Default)]
 pub(super) struct Summary {
+    pub(super) fingerprint: crate::fingerprint::Fingerprint,
     runs: usize,
     /// In the order of [`Oracle::ALL`].
     tallies: [Tally; Oracle::ALL.len()],
