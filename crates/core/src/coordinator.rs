@@ -13,7 +13,8 @@
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `dead_letters`: records at which the members of a consumer group fail.
-//! - `planning`: planning rounds, the decision log, and admin requests.
+//! - `planning`: which groups are due for a planning round, the decision log, and admin requests.
+//! - `round`: the stages of one planning round.
 //! - `slot_schemes`: how the records of each partition get their slots.
 //! - `reading`: which topics a group reads, and where it stands without a commit.
 //! - `history`: what has happened to each group.
@@ -41,6 +42,7 @@ mod planning;
 mod reading;
 mod requests;
 mod restore;
+mod round;
 mod slices;
 mod slot_schemes;
 mod steering;
@@ -216,6 +218,10 @@ impl Coordinator {
 
     pub(crate) fn elastic(&self) -> &Elastic {
         self.inner.hooks()
+    }
+
+    fn elastic_mut(&mut self) -> &mut Elastic {
+        self.inner.parts_mut().1
     }
 
     /// Returns the coordinator behind the facade, for tests that set up or inspect one part.

@@ -2,6 +2,7 @@
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::round::Round;
 use crate::cursor::{Cursor, SliceId};
 use crate::elastic::Snapshot;
 use crate::elastic::delivery::TopicMessages;
@@ -88,19 +89,19 @@ impl Coordinator {
         self.elastic().delivery.barriers.messages.met(group, topic, key)
     }
 
-    /// Merges the slices that have done their work before a barrier. Returns whether any merge has begun.
+    /// Merges the slices that have done their work before a barrier. The round ends if any merge has begun.
     pub(super) fn merge_at_barriers(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         snapshot: &Snapshot,
-    ) -> bool {
+    ) -> Round {
         let (model, elastic) = self.inner.parts_mut();
         let stall_ms = elastic.delivery.stall_after_ms(step.now.mono_ms, group);
         let barriers = &mut elastic.delivery.barriers;
         let due = barriers.due_merges(model.view(group), &elastic.ownership, snapshot, stall_ms);
         if due.is_empty() {
-            return false;
+            return Round::Continues;
         }
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             let mut rebalance = Rebalance::NotNeeded;
@@ -112,6 +113,6 @@ impl Coordinator {
             }
             rebalance
         });
-        true
+        Round::Ends
     }
 }

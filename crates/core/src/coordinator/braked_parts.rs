@@ -8,6 +8,7 @@ use super::Coordinator;
 use crate::config::Values;
 use crate::config::group::RELEASED;
 use crate::cursor::Fault;
+use crate::elastic::control::AdminRequest;
 use crate::elastic::enabled::{SplitModes, is_enabled, lasting_exclusion, topics_read};
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::withheld::{self, Withheld};
@@ -109,11 +110,8 @@ impl Coordinator {
             if let Some(why) = self.suspension_obstacle(topics, group) {
                 return Some(why);
             }
-            if self.is_deferring(group) {
-                return Some("the group defers a backlog; wait until that has ended".to_owned());
-            }
-            if self.elastic().drills.is_in_charge(group) {
-                return Some("a drill is running in the group".to_owned());
+            if let Some(why) = self.policy(group).objection(AdminRequest::BrakePart) {
+                return Some(why.to_owned());
             }
             if is_key && let Some(why) = self.key_obstacle(topics, group) {
                 return Some(why);

@@ -2,6 +2,7 @@
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use crate::elastic::control::AdminRequest;
 use crate::group::Uncounted;
 use crate::group::elastic::{DrillAction, DrillReport};
 use crate::group::step::Step;
@@ -22,11 +23,10 @@ impl Coordinator {
             DrillAction::Begin { .. } if view.brakes().needs_broker() => {
                 Some("a key, topic or partition of the group has a brake; lift that first".to_owned())
             }
-            DrillAction::Begin { .. } if self.has_key_layout(group) => {
-                Some("the group keeps loud keys apart; wait until they have caught up".to_owned())
-            }
-            DrillAction::Begin { .. } if self.is_deferring(group) => {
-                Some("the group defers a backlog; wait until that has ended".to_owned())
+            DrillAction::Begin { .. }
+                if let Some(why) = self.policy(group).objection(AdminRequest::Drill) =>
+            {
+                Some(why.to_owned())
             }
             DrillAction::Begin { .. } if view.state.is_some_and(|state| state.paused) => {
                 Some("an operator has paused the group; run `anabranch group resume` first".to_owned())
@@ -50,6 +50,10 @@ impl Coordinator {
         action: DrillAction<'_>,
     ) -> (DrillReport, Effects) {
         let mut step = Step::new(now, topics);
+        if matches!(action, DrillAction::Begin { .. }) {
+            // A search that is under way could still find a loud key, and a group has one policy at a time.
+            self.elastic_mut().key_layouts.forget_group(group);
+        }
         self.change(&mut step, group, |elastic, group| elastic.drill(group, action));
         if let DrillAction::HandOver(member_id) = action
             && let Some(snapshot) = self.snapshot_for(Initiator::Operator, &mut step, group, &Uncounted)
@@ -58,8 +62,8 @@ impl Coordinator {
                 elastic.plan_hand_over(group, snapshot, member_id)
             });
             for decision in decisions {
-                let decision = self.inner.parts_mut().1.control.exempt(group, decision);
-                self.apply_decision(Initiator::Operator, &mut step, group, decision, &Uncounted);
+                let decision = self.elastic_mut().control.exempt(group, decision);
+                self.start_decision(Initiator::Operator, &mut step, group, decision, &Uncounted);
             }
         }
         let (model, elastic) = self.inner.parts_mut();
@@ -67,6 +71,6 @@ impl Coordinator {
     }
 
     pub(crate) fn forget_drill(&mut self, group: &str) {
-        self.inner.parts_mut().1.drills.remove(group);
+        self.elastic_mut().drills.remove(group);
     }
 }

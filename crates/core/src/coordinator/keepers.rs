@@ -2,6 +2,7 @@
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::round::Round;
 use crate::elastic::Snapshot;
 use crate::elastic::control::{self, Separation};
 use crate::group::hooks::Rebalance;
@@ -24,14 +25,13 @@ impl Coordinator {
             .has_backlog(group, elastic.ownership.siblings().first(group, tp))
     }
 
-    /// Adds the keepers to the snapshot of a planning round. Returns whether that has changed the group, so that the
-    /// snapshot is out of date.
+    /// Adds the keepers to the snapshot of a planning round. The round ends if that changes the group.
     pub(super) fn review_keepers(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         snapshot: &mut Snapshot,
-    ) -> bool {
+    ) -> Round {
         let mut rebalance = Rebalance::NotNeeded;
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             let is_drill = elastic.drills.is_in_charge(group.id);
@@ -44,6 +44,9 @@ impl Coordinator {
             );
             rebalance
         });
-        rebalance == Rebalance::Needed
+        match rebalance {
+            Rebalance::Needed => Round::Ends,
+            Rebalance::NotNeeded => Round::Continues,
+        }
     }
 }

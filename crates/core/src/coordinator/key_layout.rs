@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
+use super::round::{Round, return_to_planner};
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::Authority;
 use crate::elastic::key_layout::{KeyLayout, KeyLayouts, KeySources, sole_holders_of_freed_slots};
@@ -57,33 +58,52 @@ impl Coordinator {
         }
     }
 
-    /// Runs the round of a group with loud or braked keys. Returns `false` if something else is to decide instead.
-    pub(super) fn review_keys(
+    /// Begins or ends the policy for tenants. A round in which it ends does nothing else.
+    pub(super) fn update_policy(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) -> Round {
+        if self.is_deferring(group) {
+            self.elastic_mut().key_layouts.forget_group(group);
+            return Round::Continues;
+        }
+        let was_active = self.has_key_layout(group);
+        let is_active = self.with_keys(step, group, |keys, sources| keys.review(sources, snapshot));
+        if is_active == was_active || self.model().view(group).passed().is_some() {
+            return Round::Continues;
+        }
+        self.change(step, group, |elastic, group| {
+            let text = if is_active {
+                "loud or braked keys are kept apart from all others"
+            } else {
+                "no keys are kept apart any more"
+            };
+            group.note(Event::new(EventKind::Pause, text));
+            group.notice(text.to_owned());
+            if is_active {
+                elastic.deferrals.forget_group(group.id);
+                return Rebalance::NotNeeded;
+            }
+            elastic.control.plan_soon(group);
+            return_to_planner(elastic, group)
+        });
+        if is_active {
+            return Round::Continues;
+        }
+        self.return_freed_slots(step, group, snapshot);
+        Round::Ends
+    }
+
+    /// Runs the round of a group with loud or braked keys. It continues only while a node cannot take the group from Kafka.
+    pub(super) fn review_tenants(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         snapshot: &Snapshot,
         authority: Authority,
-    ) -> bool {
-        let was_active = self.has_key_layout(group);
-        let is_concerned =
-            was_active || snapshot.settings.keepers > 0 || self.model().view(group).brakes().has_keys();
-        if is_concerned && self.is_deferring(group) {
-            self.inner.parts_mut().1.key_layouts.forget_group(group);
-            return false;
-        }
-        let is_active = self.with_keys(step, group, |keys, sources| keys.review(sources, snapshot));
+    ) -> Round {
         if self.model().view(group).passed().is_some() {
-            return is_active && self.want_for_keys(group);
+            return self.want_for_keys(group);
         }
-        if is_active != was_active {
-            self.switch_key_layout(step, group, is_active);
-        }
-        if (is_active || was_active) && self.return_freed_slots(step, group, snapshot) {
-            return true;
-        }
-        if !is_active {
-            return was_active;
+        if self.return_freed_slots(step, group, snapshot) {
+            return Round::Ends;
         }
         let needs_keepers = self.elastic().deferrals.needs_keepers(group);
         let goal = self.with_keys(step, group, |keys, sources| {
@@ -99,7 +119,7 @@ impl Coordinator {
         if !(exceeds_limit && self.lay_out(step, group, snapshot, &goal, Authority::Limit)) {
             self.lay_out(step, group, snapshot, &goal, authority);
         }
-        true
+        Round::Ends
     }
 
     /// Starts the moves that follow from an operator's change of the brakes on keys, which were those `before`.
@@ -112,7 +132,9 @@ impl Coordinator {
         if !self.inner.awaits_leader(group) {
             let mut snapshot = self.operators_snapshot(step, group);
             self.leave_out_withheld(group, &mut snapshot);
-            self.review_keys(step, group, &snapshot, Authority::Operator);
+            if self.update_policy(step, group, &snapshot) == Round::Continues && self.has_key_layout(group) {
+                let _ = self.review_tenants(step, group, &snapshot, Authority::Operator);
+            }
         }
     }
 
@@ -128,17 +150,17 @@ impl Coordinator {
         })
     }
 
-    /// Has a node take a group from Kafka for its layout. Returns whether that can be done now.
-    fn want_for_keys(&mut self, group: &str) -> bool {
+    /// Has a node take a group from Kafka for its layout, if that can be done now.
+    fn want_for_keys(&mut self, group: &str) -> Round {
         let is_settled = self.is_settled(group);
         let passed = self.model_mut().passed_mut(group);
         let Some(passed) =
             passed.filter(|passed| is_settled && passed.has_committed && passed.obstacle.is_none())
         else {
-            return false;
+            return Round::Continues;
         };
         passed.is_wanted = true;
-        true
+        Round::Ends
     }
 
     /// Gives the slots of continued keys to members that the layout leaves out. Returns whether one has to revoke for that.
@@ -152,27 +174,6 @@ impl Coordinator {
             });
         }
         has_any
-    }
-
-    fn switch_key_layout(&mut self, step: &mut Step<'_>, group: &str, is_active: bool) {
-        self.change(step, group, |elastic, group| {
-            let text = if is_active {
-                "loud or braked keys are kept apart from all others"
-            } else {
-                "no keys are kept apart any more"
-            };
-            group.note(Event::new(EventKind::Pause, text));
-            group.notice(text.to_owned());
-            elastic.deferrals.forget_group(group.id);
-            if is_active {
-                return Rebalance::NotNeeded;
-            }
-            elastic
-                .control
-                .set_planner_aside(group.id, &mut elastic.delivery, &[]);
-            elastic.control.plan_soon(group);
-            elastic.ownership.end_layout(group.view())
-        });
     }
 
     fn with_keys<T>(

@@ -1,4 +1,4 @@
-//! Planning rounds, the decision log, and admin requests.
+//! The pass over all groups whose planning [round](super::round) is due, the decision log, and admin requests.
 //!
 //! The engine calls [`Coordinator::plan`] when effects ask for it ([`Effects::plan_soon`]) and at
 //! [`Coordinator::next_plan`]. If the planner needs record counts, the engine counts without the lock and calls
@@ -9,15 +9,12 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Cursor;
-use crate::elastic::control::{self, Control};
-use crate::elastic::deferral::Authority;
-use crate::elastic::enabled::{clear_gap_mark, exclusion, split_mode};
+use crate::elastic::control::{self, AdminRequest, Control};
+use crate::elastic::enabled::{exclusion, split_mode};
 use crate::elastic::gate::Permitted;
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::sibling_view::combine_siblings;
-use crate::elastic::{
-    self, Decision, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals, WhyNot,
-};
+use crate::elastic::{self, Decision, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -82,14 +79,14 @@ impl Coordinator {
             work == 0
         });
         let last = last.map(|group| group.id.to_owned());
-        let gains = &mut self.inner.parts_mut().1.control.gains;
+        let gains = &mut self.elastic_mut().control.gains;
         gains.retain((pass.after.as_deref(), last.as_deref()), &groups);
         for group in &groups {
             if !self.elastic().control.is_due(group, now) {
                 continue;
             }
             // The counts of a search for loud keys bring no planning round forward, unless they show some.
-            let elastic = self.inner.parts_mut().1;
+            let elastic = self.elastic_mut();
             if let Some(due_ms) = elastic.key_layouts.end_search(group, counts, now.mono_ms)
                 && due_ms > now.mono_ms
                 && !elastic.control.is_urgent(group)
@@ -119,9 +116,9 @@ impl Coordinator {
                 }
             }
             pass.wanted.extend(uncounted);
-            self.inner.parts_mut().1.control.schedule(group, due_ms);
+            self.elastic_mut().control.schedule(group, due_ms);
         }
-        let control = &mut self.inner.parts_mut().1.control;
+        let control = &mut self.elastic_mut().control;
         pass.earliest_ms = control
             .earliest_round_ms(&groups)
             .into_iter()
@@ -229,11 +226,8 @@ impl Coordinator {
         };
         self.leave_out_withheld(group, &mut snapshot);
         let brakes = self.model().view(group).brakes();
-        if brakes.is_suspended
-            || brakes.suspends_keys()
-            || self.is_deferring(group)
-            || self.has_key_layout(group)
-        {
+        let objection = self.policy(group).objection(AdminRequest::Move);
+        if brakes.is_suspended || brakes.suspends_keys() || objection.is_some() {
             return (Some(Ordered::default()), step.effects);
         }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
@@ -241,10 +235,10 @@ impl Coordinator {
             order.plan(group, &elastic.ownership, snapshot, is_drill)
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
-            self.inner.parts_mut().1.postponed.forget_group(group);
+            self.elastic_mut().postponed.forget_group(group);
             for decision in &result.decisions {
-                let decision = self.inner.parts_mut().1.control.exempt(group, decision.clone());
-                self.apply_decision(initiator, &mut step, group, decision, counts);
+                let decision = self.elastic_mut().control.exempt(group, decision.clone());
+                self.start_decision(initiator, &mut step, group, decision, counts);
             }
         }
         (Some(result), step.effects)
@@ -283,93 +277,6 @@ impl Coordinator {
     /// Returns the counts of decisions and refusals since the process started.
     pub fn totals(&self) -> &Totals {
         self.model().totals()
-    }
-
-    /// Runs one planning round. Returns the records to count before the next.
-    fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
-        self.inner.review_waits(step, group);
-        self.review_withheld(step, group);
-        if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
-            let elastic = self.inner.parts_mut().1;
-            elastic.delivery.slow_start.forget_group(group);
-            elastic.delivery.barriers.forget_group(group);
-            elastic.control.forget_keepers(group);
-            elastic.key_layouts.forget_group(group);
-            elastic.ownership.forget_shortages(group);
-            return BTreeSet::new();
-        }
-        self.change_for(Initiator::Planner, step, group, |elastic, group| {
-            let silent = PauseGuard::of(elastic, group).map_or_else(Vec::new, PauseGuard::silent_receivers);
-            elastic.ownership.review_ids(group, &elastic.clients);
-            elastic.ownership.set_silent_receivers(group.id, &silent);
-            elastic.ownership.repair(group)
-        });
-        self.inner.with_hooks(step, group, |elastic, group| {
-            elastic.clients.note_absences(group.view(), group.now().mono_ms);
-            elastic.delivery.review(group, &mut elastic.ownership);
-            elastic.ownership.settle_handovers(group);
-            elastic.age_starts(group);
-            clear_gap_mark(group);
-        });
-        if self.inner.awaits_leader(group) || self.model().view(group).is_returning() {
-            return BTreeSet::new();
-        }
-        let Some(mut snapshot) = self.snapshot(step, group, counts) else {
-            return BTreeSet::new();
-        };
-        self.leave_out_withheld(group, &mut snapshot);
-        self.inner.with_hooks(step, group, |elastic, group| {
-            elastic
-                .control
-                .observe(group.view(), &elastic.ownership, &snapshot);
-            elastic.delivery.limit_fetches(group, &snapshot);
-            elastic
-                .ownership
-                .set_held_up(group.id, snapshot.held_up_receivers());
-        });
-        if self.merge_at_barriers(step, group, &snapshot)
-            || self.review_keys(step, group, &snapshot, Authority::Broker)
-            || self.review_deferral(step, group, &snapshot)
-        {
-            return BTreeSet::new();
-        }
-        self.inner.with_hooks(step, group, |elastic, group| {
-            combine_siblings(group, &elastic.ownership, &mut snapshot);
-        });
-        if self.review_keepers(step, group, &mut snapshot) {
-            return BTreeSet::new();
-        }
-        let mut plan = elastic::plan(&snapshot);
-        if self.defer_plan(step, group, &snapshot, &mut plan, counts) {
-            return BTreeSet::new();
-        }
-        // The backlogs that this round moves or counts are no candidates for the members that are left.
-        let is_moving = !plan.decisions.is_empty() || !plan.uncounted.is_empty();
-        let control = &mut self.inner.parts_mut().1.control;
-        for decision in control.admit(group, &snapshot, plan.decisions) {
-            self.apply_decision(Initiator::Planner, step, group, decision, counts);
-        }
-        self.inner.with_hooks(step, group, |elastic, group| {
-            for refusal in plan.refusals {
-                if refusal.concerns_backlog(&snapshot)
-                    && !(is_moving && refusal.why_not == WhyNot::NothingToServe)
-                {
-                    elastic.control.record_refusal(group, refusal);
-                } else {
-                    group.count_unlogged_refusal(&refusal.why_not);
-                }
-            }
-            // Counting reads the log, and no member would take what is decided.
-            if !elastic.clients.has_connected_member(group.view()) {
-                return BTreeSet::new();
-            }
-            let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
-            let for_hot_key = snapshot.uncounted_for_hot_key();
-            let traffic = &mut elastic.control.traffic;
-            let uncounted = uncounted
-                .chain(for_hot_key.filter(|tp| traffic.take_count(group.id, *tp, snapshot.now.mono_ms)));
-            control::counts_wanted(group.view(), &elastic.ownership, group.topics(), uncounted)
-        })
     }
 
     /// Returns a group as the planner sees it: an unsplit partition is with the member of its target assignment.
@@ -432,7 +339,7 @@ impl Coordinator {
     }
 
     /// Logs a decision, starts its moves, and tracks its handover.
-    pub(super) fn apply_decision(
+    pub(super) fn start_decision(
         &mut self,
         initiator: Initiator,
         step: &mut Step<'_>,

@@ -53,31 +53,22 @@ impl Coordinator {
             decisions,
             first_records,
         });
-        self.inner
-            .parts_mut()
-            .1
-            .control
-            .replace_takeover_plan(group, plan);
+        self.elastic_mut().control.replace_takeover_plan(group, plan);
     }
 
     /// Applies the plan for which a group has just been taken, unless the group has changed since.
     pub(super) fn resume_plan(&mut self, step: &mut Step<'_>, group: &str) {
-        let plan = self
-            .inner
-            .parts_mut()
-            .1
-            .control
-            .replace_takeover_plan(group, None);
+        let plan = self.elastic_mut().control.replace_takeover_plan(group, None);
         let Some(mut plan) = plan.filter(|plan| self.is_still_valid(step, group, plan)) else {
             return;
         };
         plan.snapshot.now = step.now;
         let counts = FirstRecords(plan.first_records);
-        let control = &mut self.inner.parts_mut().1.control;
+        let control = &mut self.elastic_mut().control;
         for mut decision in control.admit(group, &plan.snapshot, plan.decisions) {
             decision.set_time(step.now.wall_ms);
             let change = decision.change.clone();
-            self.apply_decision(Initiator::Takeover, step, group, decision, &counts);
+            self.start_decision(Initiator::Takeover, step, group, decision, &counts);
             self.inner.with_hooks(step, group, |elastic, group| {
                 for (one, owner) in change
                     .moves

@@ -10,6 +10,7 @@ use super::Coordinator;
 use super::brakes::NAMED_MAX;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
+use crate::elastic::control::AdminRequest;
 use crate::elastic::deferral::{
     self, Authority, Awaited, Occasion, Sources, Start, boundaries, stored_keepers,
 };
@@ -239,8 +240,8 @@ impl Coordinator {
                 "only its clients know its assignor, so the broker cannot assign its partitions".to_owned(),
             );
         }
-        if self.elastic().drills.is_in_charge(group) {
-            return Some("a drill is running in it".to_owned());
+        if let Some(why) = self.policy(group).objection(AdminRequest::Defer) {
+            return Some(why.to_owned());
         }
         view.passed().filter(|it| it.has_direct_members)?.obstacle.clone()
     }
@@ -287,18 +288,14 @@ impl Coordinator {
         let start = match planned {
             Planned::Start(start) => start,
             Planned::Keepers(keepers) => {
-                self.inner
-                    .parts_mut()
-                    .1
-                    .deferrals
-                    .commanded(group, request.min_lag);
+                self.elastic_mut().deferrals.commanded(group, request.min_lag);
                 self.change_keepers(step, group, keepers);
                 return Ok(());
             }
         };
         self.check_led(step.topics, &start.lagging)?;
         let revocation = sources.revocation(start.lagging.iter().copied());
-        let deferrals = &mut self.inner.parts_mut().1.deferrals;
+        let deferrals = &mut self.elastic_mut().deferrals;
         deferrals.commanded(group, request.min_lag);
         deferrals.begin_pause(group, step.now.mono_ms, Occasion::Start(start));
         self.pause_for_operator(step, group, &snapshot, revocation);

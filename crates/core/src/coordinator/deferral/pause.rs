@@ -45,16 +45,11 @@ impl Coordinator {
             (!siblings.is_empty()).then_some(Occasion::Siblings)
         };
         let Some(occasion) = occasion else {
-            self.inner
-                .parts_mut()
-                .1
-                .deferrals
-                .waits_mut(group)
-                .need_no_pause();
+            self.elastic_mut().deferrals.waits_mut(group).need_no_pause();
             return false;
         };
         let revocation = sources.revocation(boundaries.iter().copied());
-        let waits = self.inner.parts_mut().1.deferrals.waits_mut(group);
+        let waits = self.elastic_mut().deferrals.waits_mut(group);
         let is_for_siblings = matches!(occasion, Occasion::Siblings);
         let has_begun = waits.need_pause(snapshot, &revocation)
             && self.revoke_consumers(step, group, snapshot, revocation, occasion);
@@ -84,7 +79,7 @@ impl Coordinator {
             sharing != Some(&Sharing::Yields) || !ownership.is_paused(group, tp.0)
         };
         let parts = revocation.into_parts(|tp| ownership.siblings().first(group, tp), is_left);
-        let control = &mut self.inner.parts_mut().1.control;
+        let control = &mut self.elastic_mut().control;
         let permitted = control.admit_for_deferral(group, snapshot, parts);
         if permitted.is_empty() {
             return false;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Coordinator, Initiator, Uncounted, note};
+use crate::coordinator::round::{Round, return_to_planner};
 use crate::elastic::control::Control;
 use crate::elastic::deferral::{Authority, Goal, boundaries, stored_keepers};
 use crate::elastic::gate::Permitted;
@@ -12,21 +13,21 @@ use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 
 impl Coordinator {
-    /// Runs the round of a group that defers. Returns `false` if the planner is to decide instead.
+    /// Runs the round of a group that defers. It continues with the planner if no member can read the slices.
     pub(in crate::coordinator) fn review_deferral(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         snapshot: &Snapshot,
-    ) -> bool {
+    ) -> Round {
         let view = self.model().view(group);
         let boundaries = boundaries(view);
         let is_starting = self.elastic().deferrals.is_starting(group);
         if is_starting && let Err(why) = self.check_here(group) {
             self.give_up_start(step, group, why);
-            return true;
+            return Round::Ends;
         }
-        if view.passed().is_some() || (boundaries.is_empty() && !is_starting) {
+        if view.passed().is_some() {
             return self.forget_deferral(step, group, snapshot);
         }
         let pause = self.elastic().deferrals.pause(group);
@@ -38,13 +39,13 @@ impl Coordinator {
             || self.begin_own_pause(step, group, snapshot, &boundaries)
         {
             self.continue_pause(step, group);
-            return true;
+            return Round::Ends;
         }
         self.cancel_if_due(step, group, snapshot, &boundaries);
         let goal = self.goal(step, group, snapshot, &boundaries);
         let sources = self.sources(step.topics, group, snapshot);
         if sources.has_no_readers(&boundaries) {
-            return false;
+            return Round::Continues;
         }
         let exceeds_limit = sources
             .group
@@ -54,7 +55,7 @@ impl Coordinator {
             .group
             .split_cursors()
             .any(|(tp, _)| sources.has_to_end(tp));
-        let elastic = self.inner.parts_mut().1;
+        let elastic = self.elastic_mut();
         elastic
             .control
             .set_planner_aside(group, &mut elastic.delivery, &boundaries);
@@ -65,7 +66,7 @@ impl Coordinator {
         } else if !has_moved {
             self.ask_for_commits(step, group, snapshot, &boundaries);
         }
-        true
+        Round::Ends
     }
 
     /// Returns what the layout of a group that defers is for now.
@@ -79,7 +80,7 @@ impl Coordinator {
         let sources = self.sources(step.topics, group, snapshot);
         let goal = Goal::during(boundaries, stored_keepers(sources.group, boundaries));
         let lagging = sources.lagging_without_boundary(self.elastic().deferrals.min_lag(group));
-        let deferrals = &mut self.inner.parts_mut().1.deferrals;
+        let deferrals = &mut self.elastic_mut().deferrals;
         deferrals.complete(group, step.now.mono_ms, goal, lagging)
     }
 
@@ -110,8 +111,13 @@ impl Coordinator {
         });
     }
 
-    /// Cleans up after boundaries that have gone with their splits, or lost their readers. Returns whether there were any.
-    fn forget_deferral(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) -> bool {
+    /// Cleans up after boundaries that have gone with their splits, or lost their readers. The round ends if there were any.
+    pub(in crate::coordinator) fn forget_deferral(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        snapshot: &Snapshot,
+    ) -> Round {
         // Only an operator may give a topic keepers when members subscribe to it again.
         self.inner.with_hooks(step, group, |elastic, group| {
             let is_unread =
@@ -120,21 +126,15 @@ impl Coordinator {
                 elastic.ownership.set_keepers(group, 0, |tp, _| is_unread(tp));
             }
         });
-        let had_layout = self.elastic().ownership.has_layout(group);
-        if had_layout {
-            self.change(step, group, |elastic, group| {
-                let text =
-                    "the deferral has ended, because the group reads no split with a boundary any more";
-                note(group, text.to_owned());
-                elastic.deferrals.forget_group(group.id);
-                elastic
-                    .control
-                    .set_planner_aside(group.id, &mut elastic.delivery, &[]);
-                let rebalance = elastic.ownership.end_layout(group.view());
-                Rebalance::needed_if(rebalance == Rebalance::Needed && group.view().passed().is_none())
-            });
+        if !self.elastic().ownership.has_layout(group) {
+            return Round::Continues;
         }
-        had_layout
+        self.change(step, group, |elastic, group| {
+            let text = "the deferral has ended, because the group reads no split with a boundary any more";
+            note(group, text.to_owned());
+            return_to_planner(elastic, group)
+        });
+        Round::Ends
     }
 
     /// Gives up the keepers of a group that must not have any, or whose backlog would never reach the boundary.
@@ -153,7 +153,7 @@ impl Coordinator {
         let is_held = is_left && sources.is_held_at_last_records(boundaries);
         let for_commits = "its members have committed the offsets of the backlog's last records, and pass those only with later ones";
         let reason = sources.reason_to_cancel(boundaries);
-        let waits = self.inner.parts_mut().1.deferrals.waits_mut(group);
+        let waits = self.elastic_mut().deferrals.waits_mut(group);
         let is_held = is_held || (is_left && waits.is_at_last_records(step.now.mono_ms));
         if let Some(why) = reason.or(is_held.then(|| for_commits.to_owned())) {
             self.store_keepers(
@@ -194,7 +194,7 @@ impl Coordinator {
         let sources = self.sources(step.topics, group, snapshot);
         let layout = sources.lay_out(goal, authority);
         let new_records = goal.quiet_lag().unwrap_or_else(|| sources.records_left().new);
-        let elastic = self.inner.parts_mut().1;
+        let elastic = self.elastic_mut();
         elastic
             .deferrals
             .observe(group, snapshot, &layout.keepers, new_records);
@@ -250,14 +250,8 @@ impl Coordinator {
         });
         let mut decisions = elastic::plan(&snapshot).decisions;
         decisions.retain(|it| it.change.kind == Kind::Plain && it.change.why == elastic::Why::SwitchedOff);
-        for decision in self
-            .inner
-            .parts_mut()
-            .1
-            .control
-            .admit(group, &snapshot, decisions)
-        {
-            self.apply_decision(Initiator::Planner, step, group, decision, &Uncounted);
+        for decision in self.elastic_mut().control.admit(group, &snapshot, decisions) {
+            self.start_decision(Initiator::Planner, step, group, decision, &Uncounted);
         }
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
 //! - `snapshot`, `slice_view` and `member_load`: the planner's view of a group.
-//! - `deferred`: the plan for which a node takes a group from Kafka.
+//! - `takeover_plan`: the plan for which a node takes a group from Kafka.
 //! - `gains`: what splitting would gain in groups that are not split.
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `layout`: what stays of all this while a group defers.
+//! - `policy`: what distributes the slots, and which requests that excludes.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `split_check`: whether a group is faster with its splits than with whole partitions, and where slices merge.
@@ -25,6 +26,7 @@ mod keepers;
 mod layout;
 mod member_load;
 mod planted;
+mod policy;
 mod price;
 mod revocations;
 mod slice_view;
@@ -40,6 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use admin::{Order, Ordered};
 pub(crate) use gains::{is_lone_member, may_gain};
 pub use keepers::{Separation, SeparationCause};
+pub(crate) use policy::{AdminRequest, Policy};
 pub(super) use slice_view::estimate;
 pub use snapshot::{Counts, Uncounted};
 pub(crate) use takeover_plan::TakeoverPlan;
