@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::pauses::Initiator;
 use crate::cursor::Cursor;
-use crate::elastic::control::{self, AdminRequest, Control};
+use crate::elastic::control::{self, AdminRequest, Control, Findings};
 use crate::elastic::enabled::{exclusion, split_mode};
 use crate::elastic::gate::Permitted;
 use crate::elastic::pauses::PauseGuard;
@@ -310,21 +310,19 @@ impl Coordinator {
                 elastic.ownership.update_siblings(group, subscriptions.iter());
             }
             elastic.note_held_back(group.view(), group.now().mono_ms);
+            let obstacle = group.view().passed().and_then(|passed| passed.obstacle.clone());
+            let findings = Findings {
+                of_members: obstacle.or(seek_refusal),
+                unread: elastic
+                    .steering
+                    .unread_slices(group.view(), &mut elastic.ownership),
+                ..Findings::default()
+            };
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
+            let control = &mut elastic.control;
             let mut snapshot =
-                elastic
-                    .control
-                    .snapshot(group, parts, &elastic.steering, subscriptions, counts);
-            elastic
-                .steering
-                .keep_unread_whole(group.view(), &mut elastic.ownership, &mut snapshot);
+                control.snapshot(group, parts, &elastic.steering, subscriptions, counts, findings);
             snapshot.paused |= elastic.drills.is_in_charge(group.id);
-            let obstacle = group.view().passed().and_then(|passed| passed.obstacle.as_ref());
-            if let Some(obstacle) = obstacle.or(seek_refusal.as_ref()) {
-                for topic in snapshot.topics.values_mut() {
-                    topic.excluded.get_or_insert_with(|| obstacle.clone());
-                }
-            }
             if let Some(guard) = PauseGuard::of(elastic, group).filter(|_| initiator == Initiator::Planner) {
                 elastic.postponed.describe(group.view(), &mut snapshot);
                 guard.annotate(&mut snapshot);

@@ -96,7 +96,7 @@ impl Snapshot {
 /// The unsplit partitions that idle members could help with.
 #[derive(Default)]
 struct Backlog<'a> {
-    topics: Vec<&'a TopicView>,
+    topics: Vec<(TopicId, &'a TopicView)>,
     /// Remaining records by owner.
     owners: BTreeMap<&'a str, u64>,
     idle: BTreeSet<&'a str>,
@@ -147,7 +147,7 @@ impl<'a> Backlog<'a> {
             }
         }
         if has_records {
-            self.topics.push(topic);
+            self.topics.push((id, topic));
             self.idle.extend(idle);
         }
     }
@@ -184,9 +184,10 @@ impl<'a> Backlog<'a> {
     }
 
     fn obstacle(&self, snapshot: &Snapshot) -> Option<String> {
-        if self.topics.iter().all(|topic| topic.excluded.is_some()) {
-            let topic = self.topics.first()?;
-            return Some(format!("topic {}: {}", topic.name, topic.excluded.as_ref()?));
+        let reason = |(id, topic): &(TopicId, &TopicView)| snapshot.limits.of_topic(*id, topic).reason();
+        if self.topics.iter().all(|topic| reason(topic).is_some()) {
+            let first = self.topics.first()?;
+            return Some(format!("topic {}: {}", first.1.name, reason(first)?));
         }
         for (member_id, member) in &snapshot.members {
             if let Eligibility::No(why) = &member.eligibility {

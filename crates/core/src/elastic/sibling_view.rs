@@ -39,13 +39,16 @@ pub(crate) fn combine_siblings(group: &GroupEdit<'_, '_>, ownership: &Ownership,
         let Some(combined) = combine(snapshot, set) else {
             continue;
         };
-        for (&partition, view) in &mut combined.partitions {
+        for partition in Vec::from_iter(combined.partitions.keys().copied()) {
             let siblings = ownership.siblings().of(group.id, (set[0], partition));
             let obstacle = too_many(&siblings)
                 .or_else(|| is_apart.then(|| ON_ITS_WAY.to_owned()))
                 .or_else(|| without_offset(group, ownership, &siblings));
-            let obstacle = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
-            view.excluded = obstacle.or(view.excluded.take());
+            if let Some(obstacle) = obstacle {
+                snapshot
+                    .limits
+                    .add_for_siblings((set[0], partition), format!("{subject}, {obstacle}"));
+            }
         }
     }
 }
@@ -92,10 +95,8 @@ fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut To
             .entry((member_id, *first, partition))
             .or_insert(reason);
     }
-    for partitions in [&mut snapshot.ending, &mut snapshot.kept_whole] {
-        let of_others = partitions.extract_if(.., |(topic, _)| others.contains(topic));
-        let of_first: Vec<_> = of_others.map(|(_, partition)| (*first, partition)).collect();
-        partitions.extend(of_first);
+    for other in others {
+        snapshot.inherit_limits(*first, *other);
     }
     // An empty topic has no commit, and is split along with its siblings.
     let uncommitted = snapshot.uncommitted.clone();
@@ -116,19 +117,10 @@ fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut To
             combined.settings.mode = other.settings.mode;
         }
         combined.settings.slices_max = combined.settings.slices_max.min(other.settings.slices_max);
-        let of_other = |why| {
-            format!(
-                "it is co-partitioned with {}, which is not split: {why}",
-                other.name
-            )
-        };
-        combined.excluded = combined.excluded.take().or_else(|| other.excluded.map(of_other));
         combined.divided_ms = combined.divided_ms.max(other.divided_ms);
-        for (number, mut partition) in other.partitions {
+        for (number, partition) in other.partitions {
             if let Some(sum) = combined.partitions.get_mut(&number) {
-                let excluded = sum.excluded.take().or(partition.excluded.take().map(of_other));
                 add_partition(sum, partition);
-                sum.excluded = excluded;
             } else {
                 // The first topic's partition is withheld.
                 combined.partitions.insert(number, partition);

@@ -1,13 +1,13 @@
 //! Which [`SlotScheme`] a group's settings ask for, at which records its slices stop, and what becomes of splits that have another.
 
-use super::enabled::{awaited_trial, is_enabled, is_split_by_its_key};
+use super::enabled::is_enabled;
 use super::ownership::Ownership;
-use super::{RecordOrder, SignKind, Snapshot};
+use super::{PartitionView, RecordOrder, SignKind};
 use crate::cursor::Fault;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
-use crate::ordering::{KeyCheck, SETTING, SlotScheme};
+use crate::ordering::{KeyCheck, SlotScheme};
 
 /// Returns the scheme of a new split.
 pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotScheme {
@@ -60,51 +60,16 @@ pub(super) fn has_outdated_slots(group: GroupView<'_>, topics: &dyn Topics, tp: 
     })
 }
 
-/// Adds to a snapshot which splits have to end, and which topics are not split, because of their schemes.
-pub(super) fn describe(
+/// Returns whether the split of a partition has to end now, because the settings ask for another order.
+pub(super) fn has_changed_order(
     group: GroupView<'_>,
     topics: &dyn Topics,
-    ownership: &Ownership,
-    snapshot: &mut Snapshot,
-) {
-    for (tp, split) in group.split_cursors() {
-        // Any split is right under `none`, so it ends only when one member can cope.
-        let is_right = || {
-            split
-                .slot_scheme()
-                .keeps_order_of(&declared_scheme(group, topics, tp.0))
-        };
-        if let Some(view) = snapshot
-            .topics
-            .get(&tp.0)
-            .and_then(|topic| topic.partitions.get(&tp.1))
-            && has_outdated_slots(group, topics, tp)
-            && (!is_right() || view.remaining() == 0)
-        {
-            snapshot.ending.insert(tp);
-        }
-    }
-    for (id, topic) in &mut snapshot.topics {
-        let Some(why) = awaited_trial(group, topics, *id) else {
-            continue;
-        };
-        if is_split_by_its_key(group, topics, *id) {
-            for partition in topic.partitions.values_mut() {
-                partition.excluded.get_or_insert_with(|| why.clone());
-            }
-        } else {
-            // A topic that joins co-partitioned ones with splits is not excluded yet, and would be split with them.
-            topic.excluded.get_or_insert(why);
-        }
-    }
-    for topic in siblings_without_key(group, topics, ownership) {
-        if let Some(view) = snapshot.topics.get_mut(&topic) {
-            let name = &view.name;
-            view.excluded.get_or_insert(format!(
-                "it has no ordering key, unlike a co-partitioned topic, so a split would separate records that \
-                 the members may join; add an entry such as {name}=key to {SETTING}"));
-        }
-    }
+    tp: TopicPartition,
+    view: &PartitionView,
+) -> bool {
+    // Any split is right under `none`, so it ends only when one member can cope.
+    let is_right = || slot_scheme(group, topics, tp).keeps_order_of(&declared_scheme(group, topics, tp.0));
+    has_outdated_slots(group, topics, tp) && (!is_right() || view.remaining() == 0)
 }
 
 /// Iterates over the topics that have no ordering key although a co-partitioned one has.

@@ -92,11 +92,8 @@ fn exclude_without_commit(
     tp: TopicPartition,
 ) {
     let mut siblings = ownership.siblings().of(group.id, tp).into_iter();
-    if siblings.all(|tp| ownership.positions(group.view()).committed(tp).is_none())
-        && let Some(topic) = snapshot.topics.get_mut(&tp.0)
-        && let Some(partition) = topic.partitions.get_mut(&tp.1)
-    {
-        partition.excluded = Some("the group has committed no offset in it yet".to_owned());
+    if siblings.all(|tp| ownership.positions(group.view()).committed(tp).is_none()) {
+        snapshot.limits.add_no_commit(tp);
     }
 }
 
@@ -115,11 +112,7 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;
     };
-    if snapshot.merge_at.remove(&tp).is_some()
-        && let Some(partition) = topic.partitions.get_mut(&tp.1)
-    {
-        partition.excluded = None;
-    }
+    snapshot.limits.lift_trial(tp);
     topic.settings.split_min_remaining = 1;
     topic.settings.split_cooldown_ms = 0;
     topic.settings.steal_min_remaining = 1;

@@ -7,6 +7,7 @@
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
 //! - `layout`: what stays of all this while a group defers.
+//! - `limits`: why partitions may not be split freely.
 //! - `policy`: what distributes the slots, and which requests that excludes.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
@@ -24,6 +25,7 @@ mod gains;
 mod hot_keys;
 mod keepers;
 mod layout;
+mod limits;
 mod member_load;
 mod planted;
 mod policy;
@@ -42,6 +44,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use admin::{Order, Ordered};
 pub(crate) use gains::{is_lone_member, may_gain};
 pub use keepers::{Separation, SeparationCause};
+pub(crate) use limits::Findings;
 pub(crate) use policy::{AdminRequest, Policy};
 pub(super) use slice_view::estimate;
 pub use snapshot::{Counts, Uncounted};
@@ -188,7 +191,7 @@ impl Control {
         let oldest = log.and_then(|log| log.stored().next()).map(StoredEntry::number);
         let state = self.group_mut(group.id);
         state.revocations.observe(snapshot);
-        if snapshot.merge_at.is_empty() {
+        if snapshot.limits.merge_targets().next().is_none() {
             state.throughput.observe(snapshot);
         } else {
             // Its limit must not delay the next split if the merge proves slower.

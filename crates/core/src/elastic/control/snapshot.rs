@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::slot::Slot;
 
+use super::limits::{Findings, LimitSources};
 use super::member_load::Load;
 use super::slice_view::{estimate, mean_log_records, slice_view};
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, Divided, Pieces, Record, SliceId};
-use crate::elastic::clients::{
-    Admission, Clients, Family, check_rights, check_stateless, member_eligibility,
-};
+use crate::elastic::clients::{Admission, Clients, Family, member_eligibility};
 use crate::elastic::delivery::Delivery;
-use crate::elastic::enabled::{SplitModes, exclusion, lasting_exclusion};
+use crate::elastic::enabled::SplitModes;
 use crate::elastic::estimator::Work;
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
-use crate::elastic::slot_schemes::{self, slot_scheme};
+use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::steering::{ReadPosition, Steering};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
@@ -63,6 +62,7 @@ impl Control {
         steering: &Steering,
         subscriptions: Subscriptions,
         counts: &dyn Counts,
+        mut findings: Findings,
     ) -> Snapshot {
         let (now, view) = (group.now(), group.view());
         let sources = Sources {
@@ -78,20 +78,6 @@ impl Control {
             largest_id: largest_usable_id(view),
         };
         let mut snapshot = sources.without_members(&subscriptions);
-        for (id, topic) in &mut snapshot.topics {
-            if let Err(why) = check_rights(group.topics(), view, *id) {
-                topic.excluded.get_or_insert(why.to_string());
-            }
-        }
-        let objection = clients.objection(view, group.topics());
-        // Moving a whole partition is a revocation too.
-        snapshot.dealt_by_number |= objection.is_some();
-        let needs_whole = check_stateless(view, group.topics()).err();
-        if let Some(why) = needs_whole.map(|why| why.text).or(objection) {
-            for topic in snapshot.topics.values_mut() {
-                topic.excluded = Some(why.clone());
-            }
-        }
         self.traffic.describe(group, ownership, &mut snapshot);
         let admission = Admission::of(view, group.topics());
         let indistinct = clients.indistinct(view);
@@ -168,16 +154,23 @@ impl Control {
             state.keepers.describe(&mut snapshot);
         }
         snapshot.downstream_limit = self.downstream_limit(view.id);
-        slot_schemes::describe(view, group.topics(), ownership, &mut snapshot);
-        if let Some(state) = self.groups.get(view.id) {
-            let log = view.model.decisions().get(view.id);
-            state.split_check.describe(&mut snapshot, log);
+        let split_check = self.groups.get(view.id).map(|state| &state.split_check);
+        if let Some(check) = split_check {
+            snapshot.memory.homes = check.homes(&snapshot, view.model.decisions().get(view.id));
         }
         let counted = |tp, scheme: &SlotScheme| counts.first_barriers(tp, scheme);
         let record_us = delivery.record_us(view.id);
-        delivery
+        findings.barriers = delivery
             .barriers
-            .describe(group, ownership, &counted, record_us, &mut snapshot);
+            .review(group, ownership, &counted, record_us, &snapshot);
+        let limits = LimitSources {
+            group: view,
+            topics: group.topics(),
+            clients,
+            ownership,
+            split_check,
+        };
+        limits.collect(findings, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }
@@ -195,13 +188,6 @@ impl Control {
             }
         }
     }
-}
-
-const LIMITED: &str = "it has a rate limit, so more members would not be faster";
-
-fn is_limited(group: GroupView<'_>, topic: &str, partition: i32) -> bool {
-    let mut limits = group.brakes().limits();
-    limits.any(|(part, _)| part.is_some_and(|part| part.covers(topic, partition)))
 }
 
 /// Everything that the views of topics and partitions are read from.
@@ -283,7 +269,6 @@ impl Sources<'_> {
                     .get(group.id, tp)
                     .and_then(|split| split.quiet_since_ms)
                     .filter(|_| ids.allows_merge),
-                excluded: is_limited(group, found.name, partition).then(|| LIMITED.to_owned()),
                 awaits_yield: is_moving || sharing.any(|sharing| *sharing == Sharing::Yields),
             };
             partitions.insert(partition, view);
@@ -294,11 +279,6 @@ impl Sources<'_> {
             settings: ElasticSettings {
                 mode: self.modes.of(topic),
                 ..self.topics.elastic(group.id, topic)
-            },
-            // An exclusion ends the splits of siblings. Those only wait for a topic that is on its way: see `sibling_view`.
-            excluded: match self.ownership.siblings().of_splits(group).any(|one| one == topic) {
-                true => lasting_exclusion(group, self.topics, topic),
-                false => exclusion(group, self.topics, topic),
             },
             divided_ms: state.and_then(|state| state.split_ms.get(&topic).copied()),
             partitions,

@@ -266,11 +266,8 @@ impl Sources<'_> {
     /// Returns whether the split of a partition or of a sibling has to end, as at a release.
     pub(crate) fn has_to_end(&self, tp: TopicPartition) -> bool {
         let siblings = self.ownership.siblings().of(self.group.id, tp);
-        siblings.into_iter().any(|tp| {
-            let topic = self.snapshot.topics.get(&tp.0);
-            self.snapshot.ending.contains(&tp)
-                || topic.is_some_and(|it| it.settings.mode != Mode::Slices || it.excluded.is_some())
-        })
+        let mut limits = siblings.into_iter().filter_map(|tp| self.snapshot.limit(tp));
+        limits.any(|limit| limit.has_to_end())
     }
 
     /// Returns whether a partition is about to go back to log offsets, which takes its boundary away. One that merges and

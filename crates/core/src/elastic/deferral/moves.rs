@@ -185,7 +185,7 @@ impl Sources<'_> {
                         slots: 0,
                     }],
                     sharers: 0,
-                    slices_max: self.slices_allowed(tp) as u32,
+                    slices_max: self.members_max(tp) as u32,
                     split_min_remaining: 1,
                 }))
             }

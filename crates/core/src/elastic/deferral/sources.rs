@@ -249,16 +249,14 @@ impl<'a> Sources<'a> {
 
     /// Returns whether more members share a partition than a limit or the end of its split allows.
     pub(crate) fn exceeds_limit(&self, tp: TopicPartition) -> bool {
-        holders(self.group, self.ownership, tp).len() > self.slices_allowed(tp)
+        holders(self.group, self.ownership, tp).len() > self.members_max(tp)
     }
 
-    pub(super) fn slices_allowed(&self, tp: TopicPartition) -> usize {
+    /// Returns how many members may share a partition and its siblings.
+    pub(super) fn members_max(&self, tp: TopicPartition) -> usize {
         let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
-        let limits = siblings.filter_map(|tp| Some(self.snapshot.topics.get(&tp.0)?.settings.slices_max));
-        let mut siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
-        let is_kept_whole = siblings.any(|tp| self.snapshot.kept_whole.contains(&tp));
-        let most = limits.min().filter(|_| !self.has_to_end(tp) && !is_kept_whole);
-        most.map_or(1, |most| most.max(1) as usize)
+        let limits = siblings.filter_map(|tp| Some(self.snapshot.limit(tp)?.members_max()));
+        limits.min().map_or(1, |most| most.max(1) as usize)
     }
 
     pub(super) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
@@ -311,7 +309,7 @@ impl<'a> Sources<'a> {
             Some(width) if keeps_up => width.min(widest),
             _ => widest,
         };
-        let allowed = self.slices_allowed(tp);
+        let allowed = self.members_max(tp);
         let width = wanted.min(allowed);
         let views = siblings.iter().filter_map(|tp| self.snapshot.partition(*tp));
         let ids_left = views.map(|view| view.ids_left as usize).min().unwrap_or(0);
@@ -358,7 +356,10 @@ impl<'a> Sources<'a> {
             partition.is_movable &=
                 group.sharers(tp).is_none() && view.is_some_and(|view| !view.awaits_yield);
             let has_ids = view.is_some_and(|view| view.ids_left as usize >= self.snapshot.members.len() + 2);
-            let is_limited = view.is_some_and(|view| view.excluded.is_some());
+            let is_limited = self
+                .snapshot
+                .limit(tp)
+                .is_some_and(|limit| limit.keeps_slots_in_place());
             // A split needs a committed offset, which only an empty sibling gets with the move.
             let positions = self.ownership.positions(group);
             let has_commit = siblings.iter().any(|tp| positions.committed(*tp).is_some());
@@ -377,7 +378,7 @@ impl<'a> Sources<'a> {
             partition.width = partition
                 .width
                 .max(sides.later.len() + 1)
-                .min(self.slices_allowed(tp));
+                .min(self.members_max(tp));
         }
         for slots in partition.holders.values_mut() {
             slots.remove_all(&sides.held);

@@ -38,7 +38,8 @@ impl SlowStart {
         // What keeps a node from taking a group ends when its members have joined, which is too late.
         let is_expected = |topic| group.view().passed().is_some() && is_included(group, topic);
         let topics = topics.filter(|(id, view)| {
-            may_split && view.settings.mode == Mode::Slices && (view.excluded.is_none() || is_expected(**id))
+            let has_reason = snapshot.limits.of_topic(**id, view).reason().is_some();
+            may_split && view.settings.mode == Mode::Slices && (!has_reason || is_expected(**id))
         });
         let partitions =
             topics.flat_map(|(topic, view)| view.partitions.keys().map(|partition| (*topic, *partition)));

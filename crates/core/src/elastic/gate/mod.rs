@@ -120,7 +120,10 @@ impl Proposal for Reassignment {
 }
 
 fn has_to_end(snapshot: &Snapshot, change: &Change) -> bool {
-    let is_trial = |one: &Move| snapshot.merge_at.contains_key(&(one.of.topic, one.of.partition));
+    let is_trial = |one: &Move| {
+        let limit = snapshot.limit((one.of.topic, one.of.partition));
+        limit.is_some_and(|limit| limit.merge_at().is_some())
+    };
     change.why == Why::SwitchedOff && !change.moves.iter().any(is_trial)
 }
 

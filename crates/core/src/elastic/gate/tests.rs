@@ -29,12 +29,10 @@ impl Group {
             ids_left: 1_000,
             quiet_since_ms: None,
             awaits_yield: false,
-            excluded: None,
         };
         let topic = TopicView {
             name: "orders".into(),
             settings: ElasticSettings::default(),
-            excluded: None,
             divided_ms: None,
             partitions: BTreeMap::from([(0, partition)]),
         };
@@ -275,8 +273,8 @@ fn every_purpose_is_held_against_every_rule() {
         (
             "co-partitioned topics cannot be split together",
             |group| {
-                let topic = group.snapshot.topics.get_mut(&TOPIC).unwrap();
-                topic.partitions.get_mut(&0).unwrap().excluded = Some("one has no commit".into());
+                let reason = crate::elastic::Reason::Siblings("one has no commit".into());
+                group.snapshot.restrict(TOPIC, Some(0), reason);
             },
             &[Split, Keepers, Home, EmptyQueue],
         ),

@@ -24,7 +24,7 @@ use super::deferral::{Goal, KeySides, WINDOW_MS};
 use super::gate::Reassignment;
 use super::ownership::Ownership;
 use super::slot_schemes::slot_scheme;
-use super::{Mode, Reading, Snapshot};
+use super::{Reading, Snapshot};
 use crate::cursor::{ChainState, Fault, Pieces};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
@@ -230,7 +230,6 @@ impl KeyLayouts {
             if !is_read || Some(topic.name.as_str()) == letters {
                 continue;
             }
-            let is_allowed = topic.settings.mode == Mode::Slices && topic.excluded.is_none();
             for tp in topic.partitions.keys().map(|partition| (*id, *partition)) {
                 let mut own = before.remove(&tp).unwrap_or_default();
                 let has_slots = || {
@@ -238,7 +237,7 @@ impl KeyLayouts {
                         .slot_of_value(&[])
                         .is_some()
                 };
-                own.may_split = is_allowed && !snapshot.ending.contains(&tp) && has_slots();
+                own.may_split = !snapshot.limits.of(tp, topic).has_to_end() && has_slots();
                 has_to_end |=
                     !own.may_split && (group.is_split(tp) || sources.topics.read_queues(*id).is_some());
                 own.review(sources, tp);

@@ -245,7 +245,7 @@ impl<'a> Gather<'a> {
             .collect();
         receivers.retain(|receiver| !self.has_other_role(&receiver.id, (topic, partition)));
         receivers.sort_by(|a, b| (a.load, a.slots, &a.id).cmp(&(b.load, b.slots, &b.id)));
-        let slices_max = self.slices_allowed((topic, partition), view);
+        let slices_max = self.snapshot.limits.of((topic, partition), view).members_max();
         let has_room = sharers(divided) < slices_max;
         self.choose_receivers(&mut receivers, view.settings.handover, has_room);
         receivers.truncate(RECEIVERS_MAX);

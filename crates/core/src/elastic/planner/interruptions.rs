@@ -14,6 +14,7 @@
 
 use super::decision::{Decision, Kind};
 use super::gather::sharing;
+use super::limit::SplitLimit;
 use super::snapshot::{MemberId, MemberState, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 
@@ -124,7 +125,8 @@ impl Snapshot {
 
     /// Returns whether a move now could separate the records of co-partitioned topics.
     fn could_tear_joins(&self, purpose: Purpose, tp: TopicPartition) -> bool {
-        let is_excluded = self.partition(tp).is_none_or(|view| view.excluded.is_some());
+        let is_excluded =
+            self.partition(tp).is_none() || self.limit(tp).is_some_and(SplitLimit::keeps_slots_in_place);
         match purpose {
             Purpose::Split | Purpose::Keepers | Purpose::EmptyQueue | Purpose::Home => is_excluded,
             // These move the topics together, whatever keeps them from being split.

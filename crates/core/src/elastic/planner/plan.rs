@@ -4,7 +4,6 @@ use super::decide;
 use super::decision::{Decision, Outcome, Refusal};
 use super::gather::{Cuts, Gather};
 use super::inputs::{DivideInputs, Inputs};
-use super::settings::Mode;
 use super::snapshot::{DividedView, Eligibility, MemberId, Reading, Snapshot, TopicView};
 use super::split;
 use super::thresholds::part_records;
@@ -130,7 +129,7 @@ impl<'a> Planning<'a> {
     fn give_away(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, divided) in self.decidable(snapshot) {
             for loose in &divided.loose {
-                let waits = loose.set_aside.is_some() && self.gather.isolates(view);
+                let waits = loose.set_aside.is_some() && self.gather.isolates(topic, view);
                 if waits || self.gather.is_promised((topic, partition), loose) {
                     continue;
                 }
@@ -161,7 +160,7 @@ impl<'a> Planning<'a> {
             let (place, gather) = ((topic, partition), &self.gather);
             // Who has nothing is not known before the other slots have been given away.
             let mut uncounted = self.plan.uncounted.iter();
-            if !gather.isolates(view) || uncounted.any(|one| (one.topic, one.partition) == place) {
+            if !gather.isolates(topic, view) || uncounted.any(|one| (one.topic, one.partition) == place) {
                 continue;
             }
             let shares = divided.shares.iter();
@@ -308,9 +307,10 @@ fn useful_members(snapshot: &Snapshot) -> u32 {
             .members
             .values()
             .any(|member| member.topics.contains(topic) && member.eligibility != Eligibility::Yes);
-        let whole = blocked || view.excluded.is_some() || view.settings.mode != Mode::Slices;
+        let whole = blocked || snapshot.limits.of_topic(*topic, view).has_to_end();
         for (number, partition) in &view.partitions {
-            let whole = whole || snapshot.kept_whole.contains(&(*topic, *number));
+            // A split that ends for a change of the order is followed by one in the new order.
+            let whole = whole || snapshot.limits.of((*topic, *number), view).needs_one_member();
             let parts =
                 partition.remaining() / part_records(record_us, &view.settings, partition.remaining());
             let parts = u32::try_from(parts)

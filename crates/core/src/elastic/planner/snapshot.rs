@@ -9,6 +9,7 @@ use anabranch_wire::slot::Slot;
 
 use super::counts::SlotCounts;
 use super::keepers::Roles;
+use super::limit::SplitLimits;
 use super::load::PartitionTraffic;
 use super::paused::Unrevocable;
 use super::settings::{ElasticSettings, GroupElasticSettings};
@@ -41,12 +42,8 @@ pub struct Snapshot {
     pub traffic: BTreeMap<(TopicId, i32), PartitionTraffic>,
     /// The number of members beyond which the group has not become faster, if more were tried.
     pub downstream_limit: Option<u64>,
-    /// Partitions whose split has to end because `elastic.order` or `elastic.order.by` has changed.
-    pub ending: BTreeSet<(TopicId, i32)>,
-    /// Partitions that one member has to read for now, because of records whose keys are unknown.
-    pub kept_whole: BTreeSet<(TopicId, i32)>,
-    /// The partitions of a group that was no faster with its splits, each with the member that is to have it whole.
-    pub merge_at: BTreeMap<(TopicId, i32), MemberId>,
+    /// Why topics and partitions may not be split freely.
+    pub limits: SplitLimits,
     /// Since when the receivers of each partition's slots without an owner have been able to take them.
     pub granted_ms: BTreeMap<(TopicId, i32), u64>,
     /// When a planning round last had the records of each split partition counted.
@@ -223,8 +220,6 @@ pub struct TopicView {
     pub name: String,
     /// What it goes by in this group.
     pub settings: ElasticSettings,
-    /// Why its partitions must not be divided, whatever the settings: it is internal, or compacted. The text is for people.
-    pub excluded: Option<String>,
     /// When a partition of it was last divided for this group.
     pub divided_ms: Option<u64>,
     /// Its partitions.
@@ -242,8 +237,6 @@ pub struct PartitionView {
     pub quiet_since_ms: Option<u64>,
     /// An earlier decision about it takes effect when a member has given it up: until then nothing else is decided.
     pub awaits_yield: bool,
-    /// Why no slots may leave a member now, as text for people. Unlike [`TopicView::excluded`], it ends no split.
-    pub excluded: Option<String>,
 }
 
 /// How a group reads a partition.

@@ -4,15 +4,11 @@ use super::fetches::FetchContext;
 use super::lookalikes::{Holder, is_alone, lowest_offset};
 use super::readers::Watched;
 use super::{Steering, name_of};
-use crate::elastic::Snapshot;
 use crate::elastic::gate::{self, Permitted};
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
-
-const UNREAD: &str =
-    "its member has not fetched its slice, and a client with that client id and address fetches the log";
 
 /// Slots whose members have not read them, to be assigned again at the same positions.
 #[derive(Debug)]
@@ -132,14 +128,13 @@ impl Reassignment {
 }
 
 impl Steering {
-    /// Keeps the partitions of a snapshot whole that were assigned to one member for a Fetch of the log, until that member
+    /// Returns the partitions that were assigned to one member for a Fetch of the log, until that member
     /// fetches its slice. If the Fetch was the member's, a second one would read the same keys beside it.
-    pub(crate) fn keep_unread_whole(
+    pub(crate) fn unread_slices(
         &self,
         group: GroupView<'_>,
         ownership: &mut Ownership,
-        snapshot: &mut Snapshot,
-    ) {
+    ) -> Vec<TopicPartition> {
         let is_read = |tp| {
             let mut sharers = group.sharers(tp).into_iter().flatten();
             !group.is_split(tp)
@@ -148,12 +143,6 @@ impl Steering {
                     chain.is_some_and(|(name, chain)| !self.is_fresh(group.id, tp, name, chain))
                 })
         };
-        for tp in ownership.awaiting_readers(group.id, is_read) {
-            let topic = snapshot.topics.get_mut(&tp.0);
-            if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&tp.1)) {
-                partition.excluded.get_or_insert_with(|| UNREAD.to_owned());
-                snapshot.kept_whole.insert(tp);
-            }
-        }
+        ownership.awaiting_readers(group.id, is_read)
     }
 }

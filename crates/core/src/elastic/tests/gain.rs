@@ -139,7 +139,14 @@ fn what_else_keeps_the_group_unsplit_is_named() {
         "member b: its client is unknown",
     );
     is_named(
-        |snapshot| snapshot.topics.values_mut().next().unwrap().excluded = Some("it is compacted".to_owned()),
+        |snapshot| {
+            let topic = *snapshot.topics.keys().next().unwrap();
+            snapshot.restrict(
+                topic,
+                None,
+                crate::elastic::Reason::Topic("it is compacted".to_owned()),
+            );
+        },
         "topic t: it is compacted",
     );
 }

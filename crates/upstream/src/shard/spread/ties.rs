@@ -39,12 +39,10 @@ fn worth_splitting(core: &mut Locked<'_, impl Appender>, tenure: &Tenure, id: &s
         member.state = MemberState::Drained;
     }
     // The topics of a held group are excluded while they are elsewhere.
-    for topic in snapshot
-        .topics
-        .values_mut()
-        .filter(|one| is_held && !tenure.has(Item::Topic(&one.name)))
-    {
-        topic.excluded = None;
+    for (id, topic) in &snapshot.topics {
+        if is_held && !tenure.has(Item::Topic(&topic.name)) {
+            snapshot.limits.lift_topic(*id);
+        }
     }
     let candidates = elastic::plan(&snapshot).uncounted.into_iter();
     candidates

@@ -77,7 +77,9 @@ pub(super) fn holdings<'a>(
                         .home(group.id, tp)
                         .filter(|home| *home != owner && slice.is_none()),
                     is_whole: slice.is_none_or(|slice| slice.slots.is_all()),
-                    is_movable: is_elastic && partition.excluded.is_none() && !snapshot.stays_with(owner, tp),
+                    is_movable: is_elastic
+                        && !snapshot.limits.of(tp, topic).keeps_slots_in_place()
+                        && !snapshot.stays_with(owner, tp),
                     remaining,
                     position: position_in(tp),
                     oldest_ms: oldest_ms.filter(|_| remaining > 0 || slice.is_none()),

@@ -7,7 +7,7 @@ use super::holdings::Holding;
 use super::separation::SeparationCause;
 use crate::elastic::estimator::Costs;
 use crate::elastic::planner::KEEPER_BUSY_MAX;
-use crate::elastic::{MemberId, Mode, ShareView, Snapshot};
+use crate::elastic::{MemberId, ShareView, Snapshot};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
 use crate::limits::{HANDED_OUT_RECORDS_START, QUEUED_AHEAD_MS};
@@ -111,7 +111,7 @@ impl<'a> Round<'a> {
     /// Returns whether the settings allow a split of some backlog.
     pub(super) fn may_split(&self) -> bool {
         self.in_backlogs()
-            .any(|held| held.topic.settings.mode == Mode::Slices && held.topic.excluded.is_none())
+            .any(|held| !self.snapshot.limits.of_topic(held.tp.0, held.topic).has_to_end())
     }
 
     /// Returns why the members of a backlog need long queues, if they do.

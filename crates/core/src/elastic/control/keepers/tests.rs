@@ -45,7 +45,6 @@ impl Group {
         let topic = TopicView {
             name: "orders".into(),
             settings: ElasticSettings::default(),
-            excluded: None,
             divided_ms: None,
             partitions: BTreeMap::new(),
         };
@@ -94,7 +93,6 @@ impl Group {
             ids_left: 1_000,
             quiet_since_ms: None,
             awaits_yield: false,
-            excluded: None,
         };
         let topic = self.snapshot.topics.get_mut(&TOPIC).unwrap();
         topic.partitions.insert(partition as i32, view);

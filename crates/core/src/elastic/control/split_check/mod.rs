@@ -18,7 +18,9 @@ mod homes;
 mod tests;
 mod window;
 
-use crate::elastic::{Decision, DecisionLog, Mode, PartitionView, Reading, Snapshot};
+use std::collections::BTreeMap;
+
+use crate::elastic::{Decision, DecisionLog, MemberId, PartitionView, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 use baseline::Baseline;
 use homes::Homes;
@@ -45,9 +47,6 @@ const AS_FAST: f64 = 0.85;
 
 /// A trial ends before its window does if whole partitions have at most this part of that speed.
 const FAR_SLOWER: f64 = 0.6;
-
-const NO_FASTER: &str = "the group was no faster with its splits than with whole partitions, so something that its \
-    members share is the limit; the broker splits again later, or when whole partitions prove slower";
 
 /// The check of one group.
 #[derive(Debug, Default)]
@@ -276,33 +275,34 @@ impl SplitCheck {
         self.suspect_per_s = None;
     }
 
-    /// Adds to a snapshot where slices are to merge. During a trial it also keeps partitions from being split.
-    pub(super) fn describe(&self, snapshot: &mut Snapshot, log: Option<&DecisionLog>) {
+    /// Returns the members at which quiet partitions are to merge. A trial has [targets](Self::merge_targets) instead.
+    pub(super) fn homes(
+        &self,
+        snapshot: &Snapshot,
+        log: Option<&DecisionLog>,
+    ) -> BTreeMap<TopicPartition, MemberId> {
+        if self.is_in_trial() {
+            return BTreeMap::new();
+        }
+        self.homes.with_time(snapshot, log)
+    }
+
+    /// Returns the partitions that a trial keeps whole, each with the member that is to have it.
+    pub(super) fn merge_targets(&self, snapshot: &Snapshot) -> Vec<(TopicPartition, MemberId)> {
         if !self.is_in_trial() {
-            snapshot.memory.homes = self.homes.with_time(snapshot, log);
-            return;
+            return Vec::new();
         }
         let roles = &snapshot.memory.roles;
         let has_roles = !roles.keepers.is_empty() || !roles.returns.is_empty();
-        let kept_whole = partitions(snapshot).filter(|(tp, view)| {
-            let may_be_split = snapshot.topics.get(&tp.0).is_some_and(|topic| {
-                topic.settings.mode == Mode::Slices
-                    && topic.excluded.is_none()
-                    && !snapshot.ending.contains(tp)
-            });
+        let in_trial = partitions(snapshot).filter(|(tp, view)| {
+            let may_be_split = snapshot.limit(*tp).is_some_and(|limit| !limit.has_to_end());
             // Quiet partitions still go to keepers and back.
             let is_left_to_keepers =
                 has_roles && matches!(view.reading, Reading::Plain(_)) && !roles.backlogs.contains(tp);
             may_be_split && !is_left_to_keepers
         });
-        let targets = kept_whole.filter_map(|(tp, view)| Some((tp, self.homes.of(tp, view)?.clone())));
-        for (tp, target) in Vec::from_iter(targets) {
-            let topic = snapshot.topics.get_mut(&tp.0);
-            if let Some(view) = topic.and_then(|topic| topic.partitions.get_mut(&tp.1)) {
-                view.excluded = Some(NO_FASTER.to_owned());
-                snapshot.merge_at.insert(tp, target);
-            }
-        }
+        let targets = in_trial.filter_map(|(tp, view)| Some((tp, self.homes.of(tp, view)?.clone())));
+        targets.collect()
     }
 }
 

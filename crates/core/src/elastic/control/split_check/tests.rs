@@ -30,13 +30,12 @@ impl Group {
         let topic = TopicView {
             name: "orders".into(),
             settings: ElasticSettings::default(),
-            excluded: None,
             divided_ms: None,
             partitions: BTreeMap::new(),
         };
         snapshot.topics.insert(TOPIC, topic);
         let settings = &mut snapshot.topics.get_mut(&TOPIC).unwrap().settings;
-        settings.mode = Mode::Slices;
+        settings.mode = crate::elastic::Mode::Slices;
         settings.adaptive.split_records = true;
         for id in MEMBERS {
             let member = MemberView {
@@ -68,7 +67,6 @@ impl Group {
             ids_left: 100,
             quiet_since_ms: None,
             awaits_yield: false,
-            excluded: None,
         };
         let topic = self.snapshot.topics.get_mut(&TOPIC).unwrap();
         topic.partitions.insert(partition, view);
@@ -119,8 +117,8 @@ impl Group {
     /// Returns the members at which the partitions are to be whole.
     fn targets(&self) -> Vec<String> {
         let mut snapshot = self.snapshot.clone();
-        self.check.describe(&mut snapshot, None);
-        snapshot.merge_at.into_values().collect()
+        crate::elastic::control::limits::limit_for_trial(&self.check, &mut snapshot);
+        snapshot.limits.merge_targets().cloned().collect()
     }
 
     /// Returns a group that did 20 records a second with a whole partition, and has just split it.

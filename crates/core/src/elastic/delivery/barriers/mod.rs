@@ -151,16 +151,16 @@ impl Barriers {
         found.is_some_and(|(state, (chain, _))| state.waiting.contains_key(&chain))
     }
 
-    /// Learns from the planner's counts, forgets what is passed, and keeps the partitions of a snapshot whole that a
-    /// split would not help. `counted` gives the first barrier of each cause in a partition.
-    pub(in crate::elastic) fn describe(
+    /// Learns from the planner's counts, forgets what is passed, and returns the partitions that a split would not
+    /// help, each with the clause for operators. `counted` gives the first barrier of each cause in a partition.
+    pub(in crate::elastic) fn review(
         &mut self,
         group: &GroupEdit<'_, '_>,
         ownership: &Ownership,
         counted: &dyn Fn(TopicPartition, &SlotScheme) -> Vec<Barrier>,
         record_us: Option<u64>,
-        snapshot: &mut Snapshot,
-    ) {
+        snapshot: &Snapshot,
+    ) -> Vec<(TopicPartition, String)> {
         let view = group.view();
         let topics = group.topics();
         let may_split = |topic| {
@@ -185,6 +185,7 @@ impl Barriers {
         let all = known.chain(found.iter().map(|(tp, _)| *tp));
         let checks = BTreeMap::from_iter(all.map(|tp| (tp, check_of(group, ownership, tp))));
         let now_ms = snapshot.now.mono_ms;
+        let mut near = Vec::new();
         for (&tp, check) in &checks {
             let state = self.partitions.get_or_default(view.id, tp);
             let start = topics.log_start(tp.0, tp.1);
@@ -204,7 +205,7 @@ impl Barriers {
             for (_, barrier) in found.iter().filter(|(of, _)| *of == tp) {
                 state.learn(barrier);
             }
-            let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
+            let Some(topic) = snapshot.topics.get(&tp.0) else {
                 continue;
             };
             let is_near = state.next.as_ref().is_some_and(|next| {
@@ -216,15 +217,15 @@ impl Barriers {
             });
             // A merged partition has two sharers while it changes its owner, and must not be spread again then.
             let cause = state.review_hold(state.has_merged || (is_near && !is_shared(view, tp)), now_ms);
-            if let Some((cause, partition)) = cause.zip(topic.partitions.get_mut(&tp.1)) {
-                partition.excluded = Some(refusal(view.id, cause, &slot_scheme(view, topics, tp)));
-                snapshot.kept_whole.insert(tp);
-            }
-            state.is_kept_whole = snapshot.kept_whole.contains(&tp);
+            let cause = cause.filter(|_| topic.partitions.contains_key(&tp.1));
+            let why = cause.map(|cause| refusal(view.id, cause, &slot_scheme(view, topics, tp)));
+            state.is_kept_whole = why.is_some();
+            near.extend(why.map(|why| (tp, why)));
         }
         self.partitions.retain(view.id, |tp, state| {
             snapshot.topics.contains_key(&tp.0) && !state.is_empty()
         });
+        near
     }
 
     pub(crate) fn forget_group(&mut self, group: &str) {

@@ -206,15 +206,12 @@ impl<'a> Gather<'a> {
     fn facts(&self, holding: &Holding<'a>, in_transit: bool) -> Facts {
         let owner = self.snapshot.members.get(holding.owner).map(|owner| owner.state);
         let share = holding.share;
-        let partition = holding.view.partitions.get(&holding.partition);
-        let is_ending = self.snapshot.ending.contains(&(holding.topic, holding.partition));
+        let limit = self
+            .snapshot
+            .limits
+            .of((holding.topic, holding.partition), holding.view);
         Facts {
-            excluded: holding
-                .view
-                .excluded
-                .clone()
-                .or_else(|| partition?.excluded.clone())
-                .or_else(|| is_ending.then(|| "the order has changed, so this split ends first".to_owned())),
+            excluded: limit.reason().map(ToString::to_string),
             ineligible: self.ineligible(holding.topic),
             owner_absent: matches!(owner, None | Some(MemberState::Leaving | MemberState::Away)),
             in_transit,
@@ -367,7 +364,7 @@ impl<'a> Gather<'a> {
                     // It will be split, and moving it first would only delay that.
                     Some((_, member))
                         if self.will_be_split(*topic, view, member)
-                            && !self.snapshot.kept_whole.contains(&place)
+                            && !self.snapshot.limits.of(place, view).needs_one_member()
                             && reading.remaining / 5 * 4 > even =>
                     {
                         continue;
@@ -395,7 +392,7 @@ impl<'a> Gather<'a> {
     fn will_be_split(&self, topic: TopicId, view: &TopicView, owner: &MemberView) -> bool {
         owner.progress.is_behind
             && !goes_by_number(&view.settings, owner)
-            && view.excluded.is_none()
+            && self.snapshot.limits.of_topic(topic, view).reason().is_none()
             && self.ineligible(topic).is_none()
     }
 

@@ -36,7 +36,7 @@ impl<'a> Gather<'a> {
             && snapshot
                 .topics
                 .get(&place.0)
-                .is_some_and(|view| self.slices_allowed(place, view) > 1)
+                .is_some_and(|view| self.snapshot.limits.of(place, view).members_max() > 1)
             && takers.any(|(id, _)| roles.allows(id, place))
     }
 
@@ -63,7 +63,7 @@ impl<'a> Gather<'a> {
         let Reading::Divided(split) = &partition.reading else {
             return None;
         };
-        let may_move = self.slices_allowed(place, view) > 1 && partition.ids_left > 1;
+        let may_move = self.snapshot.limits.of(place, view).members_max() > 1 && partition.ids_left > 1;
         may_move.then_some((view, split))
     }
 

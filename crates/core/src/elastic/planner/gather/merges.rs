@@ -40,24 +40,6 @@ fn only_to(target: &MemberId, mut shares: Vec<FoldShare>) -> Vec<FoldShare> {
 }
 
 impl Gather<'_> {
-    /// Returns the mode that holds for a split. It is off if the topic has become excluded, or its order has changed.
-    fn mode(&self, place: Place, view: &TopicView) -> Mode {
-        if view.excluded.is_some() || self.snapshot.ending.contains(&place) {
-            Mode::Off
-        } else {
-            view.settings.mode
-        }
-    }
-
-    /// Returns how many members may share a split partition: `elastic.slices.max`, or one if it ends or is kept whole.
-    pub(super) fn slices_allowed(&self, place: Place, view: &TopicView) -> u32 {
-        match self.mode(place, view) {
-            _ if self.snapshot.kept_whole.contains(&place) => 1,
-            Mode::Slices => view.settings.slices_max,
-            Mode::Queues | Mode::Off => 1,
-        }
-    }
-
     /// Returns the question that merges at `target` all slices whose members may revoke now.
     fn merge_at(&self, of: PartitionRef, split: &DividedView, target: &MemberId) -> Option<Inputs> {
         let snapshot = self.snapshot;
@@ -91,7 +73,8 @@ impl Gather<'_> {
         view: &TopicView,
         split: &DividedView,
     ) -> Vec<Inputs> {
-        let most = match self.mode((topic, partition), view) {
+        // Where one member is needed for a time, the part that needs that merges the slices itself.
+        let most = match self.snapshot.limits.of((topic, partition), view).mode() {
             Mode::Off => 1,
             Mode::Slices | Mode::Queues => view.settings.slices_max as usize,
         };
@@ -159,7 +142,8 @@ impl Gather<'_> {
         partition: i32,
         divided: &DividedView,
     ) -> Option<Inputs> {
-        let mode = self.mode((topic, partition), view);
+        let limit = self.snapshot.limits.of((topic, partition), view);
+        let mode = limit.mode();
         // The end of a split is no choice of the planner's that a pause could stop.
         let is_left_alone = match mode {
             Mode::Slices => self.snapshot.paused,
@@ -183,7 +167,7 @@ impl Gather<'_> {
         }
         if mode == Mode::Slices
             && divided.shares.len() > 1
-            && let Some(target) = self.snapshot.merge_at.get(&(topic, partition))
+            && let Some(target) = limit.merge_at()
         {
             return self.merge_at(of(topic, view, partition), divided, target);
         }

@@ -2,16 +2,17 @@
 
 use super::{Gather, Place, sharing};
 use crate::elastic::planner::inputs::SlowInputs;
-use crate::elastic::planner::settings::{Handover, Mode};
+use crate::elastic::planner::settings::Handover;
 use crate::elastic::planner::snapshot::{DividedView, Loose, MemberId, SetAside, ShareView, TopicView};
+use crate::ids::TopicId;
 
 /// Slice ids that an isolation needs besides one for each taker: one for the holder, and the last, which is kept.
 const IDS_BESIDES: usize = 2;
 
 impl Gather<'_> {
     /// Whether slow records of a topic are kept apart from others.
-    pub(crate) fn isolates(&self, view: &TopicView) -> bool {
-        !self.snapshot.paused && view.settings.mode == Mode::Slices && view.excluded.is_none()
+    pub(crate) fn isolates(&self, topic: TopicId, view: &TopicView) -> bool {
+        !self.snapshot.paused && !self.snapshot.limits.of_topic(topic, view).has_to_end()
     }
 
     /// Who takes over from a member that stands at a slow record; none: it stands at none.

@@ -63,7 +63,6 @@ impl World {
                 handover: Handover::Seamless,
                 ..ElasticSettings::default()
             },
-            excluded: None,
             divided_ms: None,
             partitions: BTreeMap::new(),
         };
@@ -421,7 +420,6 @@ impl Part {
             }
         };
         PartitionView {
-            excluded: None,
             reading,
             ids_left: 100_000,
             quiet_since_ms: self.quiet_since_ms,

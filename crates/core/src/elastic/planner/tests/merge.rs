@@ -73,10 +73,9 @@ fn a_quiet_partition_merges_at_its_home_even_if_that_holds_no_slice() {
 fn a_trial_merges_a_standing_split_at_once() {
     let mut world = shared_by(4, 90_000);
     world.snapshot.settings.is_standing = true;
-    world.snapshot.merge_at.insert((TOPIC, 0), "m2".to_owned());
     let mut snapshot = world.look();
-    let topic = snapshot.topics.get_mut(&TOPIC).unwrap();
-    topic.partitions.get_mut(&0).unwrap().excluded = Some("a trial".to_owned());
+    let merge_at = "m2".to_owned();
+    snapshot.restrict(TOPIC, Some(0), crate::elastic::Reason::NoFaster { merge_at });
     let plan = crate::elastic::planner::plan(&snapshot);
     assert_eq!(kinds(&plan), [Kind::Fold]);
     let targets = Vec::from_iter(plan.decisions[0].change.moves.iter().map(|moved| &moved.to));

@@ -157,7 +157,13 @@ fn what_stands_in_the_way_is_told() {
         ("chain-full", share(|share| share.chain_full = true)),
         (
             "excluded",
-            topic(|topic| topic.excluded = Some("it is compacted".into())),
+            Box::new(|snapshot| {
+                snapshot.restrict(
+                    TOPIC,
+                    None,
+                    crate::elastic::Reason::Topic("it is compacted".into()),
+                )
+            }),
         ),
         ("queues", topic(|topic| topic.settings.mode = Mode::Queues)),
         ("off", topic(|topic| topic.settings.mode = Mode::Off)),
