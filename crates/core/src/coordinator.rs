@@ -8,7 +8,7 @@
 //! - `slices`: connections, positions, and fetches of slices.
 //! - `verdicts`: how much a Fetch gets, and why no more.
 //! - `brakes`: suspensions and limits that an operator sets; `braked_parts`: those of keys, topics and partitions.
-//! - `key_layout`: the planning rounds of a group with loud or braked keys.
+//! - `tenants`: the planning rounds of a group with loud or braked keys.
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
@@ -34,7 +34,6 @@ mod drill;
 mod estimates;
 mod history;
 mod keepers;
-mod key_layout;
 mod lags;
 mod moves;
 mod pauses;
@@ -47,6 +46,7 @@ mod slices;
 mod slot_schemes;
 mod steering;
 mod takeover_plan;
+mod tenants;
 #[cfg(test)]
 mod test_calls;
 mod transactions;
@@ -64,6 +64,7 @@ use crate::elastic::clients::Clients;
 use crate::elastic::control::Control;
 use crate::elastic::deferral::Deferrals;
 use crate::elastic::delivery::Delivery;
+use crate::elastic::layout::Trends;
 use crate::group::model::{GroupEdit, Model};
 use crate::group::state::Group;
 use crate::group::step::Step;
@@ -168,6 +169,7 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         elastic.delivery = Delivery::default();
         elastic.control = Control::default();
+        elastic.trends = Trends::default();
         elastic.deferrals = Deferrals::default();
         elastic.ownership.recover(model, &mut step);
         let groups: Vec<String> = model.groups().keys().cloned().collect();

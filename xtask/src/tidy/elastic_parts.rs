@@ -20,8 +20,9 @@ const PARTS: &[&str] = &[
     "starts",
     "pauses",
     "control",
+    "layout",
     "deferral",
-    "key_layout",
+    "tenants",
     "dead_letters",
     "drill",
 ];
@@ -56,7 +57,7 @@ fn part_of_field(field: &str) -> &str {
     match field {
         "postponed" => "pauses",
         "deferrals" => "deferral",
-        "key_layouts" => "key_layout",
+        "trends" => "layout",
         "drills" => "drill",
         other => other,
     }

@@ -89,7 +89,7 @@ pub(super) fn run(url: &AdminUrl, args: &Args, format: Format) -> Outcome {
 
 fn request_failure(failure: Failure, group: &str) -> Failure {
     let lacks_route = failure.exit == Exit::NotFound && failure.message == "not found";
-    if !lacks_route && !failure.message.starts_with("not available in upstream mode") {
+    if !lacks_route {
         return failure;
     }
     Failure::failed(format!(

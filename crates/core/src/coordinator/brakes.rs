@@ -118,7 +118,7 @@ impl Coordinator {
             {
                 self.inner.rebalance(step, group);
             }
-            self.give_up_pause(step, group);
+            self.give_up_switchover(step, group);
         } else if view.brakes().suspends_any() {
             if view.members().all(|state| state.target.is_empty()) {
                 self.inner.parts_mut().1.forget_measurements(group);

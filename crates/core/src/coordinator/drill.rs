@@ -52,7 +52,7 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         if matches!(action, DrillAction::Begin { .. }) {
             // A search that is under way could still find a loud key, and a group has one policy at a time.
-            self.elastic_mut().key_layouts.forget_group(group);
+            self.elastic_mut().tenants.forget_group(group);
         }
         self.change(&mut step, group, |elastic, group| elastic.drill(group, action));
         if let DrillAction::HandOver(member_id) = action

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Coordinator;
-use crate::elastic::deferral::Lags;
+use crate::elastic::layout::Lags;
 use crate::elastic::ownership::SlotsApart;
 use crate::group::deferral::NotDeferred;
 use crate::group::elastic::{KeyLags, LagCount};

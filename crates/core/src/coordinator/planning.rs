@@ -87,7 +87,7 @@ impl Coordinator {
             }
             // The counts of a search for loud keys bring no planning round forward, unless they show some.
             let elastic = self.elastic_mut();
-            if let Some(due_ms) = elastic.key_layouts.end_search(group, counts, now.mono_ms)
+            if let Some(due_ms) = elastic.tenants.end_search(group, counts, now.mono_ms)
                 && due_ms > now.mono_ms
                 && !elastic.control.is_urgent(group)
             {

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::pauses::Initiator;
 use crate::elastic::control::{self, Policy};
-use crate::elastic::deferral::Authority;
 use crate::elastic::enabled::clear_gap_mark;
+use crate::elastic::layout::Authority;
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::sibling_view::combine_siblings;
 use crate::elastic::{self, Elastic, Snapshot, WhyNot};
@@ -85,7 +85,7 @@ impl Coordinator {
             elastic.delivery.slow_start.forget_group(group);
             elastic.delivery.barriers.forget_group(group);
             elastic.control.forget_keepers(group);
-            elastic.key_layouts.forget_group(group);
+            elastic.tenants.forget_group(group);
             elastic.ownership.forget_shortages(group);
             return Round::Ends;
         }
@@ -173,6 +173,7 @@ impl Coordinator {
 
 /// Ends the even layout of a deferral or of tenants. The planner then begins without a memory.
 pub(super) fn return_to_planner(elastic: &mut Elastic, group: &GroupEdit<'_, '_>) -> Rebalance {
+    elastic.trends.forget_group(group.id);
     elastic.deferrals.forget_group(group.id);
     elastic
         .control

@@ -13,9 +13,10 @@
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `starts` | the lookups that new owners are about to make | where `auto.offset.reset=latest` begins a partition without a commit |
 //! | `pauses` | the members that have not heard of a move | which members are left alone because they may have paused |
-//! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
-//! | `deferral` | the pause at either end of `group defer` | which members read new records, and which the backlog |
-//! | `key_layout` | which slots are loud, or catch up after a brake | when the layout keeps those from the keepers |
+//! | `control` | the planning schedule and cooldowns | when to plan, what the policies see, the limits, admin requests |
+//! | `layout` | whether the keepers fall behind | the even moves for a deferral and for tenants |
+//! | `deferral` | the switchover at either end of `group defer` | which records are new, and which the backlog |
+//! | `tenants` | which slots are loud, or catch up after a brake | when the layout keeps those from the keepers |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `held_back` | nothing | why a member gets no more records, and whether only that slows it |
 //! | `brakes` | nothing | what a suspension and a new rate limit mean for the other parts |
@@ -46,7 +47,7 @@ mod gain;
 pub(crate) mod gate;
 pub(crate) mod held_back;
 mod hooks;
-pub(crate) mod key_layout;
+pub(crate) mod layout;
 pub mod names;
 mod offset_maps;
 pub(crate) mod ownership;
@@ -60,6 +61,7 @@ pub(crate) mod skip;
 pub(crate) mod slot_schemes;
 pub(crate) mod starts;
 pub(crate) mod steering;
+pub(crate) mod tenants;
 #[cfg(test)]
 mod tests;
 pub(crate) mod withheld;
@@ -84,8 +86,9 @@ pub(crate) struct Elastic {
     pub(crate) starts: starts::StartLookups,
     pub(crate) postponed: pauses::Postponed,
     pub(crate) control: Control,
+    pub(crate) trends: layout::Trends,
     pub(crate) deferrals: deferral::Deferrals,
-    pub(crate) key_layouts: key_layout::KeyLayouts,
+    pub(crate) tenants: tenants::Tenants,
     pub(crate) dead_letters: dead_letters::DeadLetters,
     pub(crate) drills: drill::Drills,
 }
@@ -100,8 +103,9 @@ impl Elastic {
         self.starts.forget_group(group);
         self.postponed.forget_group(group);
         self.control.forget_group(group);
+        self.trends.forget_group(group);
         self.deferrals.forget_group(group);
-        self.key_layouts.forget_group(group);
+        self.tenants.forget_group(group);
     }
 
     /// Drops what `delivery` and `control` keep about the splits that `ownership` has ended.

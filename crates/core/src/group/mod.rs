@@ -90,8 +90,9 @@ pub use crate::coordinator::{Coordinator, PlanningPass};
 pub mod deferral {
     pub use crate::elastic::deferral::report::{
         DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRequest, DeferralRole,
-        MIN_LAG_DEFAULT, NotDeferred,
+        NotDeferred,
     };
+    pub use crate::elastic::layout::MIN_LAG_DEFAULT;
 }
 
 /// The types of elastic groups that the methods of [`Coordinator`] take and return.
@@ -110,10 +111,10 @@ pub mod elastic {
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;
-    pub use crate::elastic::key_layout::{KeyLayout, KeySlots};
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::ownership::{KeyLags, LagCount, SlotLag};
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;
+    pub use crate::elastic::tenants::{KeyLayout, KeySlots};
     pub use crate::elastic::withheld::Withheld;
 }

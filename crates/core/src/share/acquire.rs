@@ -114,8 +114,6 @@ pub struct Scanned {
     pub records: Vec<(Offset, Slot)>,
     /// The [`key_tag`](anabranch_wire::slot::key_tag) of each record. Without them a slot counts as one key.
     pub tags: Vec<u16>,
-    /// Has no effect: a response can end within a batch.
-    pub batches: Vec<Range<Offset>>,
     /// The list is complete below this offset.
     pub upto: Offset,
 }

@@ -64,8 +64,6 @@ pub struct SessionRequest {
     pub is_fetch: bool,
     /// Whether it declares that it renews locks.
     pub is_renewal: bool,
-    /// Has no effect: neither acquire mode gets more records than it asks for, since they could outlast their locks.
-    pub is_batch_optimized: bool,
     /// The partitions that it names, with their acknowledgements.
     pub partitions: BTreeMap<PartitionKey, Vec<Acknowledgement>>,
     /// The partitions that leave the session.

@@ -1,8 +1,8 @@
-//! The requests of `group defer`. `round` has its planning rounds, `pause` the changes of its slots, and
+//! The requests of `group defer`. `round` has its planning rounds, `switchover` the changes of its slots, and
 //! [`crate::elastic::deferral`] the rules.
 
-mod pause;
 mod round;
+mod switchover;
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,9 @@ use super::brakes::NAMED_MAX;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::control::AdminRequest;
-use crate::elastic::deferral::{
-    self, Authority, Awaited, Occasion, Sources, Start, boundaries, stored_keepers,
-};
+use crate::elastic::deferral::{self, Awaited, Occasion, Start};
 use crate::elastic::gate::Revocation;
+use crate::elastic::layout::{Authority, Sources, boundaries, stored_keepers};
 use crate::group::Uncounted;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::history::{Event, EventKind};
@@ -129,7 +128,9 @@ impl Coordinator {
     /// Returns the report of a group that [is deferring](Self::is_deferring).
     pub fn deferral(&self, now: Now, topics: &dyn Topics, group: &str) -> Option<DeferralReport> {
         let view = self.model().view(group);
-        let mut report = deferral::report(self.lags(topics, group), &self.elastic().deferrals)?;
+        let needs_keepers = self.elastic().trends.needs_keepers(group);
+        let mut report =
+            deferral::report(self.lags(topics, group), &self.elastic().deferrals, needs_keepers)?;
         if report.phase != DeferralPhase::Running {
             let shared = view.consumer().into_iter().flat_map(|consumer| &consumer.shared);
             let yielding = shared.flat_map(|(tp, sharers)| {
@@ -140,7 +141,7 @@ impl Coordinator {
             report.waits_for = self.awaited_members(group, ids.into_iter());
         }
         let deferrals = &self.elastic().deferrals;
-        if report.waits_for.is_none() && deferrals.pause(group).is_none() {
+        if report.waits_for.is_none() && deferrals.switchover(group).is_none() {
             let awaited = deferrals.awaited(group, now.mono_ms);
             let mut clauses = awaited.iter().filter_map(|awaited| clause(view, awaited));
             let mut named = Vec::from_iter(clauses.by_ref().take(NAMED_MAX));
@@ -297,13 +298,13 @@ impl Coordinator {
         let revocation = sources.revocation(start.lagging.iter().copied());
         let deferrals = &mut self.elastic_mut().deferrals;
         deferrals.commanded(group, request.min_lag);
-        deferrals.begin_pause(group, step.now.mono_ms, Occasion::Start(start));
-        self.pause_for_operator(step, group, &snapshot, revocation);
-        self.continue_pause(step, group);
+        deferrals.begin_switchover(group, step.now.mono_ms, Occasion::Start(start));
+        self.switch_over_for_operator(step, group, &snapshot, revocation);
+        self.continue_switchover(step, group);
         self.deferral_failure(group).cloned().map_or(Ok(()), Err)
     }
 
-    fn pause_for_operator(
+    fn switch_over_for_operator(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
@@ -316,7 +317,7 @@ impl Coordinator {
                 .exempt_for_deferral(group.id, snapshot, revocation);
             elastic.postponed.forget_group(group.id);
             elastic.control.plan_soon(group);
-            elastic.ownership.pause(group, &revocation)
+            elastic.ownership.begin_switchover(group, &revocation)
         });
     }
 
@@ -324,7 +325,7 @@ impl Coordinator {
     fn change_keepers(&mut self, step: &mut Step<'_>, group: &str, keepers: u16) {
         let view = self.model().view(group);
         let boundaries = boundaries(view);
-        let is_idle = view.brakes().is_suspended || self.elastic().deferrals.pause(group).is_some();
+        let is_idle = view.brakes().is_suspended || self.elastic().deferrals.switchover(group).is_some();
         if boundaries
             .iter()
             .any(|tp| stored_keepers(view, &[*tp]) != keepers)
@@ -351,7 +352,7 @@ impl Coordinator {
         self.inner.with_hooks(step, group, |elastic, group| {
             let is_running = |tp, present| present > 0 || read.contains(&tp);
             elastic.ownership.set_keepers(group, keepers.into(), is_running);
-            elastic.deferrals.keepers_changed(group.id);
+            elastic.trends.forget_group(group.id);
             elastic.control.plan_soon(group);
             note(group, text);
         });

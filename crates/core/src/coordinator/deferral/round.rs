@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{Coordinator, Initiator, Uncounted, note};
 use crate::coordinator::round::{Round, return_to_planner};
 use crate::elastic::control::Control;
-use crate::elastic::deferral::{Authority, Goal, boundaries, stored_keepers};
 use crate::elastic::gate::Permitted;
+use crate::elastic::layout::{Authority, Goal, boundaries, stored_keepers};
 use crate::elastic::{self, Kind, Snapshot};
 use crate::group::hooks::Rebalance;
 use crate::group::model::TopicPartition;
@@ -30,15 +30,15 @@ impl Coordinator {
         if view.passed().is_some() {
             return self.forget_deferral(step, group, snapshot);
         }
-        let pause = self.elastic().deferrals.pause(group);
-        if let Some(pause) = pause.filter(|pause| pause.start().is_none()) {
-            let revocation = self.sources(step.topics, group, snapshot).rest_of_pause();
-            self.revoke_consumers(step, group, snapshot, revocation, pause.occasion.clone());
+        let switchover = self.elastic().deferrals.switchover(group);
+        if let Some(switchover) = switchover.filter(|switchover| switchover.start().is_none()) {
+            let revocation = self.sources(step.topics, group, snapshot).rest_of_switchover();
+            self.revoke_consumers(step, group, snapshot, revocation, switchover.occasion.clone());
         }
-        if self.elastic().deferrals.pause(group).is_some()
-            || self.begin_own_pause(step, group, snapshot, &boundaries)
+        if self.elastic().deferrals.switchover(group).is_some()
+            || self.begin_own_switchover(step, group, snapshot, &boundaries)
         {
-            self.continue_pause(step, group);
+            self.continue_switchover(step, group);
             return Round::Ends;
         }
         self.cancel_if_due(step, group, snapshot, &boundaries);
@@ -80,8 +80,9 @@ impl Coordinator {
         let sources = self.sources(step.topics, group, snapshot);
         let goal = Goal::during(boundaries, stored_keepers(sources.group, boundaries));
         let lagging = sources.lagging_without_boundary(self.elastic().deferrals.min_lag(group));
+        let needs_keepers = self.elastic().trends.needs_keepers(group);
         let deferrals = &mut self.elastic_mut().deferrals;
-        deferrals.complete(group, step.now.mono_ms, goal, lagging)
+        deferrals.complete(group, step.now.mono_ms, goal, lagging, needs_keepers)
     }
 
     /// Has the members revoke that have received their whole backlog and do not commit it.
@@ -196,7 +197,7 @@ impl Coordinator {
         let new_records = goal.quiet_lag().unwrap_or_else(|| sources.records_left().new);
         let elastic = self.elastic_mut();
         elastic
-            .deferrals
+            .trends
             .observe(group, snapshot, &layout.keepers, new_records);
         elastic
             .ownership

@@ -17,7 +17,7 @@
 //! - `traffic`: when and how fast records arrive in each partition, and how they spread over its slots.
 //! - `admin`: an operator's requests.
 //!
-//! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
+//! The steps of one planning round are in `coordinator::round`, because the group
 //! epoch may have to be raised between them.
 
 mod admin;

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Sources;
 use super::limits::PlannedRoles;
 use super::report::{DeferralRequest, NotDeferred};
-use crate::cursor::Divided;
-use crate::elastic::clients::{Admission, Family, check_rights, check_stateless};
+use crate::elastic::clients::{Family, check_rights, check_stateless};
 use crate::elastic::enabled::{SplitModes, lasting_exclusion, untried_records};
+use crate::elastic::gate::Revocation;
+use crate::elastic::layout::{
+    Authority, Lags, Sources, boundaries, deferral_of, partitions_of, stored_keepers, topics_read,
+};
 use crate::elastic::names::CONNECT_PREFIX;
-use crate::elastic::ownership::Ownership;
 use crate::elastic::programs::is_connect_task;
-use crate::elastic::steering::{ReadPosition, Steering};
-use crate::elastic::{Eligibility, MemberId, Mode};
+use crate::elastic::steering::ReadPosition;
+use crate::elastic::{MemberId, Mode};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
-use crate::ordering::{Deferral, RecordsLeft};
 
 /// What the start of a deferral is going to do.
 #[derive(Clone, Debug)]
@@ -28,89 +28,7 @@ pub(crate) struct Start {
     pub(crate) roles: PlannedRoles,
 }
 
-/// Returns the topics that a group's members read, or those of its commits while it has none.
-pub(super) fn topics_read(group: GroupView<'_>, topics: &dyn Topics) -> BTreeSet<TopicId> {
-    let names = group.members().flat_map(|state| &state.member.topics);
-    let mut read = BTreeSet::from_iter(names.filter_map(|name| Some(topics.by_name(name)?.id)));
-    // Each partition that a pattern matches is shared or in a target assignment.
-    read.extend(group.members().flat_map(|state| state.target.keys()));
-    let shared = group.consumer().into_iter().flat_map(|it| it.shared.keys());
-    let empty = group.state.filter(|_| group.members().next().is_none());
-    let committed = empty.into_iter().flat_map(|state| state.cursors.keys());
-    read.extend(shared.chain(committed).map(|tp| tp.0));
-    let letters = topics.dead_letter_topic(group.id);
-    read.retain(|id| topics.by_id(*id).is_some_and(|it| Some(it.name) != letters));
-    read
-}
-
-/// Iterates over all partitions of some topics.
-pub(super) fn partitions_of(
-    topics: &dyn Topics,
-    ids: BTreeSet<TopicId>,
-) -> impl Iterator<Item = TopicPartition> {
-    let found = ids.into_iter().filter_map(|id| topics.by_id(id));
-    found.flat_map(|topic| (0..topic.partitions).map(move |partition| (topic.id, partition)))
-}
-
-/// Returns the partitions with a boundary that a group reads. The boundary of another topic rests until a member
-/// subscribes to it again, and loses its keepers when the deferral ends.
-pub(crate) fn boundaries(group: GroupView<'_>) -> Vec<TopicPartition> {
-    let is_unassigned = || group.members().next().is_none() || group.brakes().is_suspended;
-    let is_read = |tp: &TopicPartition| {
-        group.sharers(*tp).is_some()
-            || is_unassigned()
-            || group.members().any(|state| state.target.contains_key(&tp.0))
-    };
-    let splits = group.split_cursors();
-    let found = splits.filter_map(|(tp, split)| split.deferral().map(|_| tp));
-    found.filter(is_read).collect()
-}
-
-pub(super) fn deferral_of(group: GroupView<'_>, tp: TopicPartition) -> Option<&Deferral> {
-    group.split_cursor(tp)?.deferral()
-}
-
-/// Returns the number of keepers in these cursors. The highest counts, since a partition can be left from an
-/// earlier deferral, and a crash can cut a change short. A partition with none is read in the order of its keys.
-pub(crate) fn stored_keepers(group: GroupView<'_>, boundaries: &[TopicPartition]) -> u16 {
-    let each = boundaries.iter().filter_map(|tp| deferral_of(group, *tp));
-    let highest = each.map(Deferral::keepers).max().unwrap_or(0);
-    u16::try_from(highest).unwrap_or(u16::MAX)
-}
-
-/// Gives the lags of a group's partitions. In one without a boundary all records count as new.
-#[derive(Clone, Copy)]
-pub(crate) struct Lags<'a> {
-    pub(crate) group: GroupView<'a>,
-    pub(crate) topics: &'a dyn Topics,
-    pub(crate) ownership: &'a Ownership,
-    pub(crate) steering: &'a Steering,
-}
-
 impl Lags<'_> {
-    pub(super) fn position(self, tp: TopicPartition) -> ReadPosition {
-        self.steering.position(self.group, self.ownership, tp)
-    }
-
-    /// Returns the lags for operators, as of the latest counts.
-    pub(crate) fn counted(self, tp: TopicPartition) -> RecordsLeft {
-        self.by(tp, Ownership::counted_lag)
-    }
-
-    fn by(
-        self,
-        tp: TopicPartition,
-        of_split: fn(&Ownership, GroupView<'_>, &dyn Topics, TopicPartition) -> RecordsLeft,
-    ) -> RecordsLeft {
-        let left = || of_split(self.ownership, self.group, self.topics, tp);
-        let new = match self.group.split_cursor(tp).map(Divided::deferral) {
-            Some(Some(_)) => return left(),
-            Some(None) => left().total(),
-            None => self.position(tp).records(self.topics, tp),
-        };
-        RecordsLeft { backlog: 0, new }
-    }
-
     /// Checks that no partition has this lag and no commit. It could get no boundary, so its new records would wait.
     /// `is_in_kafka` tells the partitions whose commit only Kafka has.
     pub(crate) fn check_commits(
@@ -151,28 +69,42 @@ impl Sources<'_> {
         format!("{name}-{partition}")
     }
 
-    pub(crate) fn all_lags(&self) -> Lags<'_> {
-        Lags {
-            group: self.group,
-            topics: self.topics,
-            ownership: self.ownership,
-            steering: self.steering,
+    /// Returns the revocation of all partitions that a change of these partitions' scheme may move.
+    pub(crate) fn revocation(&self, partitions: impl Iterator<Item = TopicPartition>) -> Revocation {
+        let topics = self.topics_around(partitions);
+        let owners = self.group.consumer().into_iter().flat_map(|it| &it.owners);
+        let owners = owners.filter(|(tp, _)| topics.contains(&tp.0));
+        let owners = owners.flat_map(|(tp, ids)| ids.iter().map(|id| (*tp, id.clone())));
+        Revocation::new(owners.collect(), topics)
+    }
+
+    /// Returns the revocation of the partitions of the switchover that still have an owner.
+    pub(crate) fn rest_of_switchover(&self) -> Revocation {
+        Revocation::new(self.ownership.owners_in_switchover(self.group), BTreeSet::new())
+    }
+
+    /// Returns the number of keepers for a request: by default the present one, or else half of the members.
+    pub(crate) fn keepers_for(
+        &self,
+        deferred: &BTreeSet<TopicPartition>,
+        asked: Option<u16>,
+    ) -> Result<u16, NotDeferred> {
+        if let (None, present @ 1..) = (asked, stored_keepers(self.group, &boundaries(self.group))) {
+            return Ok(present);
         }
-    }
-
-    /// Returns the records from the slowest slot of each side on. This needs no count, so planning rounds go by it.
-    pub(super) fn lags(&self, tp: TopicPartition) -> RecordsLeft {
-        self.all_lags().by(tp, Ownership::lag_bound)
-    }
-
-    /// Sums [`Self::lags`] over the whole group.
-    pub(crate) fn records_left(&self) -> RecordsLeft {
-        let all = partitions_of(self.topics, topics_read(self.group, self.topics));
-        all.map(|tp| self.lags(tp))
-            .fold(RecordsLeft::default(), |sum, one| RecordsLeft {
-                backlog: sum.backlog.saturating_add(one.backlog),
-                new: sum.new.saturating_add(one.new),
-            })
+        let problem = self.readers(deferred.iter().map(|tp| tp.0).collect(), 0, Authority::Limit);
+        let sizes = problem
+            .deferring_pools()
+            .into_iter()
+            .map(|pool| pool.members.len());
+        let sizes = Vec::from_iter(sizes.filter(|size| *size > 1));
+        let half = sizes.iter().min().map_or(1, |size| size / 2);
+        match (asked, sizes.into_iter().max()) {
+            (Some(asked), Some(members)) if usize::from(asked) >= members => {
+                Err(NotDeferred::TooManyKeepers { asked, members })
+            }
+            _ => Ok(asked.unwrap_or(u16::try_from(half).unwrap_or(u16::MAX))),
+        }
     }
 
     /// Checks that a group can bear records out of order in these topics, and that they may be split.
@@ -232,19 +164,6 @@ impl Sources<'_> {
             }
         }
         check_stateless(group, topics).or_else(|why| unfit(why.to_string()))
-    }
-
-    /// Returns why a member may hold no slice. A new member has yet to ask for its offsets, which is no reason.
-    pub(super) fn objection(&self, id: &MemberId) -> Option<String> {
-        let Eligibility::No(text) = &self.snapshot.members.get(id)?.eligibility else {
-            return None;
-        };
-        let state = self.group.member(id)?;
-        let is_new = !state.current.assigned.is_empty() && !state.member.client.asks_position;
-        let is_admitted = Admission::of(self.group, self.topics)
-            .check(&state.member)
-            .is_ok();
-        (!is_new || !is_admitted).then(|| text.clone())
     }
 
     /// Returns whether the group is marked, or only members that may hold no slice read a topic with a boundary.
@@ -351,14 +270,6 @@ impl Sources<'_> {
         let all = partitions_of(self.topics, topics_read(self.group, self.topics));
         all.filter(|tp| deferral_of(self.group, *tp).is_none() && self.lags(*tp).total() >= min_lag)
             .collect()
-    }
-
-    /// Returns whether the position of a group in a partition is certain.
-    pub(super) fn has_position(&self, tp: TopicPartition) -> bool {
-        let topics = self.topics;
-        let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
-        let committed = self.ownership.positions(self.group).committed(tp);
-        !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || committed.is_some())
     }
 
     /// Returns the partitions that have at least this lag together with their siblings, except those with a boundary.

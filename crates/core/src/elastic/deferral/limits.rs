@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::Extent;
 use super::report::NotDeferred;
-use super::sources::{Authority, Goal, Sources};
 use crate::cursor::choose_freed;
 use crate::elastic::MemberId;
+use crate::elastic::layout::{Authority, Extent, Goal, Sources};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ordering::{Deferral, SlotScheme};

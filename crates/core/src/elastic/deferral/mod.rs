@@ -1,53 +1,46 @@
 //! `group defer`: the *keepers* read the records from a boundary on, while the other members drain the backlog below it.
 //!
 //! ```text
-//!            defer         all have revoked                the backlog is committed      all have revoked
-//! planner ---------> pause ----------------> fixed layout -------------------------> pause ----------------> planner
-//!    ^                 |                           ^                                   |
-//!    '--- after 15 s --'                           '----------- after 15 s ------------'
+//!           defer              all have revoked           the backlog is committed        all have revoked
+//! planner --------> switchover ----------------> layout -------------------------> switchover ----------------> planner
+//!    ^                  |                          ^                                   |
+//!    '--- after 15 s ---'                          '----------- after 15 s ------------'
 //! ```
 //!
 //! The boundaries and the number of keepers are in the cursors ([`crate::ordering::Deferral`]), and the roles follow from
-//! who holds which slots. Everything here is volatile. A restart in a pause is like its timeout: the members get back
+//! who holds which slots. Everything here is volatile. A restart in a switchover is like its timeout: the members get back
 //! what they had.
 //!
-//! A repeated command pauses in the same way to add boundaries, and so does the broker for a new co-partitioned topic.
+//! A repeated command has such a switchover too, to add boundaries, and so does the broker for a new co-partitioned topic.
 //!
-//! - Here: the pause, and what the planning rounds have seen of both lags.
-//! - `waits`: when the broker may begin a pause, and what the end waits for.
+//! - Here: the switchover, and the goal of the [layout](super::layout).
+//! - `waits`: when the broker may begin a switchover, and what the end waits for.
 //! - `conditions`: which groups may defer, and which partitions get a boundary.
-//! - `layout`: who is to read which slots.
-//! - `sources` and `moves`: the layout's view of a group, and the moves that follow from it.
 //! - `limits`: the roles of a plan, within `elastic.slices.max`.
 //! - `report` and `status`: what operators are told.
 //!
 //! The steps of a round are in `coordinator::deferral`.
 
 mod conditions;
-mod layout;
 mod limits;
-mod moves;
 pub(crate) mod report;
-mod sources;
 mod status;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use conditions::{Lags, Start, boundaries, stored_keepers};
-pub(crate) use layout::KeySides;
-pub(crate) use sources::{Authority, Goal, Sources};
+pub(crate) use conditions::Start;
 pub(crate) use status::report;
 pub(crate) use waits::Awaited;
 
-use report::{MIN_LAG_DEFAULT, NotDeferred};
+use report::NotDeferred;
 use waits::Waits;
 
-use super::{MemberId, Snapshot};
+use super::layout::{Goal, MIN_LAG_DEFAULT};
 use crate::group::model::TopicPartition;
 
-/// A pause is given up after so long. [`NotDeferred::NotRevoked`] names this time.
-const PAUSE_MS_MAX: u64 = 15_000;
+/// A switchover is given up after so long. [`NotDeferred::NotRevoked`] names this time.
+const SWITCHOVER_MS_MAX: u64 = 15_000;
 
 /// A partition without a boundary returns to the keepers when it has not lagged for so long. The lag of a busy one rises
 /// between any two commits, and must not move it back and forth.
@@ -58,9 +51,6 @@ const LAGGING_MS: u64 = 60_000;
 const BOUNDARIES_PER_INTERVAL: usize = 50;
 const INTERVALS_MAX: usize = 5;
 
-/// The lag of the new records is compared between windows of this length.
-pub(crate) const WINDOW_MS: u64 = 10_000;
-
 /// The groups that defer, or whose start has failed. All times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Deferrals {
@@ -69,7 +59,7 @@ pub(crate) struct Deferrals {
 
 #[derive(Debug, Default)]
 struct GroupDeferral {
-    pause: Option<Pause>,
+    switchover: Option<Switchover>,
     failure: Option<NotDeferred>,
     /// The least lag of the latest command, in records.
     min_lag: u64,
@@ -78,18 +68,17 @@ struct GroupDeferral {
     /// The boundaries of the latest round if that had nothing to move, and otherwise 0.
     settled_boundaries: usize,
     waits: Waits,
-    trend: Trend,
 }
 
 /// The wait until no member reads the partitions whose slot scheme is to change.
 #[derive(Clone, Debug)]
-pub(crate) struct Pause {
+pub(crate) struct Switchover {
     pub(crate) occasion: Occasion,
     since_ms: u64,
     pub(crate) until_ms: u64,
 }
 
-/// What a pause is for.
+/// What a switchover is for.
 #[derive(Clone, Debug)]
 pub(crate) enum Occasion {
     /// An operator sets boundaries.
@@ -99,7 +88,7 @@ pub(crate) enum Occasion {
     End,
 }
 
-impl Pause {
+impl Switchover {
     pub(crate) fn start(&self) -> Option<&Start> {
         match &self.occasion {
             Occasion::Start(start) => Some(start),
@@ -108,44 +97,24 @@ impl Pause {
     }
 }
 
-/// Whether the lag of the new records grows. It rises between any two commits, so only its lowest values count.
-#[derive(Debug, Default)]
-struct Trend {
-    window_until_ms: u64,
-    lowest: Option<u64>,
-    lowest_before: Option<u64>,
-    is_rising: bool,
-    is_keeper_behind: bool,
-}
-
-impl Trend {
-    fn observe(&mut self, now_ms: u64, lag: u64) {
-        if now_ms >= self.window_until_ms {
-            self.is_rising = self.lowest_before.is_some() && self.lowest > self.lowest_before;
-            self.lowest_before = self.lowest.take();
-            self.window_until_ms = now_ms.saturating_add(WINDOW_MS);
-        }
-        self.lowest = Some(self.lowest.map_or(lag, |lowest| lowest.min(lag)));
-    }
-}
-
 impl Deferrals {
-    pub(crate) fn pause(&self, group: &str) -> Option<&Pause> {
-        self.groups.get(group)?.pause.as_ref()
+    pub(crate) fn switchover(&self, group: &str) -> Option<&Switchover> {
+        self.groups.get(group)?.switchover.as_ref()
     }
 
     pub(crate) fn is_starting(&self, group: &str) -> bool {
-        self.pause(group).is_some_and(|pause| pause.start().is_some())
+        self.switchover(group)
+            .is_some_and(|switchover| switchover.start().is_some())
     }
 
-    /// Returns the milliseconds until a group's next planning round, given the usual ones. It has to give a pause up in time.
+    /// Returns the milliseconds until a group's next planning round, given the usual ones. It has to give a switchover up in time.
     pub(crate) fn next_round_ms(&self, group: &str, now_ms: u64, usual_ms: u64) -> u64 {
         let Some(state) = self.groups.get(group) else {
             return usual_ms;
         };
-        match &state.pause {
-            Some(pause) if now_ms < pause.until_ms => usual_ms.min(pause.until_ms - now_ms),
-            None if !state.waits.is_pause_due() => {
+        match &state.switchover {
+            Some(switchover) if now_ms < switchover.until_ms => usual_ms.min(switchover.until_ms - now_ms),
+            None if !state.waits.is_switchover_due() => {
                 let intervals = (state.settled_boundaries / BOUNDARIES_PER_INTERVAL).clamp(1, INTERVALS_MAX);
                 usual_ms.saturating_mul(intervals as u64)
             }
@@ -162,20 +131,23 @@ impl Deferrals {
         self.groups.get(group)?.failure.as_ref()
     }
 
-    /// Begins a pause, or notes that more members revoke for it. A start keeps its deadline. In a pause of the broker's
-    /// own, members revoke one by one, so its deadline moves until the pause is twice as long.
-    pub(crate) fn begin_pause(&mut self, group: &str, now_ms: u64, occasion: Occasion) {
+    /// Begins a switchover, or notes that more members revoke for it. A start keeps its deadline. In a switchover of the broker's
+    /// own, members revoke one by one, so its deadline moves until the switchover is twice as long.
+    pub(crate) fn begin_switchover(&mut self, group: &str, now_ms: u64, occasion: Occasion) {
         let state = self.group_mut(group);
-        let since_ms = state.pause.as_ref().map_or(now_ms, |pause| pause.since_ms);
-        let length_ms = PAUSE_MS_MAX << state.waits.doublings();
-        let until_ms = match (&occasion, &state.pause) {
+        let since_ms = state
+            .switchover
+            .as_ref()
+            .map_or(now_ms, |switchover| switchover.since_ms);
+        let length_ms = SWITCHOVER_MS_MAX << state.waits.doublings();
+        let until_ms = match (&occasion, &state.switchover) {
             (Occasion::Start(_), Some(running)) if running.start().is_some() => running.until_ms,
-            (Occasion::Start(_), _) => now_ms.saturating_add(PAUSE_MS_MAX),
+            (Occasion::Start(_), _) => now_ms.saturating_add(SWITCHOVER_MS_MAX),
             (Occasion::Siblings | Occasion::End, _) => now_ms
                 .min(since_ms.saturating_add(length_ms))
                 .saturating_add(length_ms),
         };
-        state.pause = Some(Pause {
+        state.switchover = Some(Switchover {
             occasion,
             since_ms,
             until_ms,
@@ -186,24 +158,26 @@ impl Deferrals {
     /// Notes that a start was given up.
     pub(crate) fn start_failed(&mut self, group: &str, why: NotDeferred) {
         let state = self.group_mut(group);
-        state.pause = None;
+        state.switchover = None;
         state.failure = Some(why);
     }
 
-    /// Notes that a pause of the broker's own was given up. Returns the milliseconds until the next attempt.
-    pub(crate) fn pause_failed(&mut self, group: &str, now_ms: u64) -> u64 {
+    /// Notes that a switchover of the broker's own was given up. Returns the milliseconds until the next attempt.
+    pub(crate) fn switchover_failed(&mut self, group: &str, now_ms: u64) -> u64 {
         let state = self.group_mut(group);
-        let first_ms = match state.pause.take() {
-            Some(pause) if matches!(pause.occasion, Occasion::Siblings) && now_ms < pause.until_ms => {
+        let first_ms = match state.switchover.take() {
+            Some(switchover)
+                if matches!(switchover.occasion, Occasion::Siblings) && now_ms < switchover.until_ms =>
+            {
                 waits::SIBLINGS_RETRY_MS
             }
             _ => waits::RETRY_MS,
         };
-        state.waits.pause_failed(now_ms, first_ms)
+        state.waits.switchover_failed(now_ms, first_ms)
     }
 
-    /// Notes that a pause has changed the slots, so that all but the operator's least lag is outdated.
-    pub(crate) fn pause_ended(&mut self, group: &str) {
+    /// Notes that a switchover has changed the slots, so that all but the operator's least lag is outdated.
+    pub(crate) fn switchover_ended(&mut self, group: &str) {
         let state = self.group_mut(group);
         *state = GroupDeferral {
             min_lag: state.min_lag,
@@ -231,8 +205,8 @@ impl Deferrals {
         now_ms: u64,
         mut goal: Goal,
         lagging: BTreeSet<TopicPartition>,
+        needs_keepers: bool,
     ) -> Goal {
-        let needs_keepers = self.needs_keepers(group);
         let state = self.group_mut(group);
         let until_ms = now_ms.saturating_add(LAGGING_MS);
         state.lagging_until_ms.retain(|_, until_ms| now_ms < *until_ms);
@@ -252,31 +226,6 @@ impl Deferrals {
     pub(crate) fn awaited(&self, group: &str, now_ms: u64) -> Vec<Awaited> {
         let state = self.groups.get(group);
         state.map_or_else(Vec::new, |state| state.waits.awaited(now_ms))
-    }
-
-    /// Notes what a planning round has seen of the new records and their keepers.
-    pub(crate) fn observe(
-        &mut self,
-        group: &str,
-        snapshot: &Snapshot,
-        keepers: &BTreeSet<MemberId>,
-        lag: u64,
-    ) {
-        let trend = &mut self.group_mut(group).trend;
-        let mut views = keepers.iter().filter_map(|id| snapshot.members.get(id));
-        trend.is_keeper_behind = views.any(|view| view.progress.is_behind);
-        trend.observe(snapshot.now.mono_ms, lag);
-    }
-
-    pub(crate) fn needs_keepers(&self, group: &str) -> bool {
-        self.groups
-            .get(group)
-            .is_some_and(|state| state.trend.is_rising && state.trend.is_keeper_behind)
-    }
-
-    /// Forgets the lag that another number of keepers had.
-    pub(crate) fn keepers_changed(&mut self, group: &str) {
-        self.group_mut(group).trend = Trend::default();
     }
 
     pub(crate) fn forget_group(&mut self, group: &str) {
@@ -299,23 +248,8 @@ mod tests {
             deferrals.set_settled("g", settled_boundaries);
             assert_eq!(deferrals.next_round_ms("g", 0, 1_000), expected_ms);
         }
-        deferrals.begin_pause("g", 0, Occasion::End);
+        deferrals.begin_switchover("g", 0, Occasion::End);
         assert_eq!(deferrals.next_round_ms("g", 0, 1_000), 1_000);
         assert_eq!(deferrals.next_round_ms("g", 14_700, 1_000), 300);
-    }
-
-    #[test]
-    fn only_a_rising_floor_is_a_growing_lag() {
-        // Records that arrive and that are processed in a second, with a commit every five seconds.
-        for (arriving, processed, is_rising) in [(100, 100, false), (100, 90, true), (90, 100, false)] {
-            let mut trend = Trend::default();
-            for second in 0..45 {
-                trend.observe(
-                    second * 1_000,
-                    1_000 + second * arriving - second / 5 * 5 * processed,
-                );
-            }
-            assert_eq!(trend.is_rising, is_rising, "{arriving} {processed}");
-        }
     }
 }

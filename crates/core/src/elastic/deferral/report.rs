@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 
 use crate::ids::{Offset, TopicId};
 
-/// The least lag, in records, with which a partition gets a boundary unless the operator names another.
-pub const MIN_LAG_DEFAULT: u64 = 500;
-
 /// An operator's request to defer. [`Node::deferral_request`](crate::node::Node::deferral_request) makes one if the data
 /// format allows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

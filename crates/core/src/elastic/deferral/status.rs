@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::conditions::{Lags, deferral_of, partitions_of, topics_read};
 use super::limits::{PlannedRoles, slices_max};
 use super::report::{DeferralMember, DeferralPartition, DeferralPhase, DeferralReport, DeferralRole};
-use super::sources::{holders, stays};
-use super::{Deferrals, Occasion, Pause, Start, boundaries, stored_keepers};
+use super::{Deferrals, Occasion, Start, Switchover};
 use crate::elastic::MemberId;
+use crate::elastic::layout::{
+    Lags, boundaries, deferral_of, holders, partitions_of, stays, stored_keepers, topics_read,
+};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::steering::ReadPosition;
 use crate::group::Topics;
@@ -25,10 +26,10 @@ struct Sides {
 }
 
 /// Returns the report of a group, or `None` unless it defers or is starting to. It names no member that is waited for.
-pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralReport> {
+pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals, needs_keepers: bool) -> Option<DeferralReport> {
     let group = lags.group;
-    let pause = deferrals.pause(group.id);
-    if let Some(start) = pause.and_then(Pause::start) {
+    let switchover = deferrals.switchover(group.id);
+    if let Some(start) = switchover.and_then(Switchover::start) {
         return Some(DeferralReport {
             phase: DeferralPhase::Starting,
             ..start.report(lags)
@@ -40,7 +41,7 @@ pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralRe
     }
     let keepers = stored_keepers(group, &boundaries);
     let is_read = group.members().next().is_some() && !group.brakes().is_suspended;
-    let phase = if pause.is_some_and(|pause| matches!(pause.occasion, Occasion::End)) {
+    let phase = if switchover.is_some_and(|switchover| matches!(switchover.occasion, Occasion::End)) {
         DeferralPhase::Ending
     } else if keepers == 0 {
         DeferralPhase::Cancelled
@@ -56,7 +57,7 @@ pub(crate) fn report(lags: Lags<'_>, deferrals: &Deferrals) -> Option<DeferralRe
         members: present_roles(group, lags.ownership, &partitions),
         partitions,
         slices_max: slices_max(group, lags.topics, boundaries.into_iter()),
-        needs_keepers: keepers > 0 && is_read && deferrals.needs_keepers(group.id),
+        needs_keepers: keepers > 0 && is_read && needs_keepers,
         waits_for: None,
     })
 }

@@ -1,31 +1,30 @@
-//! What the broker waits for before it pauses a group by itself: commits of the backlog, and a sign of each member.
+//! What the broker waits for before it begins a switchover by itself: commits of the backlog, and a sign of each member.
 //!
 //! A member in a long call looks like one that has paused, so busy members never all pass the gate in the same round. The
-//! pause begins when each could have passed it once, and each then revokes at its next sign.
+//! switchover begins when each could have passed it once, and each then revokes at its next sign.
 //!
 //! All times are monotonic milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Sources;
-use super::conditions::deferral_of;
 use crate::cursor::{ChainState, Pieces};
 use crate::elastic::gate::{Reassignment, Revocation};
+use crate::elastic::layout::{Sources, deferral_of};
 use crate::elastic::planner::Purpose;
 use crate::elastic::{MemberId, MemberState, Snapshot};
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
 
-/// The wait after a pause that was given up. It doubles with each further one, and so does the pause.
+/// The wait after a switchover that was given up. It doubles with each further one, and so does the switchover.
 pub(super) const RETRY_MS: u64 = 60_000;
 
-/// The wait after a pause for siblings that no member has held up, in milliseconds. A sibling may begin to lag during that
-/// pause, and the group has no keeper until the next one.
+/// The wait after a switchover for siblings that no member has held up, in milliseconds. A sibling may begin to lag during that
+/// switchover, and the group has no keeper until the next one.
 pub(super) const SIBLINGS_RETRY_MS: u64 = 4_000;
 
 const DOUBLINGS_MAX: u32 = 4;
 
-/// The members without a backlog become helpers when a pause has been due for so long.
+/// The members without a backlog become helpers when a switchover has been due for so long.
 const HELP_AFTER_MS: u64 = 10_000;
 
 /// A member that has its whole backlog and commits nothing for so long revokes its slice once. That doubles each time.
@@ -43,19 +42,19 @@ pub(crate) enum Awaited {
     Sign(MemberId),
     /// The member has revoked too often.
     Budget(MemberId),
-    /// A pause was given up, and the next attempt is in so many milliseconds.
+    /// A switchover was given up, and the next attempt is in so many milliseconds.
     Retry(u64),
 }
 
 /// The waits of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// Since when a pause has been due.
+    /// Since when a switchover has been due.
     due_ms: Option<u64>,
     /// The slices that their members could have been made to revoke at some moment since then.
     seen: BTreeSet<MemberSlice>,
     blockers: BTreeSet<Awaited>,
-    failed_pauses: u32,
+    failed_switchovers: u32,
     retry_ms: u64,
     uncommitted: BTreeMap<MemberSlice, Uncommitted>,
     is_backlog_delivered: bool,
@@ -79,10 +78,10 @@ struct Uncommitted {
 
 impl Waits {
     pub(super) fn doublings(&self) -> u32 {
-        self.failed_pauses.min(DOUBLINGS_MAX)
+        self.failed_switchovers.min(DOUBLINGS_MAX)
     }
 
-    pub(super) fn is_pause_due(&self) -> bool {
+    pub(super) fn is_switchover_due(&self) -> bool {
         self.due_ms.is_some()
     }
 
@@ -92,23 +91,23 @@ impl Waits {
     }
 
     /// Returns the milliseconds until the next attempt, which are `first_ms` after the first failure.
-    pub(super) fn pause_failed(&mut self, now_ms: u64, first_ms: u64) -> u64 {
+    pub(super) fn switchover_failed(&mut self, now_ms: u64, first_ms: u64) -> u64 {
         let wait_ms = first_ms << self.doublings();
-        self.failed_pauses = self.failed_pauses.saturating_add(1);
+        self.failed_switchovers = self.failed_switchovers.saturating_add(1);
         self.retry_ms = now_ms.saturating_add(wait_ms);
         self.seen.clear();
         wait_ms
     }
 
-    /// Notes that no pause is due.
-    pub(crate) fn need_no_pause(&mut self) {
+    /// Notes that no switchover is due.
+    pub(crate) fn need_no_switchover(&mut self) {
         self.due_ms = None;
         self.seen.clear();
         self.blockers.clear();
     }
 
-    /// Notes that a pause is due. Returns whether it may begin.
-    pub(crate) fn need_pause(&mut self, snapshot: &Snapshot, revocation: &Revocation) -> bool {
+    /// Notes that a switchover is due. Returns whether it may begin.
+    pub(crate) fn need_switchover(&mut self, snapshot: &Snapshot, revocation: &Revocation) -> bool {
         let now_ms = snapshot.now.mono_ms;
         self.due_ms.get_or_insert(now_ms);
         self.blockers.clear();

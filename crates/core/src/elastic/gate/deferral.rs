@@ -1,4 +1,4 @@
-//! What a deferral proposes: the pause at either end, and changes of its layout.
+//! What a deferral proposes: the switchover at either end, and changes of its layout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::elastic::{Change, Kind, MemberId, Move, Snapshot, Why};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
 
-/// These owners revoke their partitions, and no member gets one of these topics until the pause is lifted.
+/// These owners revoke their partitions, and no member gets one of these topics until the switchover has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Revocation {
     pub(in crate::elastic) owners: Vec<(TopicPartition, MemberId)>,

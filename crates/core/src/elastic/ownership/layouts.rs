@@ -1,7 +1,7 @@
 //! What holds for the assignments of a group with a layout, which defers or keeps some keys apart.
 //!
-//! - In a *pause* every owner yields its partitions, and no member may take one. Each owner has a pending grant of what it
-//!   had, so lifting the pause restores the group. A restart lifts it too.
+//! - In a *switchover* every owner yields its partitions, and no member may take one. Each owner has a pending grant of what it
+//!   had, so ending the switchover restores the group. A restart ends it too.
 //! - While a partition has keepers, a member gets only the slots that were granted to it. The assignor would give it both
 //!   sides of the boundary.
 //! - After a cancel, no member gets the new records of a key without all that is left of its backlog.
@@ -23,7 +23,7 @@ use crate::slots::SlotSet;
 /// The volatile rules of one group.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
-    paused: BTreeSet<TopicId>,
+    switching: BTreeSet<TopicId>,
     keepers: BTreeSet<String>,
     /// The slots of loud and limited keys, which are not for the keepers.
     later: BTreeMap<TopicPartition, SlotSet>,
@@ -62,10 +62,10 @@ impl Ownership {
         layout.map(|layout| layout.keepers.clone()).unwrap_or_default()
     }
 
-    pub(crate) fn is_paused(&self, group: &str, topic: TopicId) -> bool {
+    pub(crate) fn is_in_switchover(&self, group: &str, topic: TopicId) -> bool {
         self.layouts
             .get(group)
-            .is_some_and(|layout| layout.paused.contains(&topic))
+            .is_some_and(|layout| layout.switching.contains(&topic))
     }
 
     /// Notes the keepers, and keeps the assignor from moving the unsplit partitions.
@@ -86,39 +86,39 @@ impl Ownership {
         }
     }
 
-    /// Lifts a pause, and leaves the unsplit partitions to the assignor again.
+    /// Ends a switchover, and leaves the unsplit partitions to the assignor again.
     pub(crate) fn end_layout(&mut self, group: GroupView<'_>) -> Rebalance {
         let Some(layout) = self.layouts.remove(group.id) else {
             return Rebalance::NotNeeded;
         };
-        let mut rebalance = Rebalance::needed_if(!layout.paused.is_empty());
+        let mut rebalance = Rebalance::needed_if(!layout.switching.is_empty());
         // An assignor that keeps partitions where they are has nothing to correct.
         rebalance |= Rebalance::needed_if(self.placements.has_group(group.id) && !places_by_load(group));
         self.placements.forget_group(group.id);
         rebalance
     }
 
-    /// Lifts the pause of a start that is given up.
+    /// Ends the switchover of a start that is given up.
     pub(crate) fn drop_layout(&mut self, group: &str) -> Rebalance {
-        let rebalance = self.lift_pause(group);
+        let rebalance = self.end_switchover(group);
         self.layouts.remove(group);
         rebalance
     }
 
-    /// Begins a pause, or adds topics or owners to it.
-    pub(crate) fn pause(
+    /// Begins a switchover, or adds topics or owners to it.
+    pub(crate) fn begin_switchover(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         revocation: &Permitted<Revocation>,
     ) -> Rebalance {
         let layout = self.layouts.entry(group.id.to_owned()).or_default();
-        layout.paused.extend(&revocation.topics);
+        layout.switching.extend(&revocation.topics);
         self.revoke_owners(group, &revocation.owners)
     }
 
-    /// Has each owner yield its paused partitions. A client that leads the group may have assigned some since the last call.
-    pub(crate) fn revoke_paused(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
-        self.revoke_owners(group, &self.paused_owners(group.view()))
+    /// Has each owner yield its partitions of the switchover. A client that leads the group may have assigned some since the last call.
+    pub(crate) fn revoke_for_switchover(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        self.revoke_owners(group, &self.owners_in_switchover(group.view()))
     }
 
     fn revoke_owners(
@@ -144,39 +144,39 @@ impl Ownership {
         rebalance
     }
 
-    /// Returns the members that still own a paused partition, each with that partition.
-    pub(crate) fn paused_owners(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
+    /// Returns the members that still own a partition of the switchover, each with that partition.
+    pub(crate) fn owners_in_switchover(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
         let owners = group.consumer().into_iter().flat_map(|consumer| &consumer.owners);
         owners
-            .filter(|(tp, _)| self.is_paused(group.id, tp.0))
+            .filter(|(tp, _)| self.is_in_switchover(group.id, tp.0))
             .flat_map(|(tp, ids)| ids.iter().map(|id| (*tp, id.clone())))
             .collect()
     }
 
-    /// Lifts a pause. The members get back what they had.
-    pub(crate) fn lift_pause(&mut self, group: &str) -> Rebalance {
-        let paused = self
+    /// Ends a switchover. The members get back what they had.
+    pub(crate) fn end_switchover(&mut self, group: &str) -> Rebalance {
+        let switching = self
             .layouts
             .get_mut(group)
-            .map(|it| std::mem::take(&mut it.paused));
-        Rebalance::needed_if(paused.is_some_and(|topics| !topics.is_empty()))
+            .map(|it| std::mem::take(&mut it.switching));
+        Rebalance::needed_if(switching.is_some_and(|topics| !topics.is_empty()))
     }
 
-    /// Lifts a pause in which the slots have changed, so that nothing is promised to any member. Sharers of split
+    /// Ends a switchover in which the slots have changed, so that nothing is promised to any member. Sharers of split
     /// partitions stay listed for now, since some clients would have to prove their revocation again.
-    pub(crate) fn lift_pause_for_new_slots(&mut self, group: &mut GroupEdit<'_, '_>) {
+    pub(crate) fn end_switchover_with_new_slots(&mut self, group: &mut GroupEdit<'_, '_>) {
         // Also of partitions without sharers: a suspension drops those, and leaves their pending grants.
         if let Some(layout) = self.layouts.get(group.id) {
-            self.grants.cancel_topics(group.id, &layout.paused);
+            self.grants.cancel_topics(group.id, &layout.switching);
         }
         let shared = super::sharers::shared(group.view()).map(|(tp, _)| *tp);
-        for tp in Vec::from_iter(shared.filter(|tp| self.is_paused(group.id, tp.0))) {
+        for tp in Vec::from_iter(shared.filter(|tp| self.is_in_switchover(group.id, tp.0))) {
             if !group.view().is_split(tp) {
                 group.set_sharers(tp, [].into());
             }
         }
         self.placements.forget_group(group.id);
-        let _ = self.lift_pause(group.id);
+        let _ = self.end_switchover(group.id);
     }
 
     /// Drops the listed sharers of split partitions that neither own them nor are to get a slot.

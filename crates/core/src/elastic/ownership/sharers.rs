@@ -194,7 +194,7 @@ impl Ownership {
                 .consumer()
                 .is_some_and(|consumer| consumer.is_free_for(tp, member_id)),
         };
-        if !is_free || self.is_paused(group.id, tp.0) || self.would_expose_keys(group, tp) {
+        if !is_free || self.is_in_switchover(group.id, tp.0) || self.would_expose_keys(group, tp) {
             return false;
         }
         // Without a committed offset there is nothing to split.

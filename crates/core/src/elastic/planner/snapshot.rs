@@ -182,8 +182,6 @@ pub struct Progress {
     pub committed_records: u64,
     /// For how many more milliseconds the planner has to leave it alone.
     pub cooldown_ms: u64,
-    /// Always `false`, and without effect: records that only a client has do not keep it from a move.
-    pub holds_deleted: bool,
     /// How often the broker has made it revoke in the last hour.
     pub revocations_in_hour: u64,
     /// The milliseconds that its backlog is expected to take it.

@@ -47,7 +47,7 @@ impl Barriers {
             let unowned = split.grantable(live).lowest();
             let waited_ms = state.review_progress(&chains, unowned, stall_ms, snapshot.now.mono_ms);
             if let Some(waited_ms) = waited_ms
-                && !ownership.is_paused(group.id, tp.0)
+                && !ownership.is_in_switchover(group.id, tp.0)
                 // Without the slot of a suspended key, the merged slice could not pass either.
                 && !group.brakes().suspends_keys()
                 && chains

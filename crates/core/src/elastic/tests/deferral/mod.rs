@@ -1,4 +1,4 @@
-//! `group defer` from its start to its end. `elastic::deferral::layout` has the tests of who gets which slots.
+//! `group defer` from its start to its end. `elastic::layout::problem` has the tests of who gets which slots.
 
 mod fixture;
 mod keys;

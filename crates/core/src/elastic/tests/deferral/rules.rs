@@ -261,7 +261,7 @@ fn with_records_during_the_pause(records: Offset) -> Incident {
             .coordinator
             .elastic()
             .deferrals
-            .pause("g")
+            .switchover("g")
             .is_some()
     });
     assert!(is_paused, "{:?}", incident.history());
@@ -403,7 +403,7 @@ fn a_partition_stays_with_one_member_until_that_has_fetched_its_slice() {
         let mut step = Step::new(incident.bench.now, &topics);
         let snapshot = incident.bench.coordinator.snapshot(&mut step, "g", &Uncounted);
         incident.bench.take(step.effects);
-        snapshot.unwrap().kept_whole.contains(&tp)
+        snapshot.unwrap().limit(tp).unwrap().needs_one_member()
     };
     assert!(is_kept_whole(&mut incident));
     incident.paused = incident.members.iter().copied().collect();

@@ -2,22 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::conditions::{boundaries, deferral_of, partitions_of, stored_keepers};
-use super::layout::{Holders, KeySides, Partition, Problem, Reader, Readiness};
-use super::report::{MIN_LAG_DEFAULT, NotDeferred};
+use super::MIN_LAG_DEFAULT;
+use super::partitions::{Lags, deferral_of, partitions_of, topics_read};
+use super::problem::{Holders, KeySides, Partition, Problem, Reader, Readiness};
 use crate::cursor::{ChainState, Divided, Fault};
-use crate::elastic::clients::Clients;
-use crate::elastic::gate::Revocation;
+use crate::elastic::clients::{Admission, Clients};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
 use crate::elastic::steering::Steering;
-use crate::elastic::{MemberState, MemberView, Snapshot};
+use crate::elastic::{Eligibility, MemberId, MemberState, MemberView, Snapshot};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::TopicId;
 use crate::limits::STANDING_SLICES_MAX;
-use crate::ordering::Deferral;
+use crate::ordering::{Deferral, RecordsLeft};
 use crate::slots::SlotSet;
 
 /// Free slots wait for so long for a receiver that is away or may have paused, in milliseconds.
@@ -50,14 +49,14 @@ pub(crate) enum Authority {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Goal {
     /// The partitions that have a boundary, or have just lost it.
-    pub(super) deferred: BTreeSet<TopicPartition>,
+    pub(in crate::elastic) deferred: BTreeSet<TopicPartition>,
     keepers: u16,
     /// After the end: so many members share a partition that keeps up.
     width_at_end: Option<usize>,
     /// The partitions that lag and have no boundary.
-    pub(super) lagging: BTreeSet<TopicPartition>,
+    pub(in crate::elastic) lagging: BTreeSet<TopicPartition>,
     /// Whether the members without a backlog are to help with the new records.
-    pub(super) needs_help: bool,
+    pub(in crate::elastic) needs_help: bool,
     keys: Option<KeyGoal>,
 }
 
@@ -126,7 +125,11 @@ impl Goal {
 }
 
 /// Returns who has the slots of a partition, or is about to get them.
-pub(super) fn holders(group: GroupView<'_>, ownership: &Ownership, tp: TopicPartition) -> Holders {
+pub(in crate::elastic) fn holders(
+    group: GroupView<'_>,
+    ownership: &Ownership,
+    tp: TopicPartition,
+) -> Holders {
     let Some(split) = group.split_cursor(tp) else {
         return Holders::from_iter(whole_owner(group, tp).0.map(|id| (id, SlotSet::all())));
     };
@@ -142,13 +145,13 @@ pub(super) fn holders(group: GroupView<'_>, ownership: &Ownership, tp: TopicPart
     holders
 }
 
-pub(super) fn held_slots(split: &Divided) -> impl Iterator<Item = (&str, SlotSet)> {
+pub(in crate::elastic) fn held_slots(split: &Divided) -> impl Iterator<Item = (&str, SlotSet)> {
     let held = split.chains().filter(|(_, it)| it.state() == ChainState::Held);
     held.map(|(_, chain)| (chain.member(), chain.slots()))
 }
 
 /// Returns whether a member owns a partition, and has not been asked to revoke it.
-pub(super) fn stays(group: GroupView<'_>, tp: TopicPartition, id: &str) -> bool {
+pub(in crate::elastic) fn stays(group: GroupView<'_>, tp: TopicPartition, id: &str) -> bool {
     let is_wanted = match group.sharers(tp) {
         Some(sharers) => sharers.get(id) == Some(&Sharing::Holds),
         None => group
@@ -159,7 +162,12 @@ pub(super) fn stays(group: GroupView<'_>, tp: TopicPartition, id: &str) -> bool 
 }
 
 impl<'a> Sources<'a> {
-    fn readers(&self, deferred_topics: BTreeSet<TopicId>, keepers: u16, authority: Authority) -> Problem<'a> {
+    pub(in crate::elastic) fn readers(
+        &self,
+        deferred_topics: BTreeSet<TopicId>,
+        keepers: u16,
+        authority: Authority,
+    ) -> Problem<'a> {
         let snapshot = self.snapshot;
         let fit = snapshot
             .members
@@ -209,42 +217,49 @@ impl<'a> Sources<'a> {
         topics
     }
 
-    /// Returns the revocation of all partitions that a change of these partitions' scheme may move.
-    pub(crate) fn revocation(&self, partitions: impl Iterator<Item = TopicPartition>) -> Revocation {
-        let topics = self.topics_around(partitions);
-        let owners = self.group.consumer().into_iter().flat_map(|it| &it.owners);
-        let owners = owners.filter(|(tp, _)| topics.contains(&tp.0));
-        let owners = owners.flat_map(|(tp, ids)| ids.iter().map(|id| (*tp, id.clone())));
-        Revocation::new(owners.collect(), topics)
+    pub(crate) fn all_lags(&self) -> Lags<'_> {
+        Lags {
+            group: self.group,
+            topics: self.topics,
+            ownership: self.ownership,
+            steering: self.steering,
+        }
     }
 
-    /// Returns the revocation of the paused partitions that still have an owner.
-    pub(crate) fn rest_of_pause(&self) -> Revocation {
-        Revocation::new(self.ownership.paused_owners(self.group), BTreeSet::new())
+    /// Returns the records from the slowest slot of each side on. This needs no count, so planning rounds go by it.
+    pub(in crate::elastic) fn lags(&self, tp: TopicPartition) -> RecordsLeft {
+        self.all_lags().by(tp, Ownership::lag_bound)
     }
 
-    /// Returns the number of keepers for a request: by default the present one, or else half of the members.
-    pub(crate) fn keepers_for(
-        &self,
-        deferred: &BTreeSet<TopicPartition>,
-        asked: Option<u16>,
-    ) -> Result<u16, NotDeferred> {
-        if let (None, present @ 1..) = (asked, stored_keepers(self.group, &boundaries(self.group))) {
-            return Ok(present);
-        }
-        let problem = self.readers(deferred.iter().map(|tp| tp.0).collect(), 0, Authority::Limit);
-        let sizes = problem
-            .deferring_pools()
-            .into_iter()
-            .map(|pool| pool.members.len());
-        let sizes = Vec::from_iter(sizes.filter(|size| *size > 1));
-        let half = sizes.iter().min().map_or(1, |size| size / 2);
-        match (asked, sizes.into_iter().max()) {
-            (Some(asked), Some(members)) if usize::from(asked) >= members => {
-                Err(NotDeferred::TooManyKeepers { asked, members })
-            }
-            _ => Ok(asked.unwrap_or(u16::try_from(half).unwrap_or(u16::MAX))),
-        }
+    /// Sums [`Self::lags`] over the whole group.
+    pub(crate) fn records_left(&self) -> RecordsLeft {
+        let all = partitions_of(self.topics, topics_read(self.group, self.topics));
+        all.map(|tp| self.lags(tp))
+            .fold(RecordsLeft::default(), |sum, one| RecordsLeft {
+                backlog: sum.backlog.saturating_add(one.backlog),
+                new: sum.new.saturating_add(one.new),
+            })
+    }
+
+    /// Returns why a member may hold no slice. A new member has yet to ask for its offsets, which is no reason.
+    pub(in crate::elastic) fn objection(&self, id: &MemberId) -> Option<String> {
+        let Eligibility::No(text) = &self.snapshot.members.get(id)?.eligibility else {
+            return None;
+        };
+        let state = self.group.member(id)?;
+        let is_new = !state.current.assigned.is_empty() && !state.member.client.asks_position;
+        let is_admitted = Admission::of(self.group, self.topics)
+            .check(&state.member)
+            .is_ok();
+        (!is_new || !is_admitted).then(|| text.clone())
+    }
+
+    /// Returns whether the position of a group in a partition is certain.
+    pub(in crate::elastic) fn has_position(&self, tp: TopicPartition) -> bool {
+        let topics = self.topics;
+        let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
+        let committed = self.ownership.positions(self.group).committed(tp);
+        !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || committed.is_some())
     }
 
     /// Returns whether more members share a partition than a limit or the end of its split allows.
@@ -253,13 +268,13 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns how many members may share a partition and its siblings.
-    pub(super) fn members_max(&self, tp: TopicPartition) -> usize {
+    pub(in crate::elastic) fn members_max(&self, tp: TopicPartition) -> usize {
         let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
         let limits = siblings.filter_map(|tp| Some(self.snapshot.limit(tp)?.members_max()));
         limits.min().map_or(1, |most| most.max(1) as usize)
     }
 
-    pub(super) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
+    pub(in crate::elastic) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
         let mut problem = self.readers(goal.topics(), goal.keepers, authority);
         problem.needs_help = goal.needs_help;
         let around = self.topics_around(goal.deferred.iter().copied());

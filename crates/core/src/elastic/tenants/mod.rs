@@ -1,8 +1,8 @@
 //! Keeps loud and braked keys apart, so that the other keys do not wait for them.
 //!
 //! With a tenant as the ordering key, a tenant is one slot of each partition. This part says which slots are *later*: those
-//! of loud keys, of limited ones, and of those that catch up after a brake. The [layout](super::deferral) gives them to some
-//! members, and all others to keepers. No record changes its slot, so there is no pause at either end.
+//! of loud keys, of limited ones, and of those that catch up after a brake. The [layout](super::layout) gives them to some
+//! members, and all others to keepers. No record changes its slot, so there is no switchover at either end.
 //!
 //! ```text
 //!             a slot is loud, or a key has a brake
@@ -12,16 +12,15 @@
 //! ```
 //!
 //! Everything here is volatile. `loud` finds loud slots, and `log_ends` tells the age of an offset. The steps of a round are in
-//! `coordinator::key_layout`.
+//! `coordinator::tenants`.
 
 mod log_ends;
 mod loud;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::deferral::report::MIN_LAG_DEFAULT;
-use super::deferral::{Goal, KeySides, WINDOW_MS};
 use super::gate::Reassignment;
+use super::layout::{Goal, KeySides, MIN_LAG_DEFAULT, WINDOW_MS};
 use super::ownership::Ownership;
 use super::slot_schemes::slot_scheme;
 use super::{Reading, Snapshot};
@@ -75,7 +74,7 @@ pub(crate) struct KeySources<'a> {
 
 /// The groups that have keepers for loud keys, or keys with a brake.
 #[derive(Debug, Default)]
-pub(crate) struct KeyLayouts {
+pub(crate) struct Tenants {
     groups: BTreeMap<String, GroupKeys>,
 }
 
@@ -208,7 +207,7 @@ impl PartitionKeys {
     }
 }
 
-impl KeyLayouts {
+impl Tenants {
     /// Returns whether the layout stood in for the planner in a group's latest round.
     pub(crate) fn is_active(&self, group: &str) -> bool {
         self.groups.get(group).is_some_and(|state| state.is_active)

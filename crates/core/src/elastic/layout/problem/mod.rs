@@ -19,7 +19,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use key_lots::KeySides;
-pub(super) use roles::Roles;
+pub(in crate::elastic) use roles::Roles;
 
 use crate::elastic::MemberId;
 use crate::group::model::TopicPartition;
@@ -29,11 +29,11 @@ use crate::slots::SlotSet;
 use lots::Lot;
 
 /// The slots of one partition by member. The sets are disjoint, and none is empty.
-pub(super) type Holders = BTreeMap<MemberId, SlotSet>;
+pub(in crate::elastic) type Holders = BTreeMap<MemberId, SlotSet>;
 
 /// How soon a member would take more slots. It gets some only if no receiver is readier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Readiness {
+pub(in crate::elastic) enum Readiness {
     Ready,
     /// It is stalled, or overdue with a revocation.
     Slow,
@@ -43,29 +43,29 @@ pub(super) enum Readiness {
 
 /// A member that may hold slices.
 #[derive(Clone, Debug)]
-pub(super) struct Reader {
-    pub(super) topics: BTreeSet<TopicId>,
-    pub(super) readiness: Readiness,
+pub(in crate::elastic) struct Reader {
+    pub(in crate::elastic) topics: BTreeSet<TopicId>,
+    pub(in crate::elastic) readiness: Readiness,
     /// Whether it may be made to revoke now. Otherwise it keeps all that it has.
-    pub(super) may_yield: bool,
+    pub(in crate::elastic) may_yield: bool,
 }
 
 /// A partition, which also stands for its co-partitioned siblings.
 #[derive(Clone, Debug)]
-pub(super) struct Partition<'a> {
-    pub(super) deferral: Option<&'a Deferral>,
+pub(in crate::elastic) struct Partition<'a> {
+    pub(in crate::elastic) deferral: Option<&'a Deferral>,
     /// Set in a group that keeps keys apart, which has no boundaries.
-    pub(super) keys: Option<KeySides>,
+    pub(in crate::elastic) keys: Option<KeySides>,
     /// Who has its slots, or is about to.
-    pub(super) holders: Holders,
+    pub(in crate::elastic) holders: Holders,
     /// The most members that may share it; at least 1.
-    pub(super) width: usize,
+    pub(in crate::elastic) width: usize,
     /// Its uncommitted records.
-    pub(super) lag: u64,
+    pub(in crate::elastic) lag: u64,
     /// The slots that have a backlog left. Without a boundary they are all or none.
-    pub(super) backlog: SlotSet,
+    pub(in crate::elastic) backlog: SlotSet,
     /// Whether slots may leave a member. None may while slice ids are short.
-    pub(super) is_movable: bool,
+    pub(in crate::elastic) is_movable: bool,
 }
 
 impl Partition<'_> {
@@ -78,27 +78,27 @@ impl Partition<'_> {
 
 /// Everything that a layout depends on.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Problem<'a> {
-    pub(super) readers: BTreeMap<MemberId, Reader>,
-    pub(super) partitions: BTreeMap<TopicPartition, Partition<'a>>,
+pub(in crate::elastic) struct Problem<'a> {
+    pub(in crate::elastic) readers: BTreeMap<MemberId, Reader>,
+    pub(in crate::elastic) partitions: BTreeMap<TopicPartition, Partition<'a>>,
     /// The topics with a boundary.
-    pub(super) deferred_topics: BTreeSet<TopicId>,
+    pub(in crate::elastic) deferred_topics: BTreeSet<TopicId>,
     /// The number of keepers in each [`Pool`] with such a topic.
-    pub(super) keepers: usize,
+    pub(in crate::elastic) keepers: usize,
     /// Whether the members without a backlog are to become helpers.
-    pub(super) needs_help: bool,
+    pub(in crate::elastic) needs_help: bool,
 }
 
 /// Members that are connected by their subscriptions. Most groups are one pool.
 #[derive(Debug, Default)]
-pub(super) struct Pool<'a> {
-    pub(super) members: Vec<&'a MemberId>,
-    pub(super) topics: BTreeSet<TopicId>,
+pub(in crate::elastic) struct Pool<'a> {
+    pub(in crate::elastic) members: Vec<&'a MemberId>,
+    pub(in crate::elastic) topics: BTreeSet<TopicId>,
 }
 
 /// How much a layout changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(in crate::elastic) enum Extent {
     /// Slots move if they have no owner, or one that must not have them.
     Necessary,
     /// They also move to a member that has much less than the others.
@@ -107,7 +107,7 @@ pub(super) enum Extent {
 
 impl Problem<'_> {
     /// Returns the pools that read a topic with a boundary.
-    pub(super) fn deferring_pools(&self) -> Vec<Pool<'_>> {
+    pub(in crate::elastic) fn deferring_pools(&self) -> Vec<Pool<'_>> {
         let mut pools: Vec<Pool<'_>> = Vec::new();
         for (id, reader) in &self.readers {
             let mut joined = Pool {
@@ -126,7 +126,11 @@ impl Problem<'_> {
     }
 
     /// Returns the holders that each partition is to have. Slots that nobody may get now are in no set.
-    pub(super) fn lay_out(&self, roles: &Roles, extent: Extent) -> BTreeMap<TopicPartition, Holders> {
+    pub(in crate::elastic) fn lay_out(
+        &self,
+        roles: &Roles,
+        extent: Extent,
+    ) -> BTreeMap<TopicPartition, Holders> {
         let all = self.partitions.iter();
         let lots = Vec::from_iter(all.flat_map(|(tp, partition)| self.lots(*tp, partition, roles)));
         let receivers = lots::choose_receivers(&lots, &self.readers, extent);

@@ -9,8 +9,8 @@ use crate::ids::TopicId;
 
 /// The keepers of a group. All other members read the backlog.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::elastic::deferral) struct Roles {
-    pub(in crate::elastic::deferral) keepers: BTreeSet<MemberId>,
+pub(in crate::elastic) struct Roles {
+    pub(in crate::elastic) keepers: BTreeSet<MemberId>,
     /// The members that have no backlog left, and read new records beside the keepers.
     pub(super) helpers: BTreeSet<MemberId>,
     /// The topics of the pools that have too few or too many keepers, until a member can change its role.
@@ -65,7 +65,7 @@ impl Candidate<'_> {
 impl Problem<'_> {
     /// Keeps the present keepers as far as they are wanted, and adds the members with the fewest slots. Each pool with
     /// a backlog has at least one member for that.
-    pub(in crate::elastic::deferral) fn roles(&self) -> Roles {
+    pub(in crate::elastic) fn roles(&self) -> Roles {
         let tallies = self.tallies();
         let mut roles = Roles::default();
         for pool in self.deferring_pools() {

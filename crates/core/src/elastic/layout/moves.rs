@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layout::{Extent, Holders};
+use super::problem::{Extent, Holders};
 use super::sources::{Authority, Goal, Sources, held_slots, holders, stays};
 use crate::cursor::Pieces;
 use crate::elastic::control::estimate;

@@ -1,12 +1,13 @@
-//! The pauses in which a group gets or loses boundaries.
+//! The switchovers in which a group gets or loses boundaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Coordinator, Initiator, count, note};
 use crate::cursor::Fault;
 use crate::elastic::Snapshot;
-use crate::elastic::deferral::{Authority, Goal, Occasion, Start, boundaries, stored_keepers};
+use crate::elastic::deferral::{Occasion, Start};
 use crate::elastic::gate::Revocation;
+use crate::elastic::layout::{Authority, Goal, boundaries, stored_keepers};
 use crate::elastic::ownership::Ownership;
 use crate::group::deferral::{DeferralRequest, NotDeferred};
 use crate::group::hooks::Rebalance;
@@ -15,18 +16,20 @@ use crate::group::state::Sharing;
 use crate::group::step::Step;
 
 impl Coordinator {
-    /// Gives up a pause, if there is one, because the group is suspended. Its members get nothing either way.
-    pub(in crate::coordinator) fn give_up_pause(&mut self, step: &mut Step<'_>, group: &str) {
-        match self.elastic().deferrals.pause(group) {
-            Some(pause) if pause.start().is_some() => self.give_up_start(step, group, NotDeferred::Suspended),
-            Some(_) => self.give_up_own_pause(step, group, "the group is suspended"),
+    /// Gives up a switchover, if there is one, because the group is suspended. Its members get nothing either way.
+    pub(in crate::coordinator) fn give_up_switchover(&mut self, step: &mut Step<'_>, group: &str) {
+        match self.elastic().deferrals.switchover(group) {
+            Some(switchover) if switchover.start().is_some() => {
+                self.give_up_start(step, group, NotDeferred::Suspended)
+            }
+            Some(_) => self.give_up_own_switchover(step, group, "the group is suspended"),
             None => {}
         }
     }
 
-    /// Begins a pause if the backlog is committed or siblings lack a boundary, and the gate allows it. Returns whether it
+    /// Begins a switchover if the backlog is committed or siblings lack a boundary, and the gate allows it. Returns whether it
     /// has.
-    pub(super) fn begin_own_pause(
+    pub(super) fn begin_own_switchover(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
@@ -45,13 +48,13 @@ impl Coordinator {
             (!siblings.is_empty()).then_some(Occasion::Siblings)
         };
         let Some(occasion) = occasion else {
-            self.elastic_mut().deferrals.waits_mut(group).need_no_pause();
+            self.elastic_mut().deferrals.waits_mut(group).need_no_switchover();
             return false;
         };
         let revocation = sources.revocation(boundaries.iter().copied());
         let waits = self.elastic_mut().deferrals.waits_mut(group);
         let is_for_siblings = matches!(occasion, Occasion::Siblings);
-        let has_begun = waits.need_pause(snapshot, &revocation)
+        let has_begun = waits.need_switchover(snapshot, &revocation)
             && self.revoke_consumers(step, group, snapshot, revocation, occasion);
         if has_begun && is_for_siblings {
             // A new topic would lose its position with its first record, and the members would have revoked in vain.
@@ -63,7 +66,7 @@ impl Coordinator {
         has_begun
     }
 
-    /// Has the owners revoke that the gate allows now, for a pause of the broker's own. Returns whether there are any.
+    /// Has the owners revoke that the gate allows now, for a switchover of the broker's own. Returns whether there are any.
     pub(super) fn revoke_consumers(
         &mut self,
         step: &mut Step<'_>,
@@ -76,7 +79,7 @@ impl Coordinator {
         let ownership = &self.elastic().ownership;
         let is_left = |tp: TopicPartition, id: &String| {
             let sharing = view.sharers(tp).and_then(|sharers| sharers.get(id));
-            sharing != Some(&Sharing::Yields) || !ownership.is_paused(group, tp.0)
+            sharing != Some(&Sharing::Yields) || !ownership.is_in_switchover(group, tp.0)
         };
         let parts = revocation.into_parts(|tp| ownership.siblings().first(group, tp), is_left);
         let control = &mut self.elastic_mut().control;
@@ -87,10 +90,10 @@ impl Coordinator {
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             elastic
                 .deferrals
-                .begin_pause(group.id, group.now().mono_ms, occasion);
+                .begin_switchover(group.id, group.now().mono_ms, occasion);
             let mut rebalance = Rebalance::NotNeeded;
             for revocation in &permitted {
-                rebalance |= elastic.ownership.pause(group, revocation);
+                rebalance |= elastic.ownership.begin_switchover(group, revocation);
             }
             rebalance
         });
@@ -113,21 +116,22 @@ impl Coordinator {
     }
 
     /// Changes the slot schemes if all members have revoked, or gives up if it is too late.
-    pub(super) fn continue_pause(&mut self, step: &mut Step<'_>, group: &str) {
-        let Some(pause) = self.elastic().deferrals.pause(group).cloned() else {
+    pub(super) fn continue_switchover(&mut self, step: &mut Step<'_>, group: &str) {
+        let Some(switchover) = self.elastic().deferrals.switchover(group).cloned() else {
             return;
         };
-        if pause.start().is_some() {
+        if switchover.start().is_some() {
             self.change(step, group, |elastic, group| {
-                elastic.ownership.revoke_paused(group)
+                elastic.ownership.revoke_for_switchover(group)
             });
         }
         let view = self.model().view(group);
-        let owners = self.elastic().ownership.paused_owners(view);
+        let owners = self.elastic().ownership.owners_in_switchover(view);
         // A start is rejected for such offsets. At the end they name slices that it would retire.
-        let has_staged = pause.start().is_none() && view.state.is_some_and(|state| !state.pending.is_empty());
+        let has_staged =
+            switchover.start().is_none() && view.state.is_some_and(|state| !state.pending.is_empty());
         if owners.is_empty() && !has_staged {
-            match pause.occasion {
+            match switchover.occasion {
                 Occasion::Start(start) => {
                     if let Err(why) = self.set_boundaries(step, group, &start) {
                         self.give_up_start(step, group, why);
@@ -136,13 +140,13 @@ impl Coordinator {
                 Occasion::Siblings => self.join_siblings(step, group),
                 Occasion::End => self.remove_boundaries(step, group),
             }
-        } else if step.now.mono_ms >= pause.until_ms {
+        } else if step.now.mono_ms >= switchover.until_ms {
             let ids = BTreeSet::from_iter(owners.iter().map(|(_, id)| id.as_str()));
             let awaited = self.awaited_members(group, ids.into_iter());
             let awaited = awaited.unwrap_or_else(|| "a transaction is open".to_owned());
-            match pause.start() {
+            match switchover.start() {
                 Some(_) => self.give_up_start(step, group, NotDeferred::NotRevoked(awaited)),
-                None => self.give_up_own_pause(step, group, &awaited),
+                None => self.give_up_own_switchover(step, group, &awaited),
             }
         }
     }
@@ -156,25 +160,29 @@ impl Coordinator {
             if boundaries(group.view()).is_empty() {
                 elastic.ownership.drop_layout(group.id)
             } else {
-                elastic.ownership.lift_pause(group.id)
+                elastic.ownership.end_switchover(group.id)
             }
         });
     }
 
-    fn give_up_own_pause(&mut self, step: &mut Step<'_>, group: &str, why: &str) {
+    fn give_up_own_switchover(&mut self, step: &mut Step<'_>, group: &str, why: &str) {
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
-            let what = match elastic.deferrals.pause(group.id).map(|pause| &pause.occasion) {
+            let what = match elastic
+                .deferrals
+                .switchover(group.id)
+                .map(|switchover| &switchover.occasion)
+            {
                 Some(Occasion::Siblings) => "the boundary of a co-partitioned topic",
                 _ => "the end of the deferral",
             };
-            let seconds = elastic.deferrals.pause_failed(group.id, group.now().mono_ms) / 1_000;
+            let seconds = elastic.deferrals.switchover_failed(group.id, group.now().mono_ms) / 1_000;
             note(group, format!("{what} is tried again in {seconds} s: {why}"));
-            elastic.ownership.lift_pause(group.id)
+            elastic.ownership.end_switchover(group.id)
         });
     }
 
     /// Sets the boundaries at the present ends of the logs, and gives the members their roles. If that needs more topics
-    /// than are paused, the pause goes on with them.
+    /// than it has, the switchover goes on with them.
     fn set_boundaries(&mut self, step: &mut Step<'_>, group: &str, asked: &Start) -> Result<(), NotDeferred> {
         let topics = step.topics;
         let snapshot = self.operators_snapshot(step, group);
@@ -191,9 +199,12 @@ impl Coordinator {
         };
         self.check_led(topics, &lagging)?;
         // A topic may have begun to lag since the request, or have become co-partitioned with one that does.
-        if !lagging.iter().all(|tp| sources.ownership.is_paused(group, tp.0)) {
+        if !lagging
+            .iter()
+            .all(|tp| sources.ownership.is_in_switchover(group, tp.0))
+        {
             let revocation = sources.revocation(lagging.iter().copied());
-            self.pause_for_operator(step, group, &snapshot, revocation);
+            self.switch_over_for_operator(step, group, &snapshot, revocation);
             return Ok(());
         }
         let ends = BTreeMap::from_iter(lagging.iter().map(|tp| (*tp, topics.log_end(tp.0, tp.1))));
@@ -219,7 +230,7 @@ impl Coordinator {
     fn join_siblings(&mut self, step: &mut Step<'_>, group: &str) {
         let snapshot = self.operators_snapshot(step, group);
         let mut siblings = self.joinable_siblings(step, group, &snapshot);
-        siblings.retain(|tp| self.elastic().ownership.is_paused(group, tp.0));
+        siblings.retain(|tp| self.elastic().ownership.is_in_switchover(group, tp.0));
         let is_joined = !siblings.is_empty()
             && self.inner.with_hooks(step, group, |elastic, group| {
                 Ownership::start_empty_logs(group, &siblings);
@@ -236,7 +247,7 @@ impl Coordinator {
                     .is_ok()
             });
         if !is_joined {
-            return self.give_up_own_pause(step, group, "it has changed meanwhile");
+            return self.give_up_own_switchover(step, group, "it has changed meanwhile");
         }
         self.inner.with_hooks(step, group, |_, group| {
             note(
@@ -251,7 +262,7 @@ impl Coordinator {
     fn remove_boundaries(&mut self, step: &mut Step<'_>, group: &str) {
         let view = self.model().view(group);
         let mut boundaries = boundaries(view);
-        boundaries.retain(|tp| self.elastic().ownership.is_paused(group, tp.0));
+        boundaries.retain(|tp| self.elastic().ownership.is_in_switchover(group, tp.0));
         let goal = Goal::after(&boundaries, stored_keepers(view, &boundaries));
         let result = self.inner.with_hooks(step, group, |elastic, group| {
             // These first: no boundary that outlasts the deferral may have keepers, also after a crash.
@@ -263,26 +274,28 @@ impl Coordinator {
             result.map(|()| note(group, text.to_owned()))
         });
         if let Err((_, why)) = result {
-            return self.give_up_own_pause(step, group, &format!("in one partition {why}"));
+            return self.give_up_own_switchover(step, group, &format!("in one partition {why}"));
         }
         self.deal_new_slots(step, group, Some(goal));
         self.change(step, group, |elastic, group| {
+            elastic.trends.forget_group(group.id);
             elastic.deferrals.forget_group(group.id);
             elastic.ownership.end_layout(group.view())
         });
     }
 
-    /// Lifts a pause in which the slot schemes have changed. No member has anything to revoke. `after` is the goal if the
+    /// Ends a switchover in which the slot schemes have changed. No member has anything to revoke. `after` is the goal if the
     /// deferral has ended.
     fn deal_new_slots(&mut self, step: &mut Step<'_>, group: &str, after: Option<Goal>) {
         let boundaries = boundaries(self.model().view(group));
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic.forget_ended_splits();
-            elastic.deferrals.pause_ended(group.id);
+            elastic.trends.forget_group(group.id);
+            elastic.deferrals.switchover_ended(group.id);
             elastic
                 .control
                 .set_planner_aside(group.id, &mut elastic.delivery, &boundaries);
-            elastic.ownership.lift_pause_for_new_slots(group);
+            elastic.ownership.end_switchover_with_new_slots(group);
         });
         let snapshot = self.operators_snapshot(step, group);
         if self.model().view(group).members().next().is_some() {

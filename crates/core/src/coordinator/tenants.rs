@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::round::{Round, return_to_planner};
 use crate::elastic::Snapshot;
-use crate::elastic::deferral::Authority;
-use crate::elastic::key_layout::{KeyLayout, KeyLayouts, KeySources, sole_holders_of_freed_slots};
+use crate::elastic::layout::Authority;
+use crate::elastic::tenants::{KeyLayout, KeySources, Tenants, sole_holders_of_freed_slots};
 use crate::group::history::{Event, EventKind};
 use crate::group::hooks::Rebalance;
 use crate::group::step::Step;
@@ -15,13 +15,13 @@ use crate::group::{Brakes, CountWanted, Topics};
 impl Coordinator {
     /// Returns whether the layout for keys stands in for the planner in a group.
     pub fn has_key_layout(&self, group: &str) -> bool {
-        self.elastic().key_layouts.is_active(group)
+        self.elastic().tenants.is_active(group)
     }
 
     /// Returns that layout, as of the latest planning round.
     pub fn key_layout(&self, topics: &dyn Topics, group: &str) -> Option<KeyLayout> {
         let elastic = self.elastic();
-        elastic.key_layouts.report(KeySources {
+        elastic.tenants.report(KeySources {
             group: self.model().view(group),
             topics,
             ownership: &elastic.ownership,
@@ -61,7 +61,7 @@ impl Coordinator {
     /// Begins or ends the policy for tenants. A round in which it ends does nothing else.
     pub(super) fn update_policy(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) -> Round {
         if self.is_deferring(group) {
-            self.elastic_mut().key_layouts.forget_group(group);
+            self.elastic_mut().tenants.forget_group(group);
             return Round::Continues;
         }
         let was_active = self.has_key_layout(group);
@@ -78,6 +78,7 @@ impl Coordinator {
             group.note(Event::new(EventKind::Pause, text));
             group.notice(text.to_owned());
             if is_active {
+                elastic.trends.forget_group(group.id);
                 elastic.deferrals.forget_group(group.id);
                 return Rebalance::NotNeeded;
             }
@@ -105,7 +106,7 @@ impl Coordinator {
         if self.return_freed_slots(step, group, snapshot) {
             return Round::Ends;
         }
-        let needs_keepers = self.elastic().deferrals.needs_keepers(group);
+        let needs_keepers = self.elastic().trends.needs_keepers(group);
         let goal = self.with_keys(step, group, |keys, sources| {
             keys.goal(sources, snapshot, needs_keepers)
         });
@@ -180,7 +181,7 @@ impl Coordinator {
         &mut self,
         step: &Step<'_>,
         group: &str,
-        call: impl FnOnce(&mut KeyLayouts, KeySources<'_>) -> T,
+        call: impl FnOnce(&mut Tenants, KeySources<'_>) -> T,
     ) -> T {
         let (model, elastic) = self.inner.parts_mut();
         let sources = KeySources {
@@ -189,6 +190,6 @@ impl Coordinator {
             ownership: &elastic.ownership,
             now_ms: step.now.mono_ms,
         };
-        call(&mut elastic.key_layouts, sources)
+        call(&mut elastic.tenants, sources)
     }
 }
