@@ -144,7 +144,6 @@ impl World {
                     .unwrap_or_default()
                     .to_vec(),
                 upto,
-                ..Scanned::default()
             };
             assert!(shares.scanned(session, &settings, task, &scanned));
         }

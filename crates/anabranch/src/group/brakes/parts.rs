@@ -49,7 +49,7 @@ pub(super) fn target(names: &[PartName], force: bool) -> BrakeTarget {
                     .iter()
                     .map(|name| ListedPart { name: name.clone() })
                     .collect(),
-            )
+            );
         }
     }
     target

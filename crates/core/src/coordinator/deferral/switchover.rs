@@ -20,7 +20,7 @@ impl Coordinator {
     pub(in crate::coordinator) fn give_up_switchover(&mut self, step: &mut Step<'_>, group: &str) {
         match self.elastic().deferrals.switchover(group) {
             Some(switchover) if switchover.start().is_some() => {
-                self.give_up_start(step, group, NotDeferred::Suspended)
+                self.give_up_start(step, group, NotDeferred::Suspended);
             }
             Some(_) => self.give_up_own_switchover(step, group, "the group is suspended"),
             None => {}

@@ -13,7 +13,7 @@ use crate::elastic::layout::{
 use crate::elastic::names::CONNECT_PREFIX;
 use crate::elastic::programs::is_connect_task;
 use crate::elastic::steering::ReadPosition;
-use crate::elastic::{MemberId, Mode};
+use crate::elastic::{MemberId, Mode, SplitLimit};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
@@ -186,7 +186,7 @@ impl Sources<'_> {
     pub(crate) fn has_to_end(&self, tp: TopicPartition) -> bool {
         let siblings = self.ownership.siblings().of(self.group.id, tp);
         let mut limits = siblings.into_iter().filter_map(|tp| self.snapshot.limit(tp));
-        limits.any(|limit| limit.has_to_end())
+        limits.any(SplitLimit::has_to_end)
     }
 
     /// Returns whether a partition is about to go back to log offsets, which takes its boundary away. One that merges and

@@ -10,7 +10,7 @@ use crate::elastic::clients::{Admission, Clients};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
 use crate::elastic::steering::Steering;
-use crate::elastic::{Eligibility, MemberId, MemberState, MemberView, Snapshot};
+use crate::elastic::{Eligibility, MemberId, MemberState, MemberView, Snapshot, SplitLimit};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -374,7 +374,7 @@ impl<'a> Sources<'a> {
             let is_limited = self
                 .snapshot
                 .limit(tp)
-                .is_some_and(|limit| limit.keeps_slots_in_place());
+                .is_some_and(SplitLimit::keeps_slots_in_place);
             // A split needs a committed offset, which only an empty sibling gets with the move.
             let positions = self.ownership.positions(group);
             let has_commit = siblings.iter().any(|tp| positions.committed(*tp).is_some());

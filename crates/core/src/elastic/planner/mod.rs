@@ -90,7 +90,7 @@ pub(super) use interruptions::{Interruption, Purpose};
 pub use keepers::KEEPER_BUSY_MAX;
 pub(super) use keepers::{Roles, Transfer};
 pub use limit::SplitLimits;
-pub(crate) use limit::{Reason, Restriction};
+pub(crate) use limit::{Reason, Restriction, SplitLimit};
 pub(super) use load::ROUGH_RECORDS_MAX;
 pub use load::{
     ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,

@@ -162,7 +162,7 @@ fn what_stands_in_the_way_is_told() {
                     TOPIC,
                     None,
                     crate::elastic::Reason::Topic("it is compacted".into()),
-                )
+                );
             }),
         ),
         ("queues", topic(|topic| topic.settings.mode = Mode::Queues)),
