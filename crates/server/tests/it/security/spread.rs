@@ -12,7 +12,7 @@ use super::http::basic;
 use super::relayed::{file, with_sasl};
 use super::secured::{PASSWORD, ann_at, grant};
 use crate::common::*;
-use crate::upstream::spread::{get, leaders, start_spreading};
+use crate::upstream::spread::{leaders, start_spreading};
 use crate::upstream::{client, in_front_of, kafka, node_config};
 
 async fn status_for_ann(node: &Node, path: &str) -> u16 {
@@ -94,7 +94,15 @@ async fn the_first_users_of_a_node_that_joins_reach_the_others() {
     };
     let first = start(false).await;
     let _second = start(false).await;
-    until(async || get(&first, "cluster").await["shards"][1]["owner"].is_i64()).await;
+    let count_nodes = async || {
+        client(&first)
+            .await
+            .call(12, &request::metadata(&[]))
+            .await
+            .brokers
+            .len()
+    };
+    until(async || count_nodes().await == 2).await;
     assert!(!has_ann(&first).await);
 
     let third = start(true).await;

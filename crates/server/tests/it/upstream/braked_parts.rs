@@ -167,7 +167,7 @@ async fn a_brake_on_a_key_brings_all_topics_to_the_node_of_the_group_and_moves_w
         members[0].request.member_epoch
     };
     until(async || beat().await > 0).await;
-    let response = post(&nodes[0], "suspend", r#"{"key":"acme"}"#).await;
+    let response = post(&nodes[0], "suspend", r#"{"key":"acme","force":true}"#).await;
     assert_eq!(parts(&response).0, 200, "{response}");
     let mut ports = Vec::new();
     until(async || {

@@ -63,7 +63,7 @@ pub(super) async fn coordinator(at: &Node) -> i32 {
     client(at).await.call(3, &request).await.port
 }
 
-pub(crate) async fn get(at: &Node, path: &str) -> serde_json::Value {
+pub(super) async fn get(at: &Node, path: &str) -> serde_json::Value {
     let response = http_get(at.http_address().unwrap(), &format!("/api/v1/{path}")).await;
     assert_eq!(parts(&response).0, 200, "{response}");
     serde_json::from_str(parts(&response).1).unwrap()
