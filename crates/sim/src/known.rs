@@ -6,8 +6,9 @@
 use std::io::Write;
 
 use crate::Run;
+use crate::client::member;
 use crate::oracle::commits::retention;
-use crate::oracle::{Violation, commits, delivery, enabling, idle, slices, starts, steering, watermark};
+use crate::oracle::{Violation, delivery, enabling, idle, slices, starts, steering, topics};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -29,13 +30,11 @@ const FAILING: &[Failure] = &[
     embedded(142_001_514, slices::RECORDS),
     embedded(142_001_981, delivery::DRAINED),
     embedded(144_001_012, idle::SENTENCE),
-    at_nodes(336, watermark::SENTENCE),
-    at_nodes(141_001_736, enabling::NO_MOVES),
-    at_nodes(143_000_132, retention::SENTENCE),
-    at_nodes(145_000_550, retention::SENTENCE),
-    at_nodes(145_001_063, enabling::NO_MOVES),
-    at_nodes(145_001_199, enabling::NO_MOVES),
-    at_nodes(145_001_452, commits::READ),
+    embedded(146_000_440, member::WITHIN),
+    embedded(146_001_913, retention::SENTENCE),
+    embedded(148_000_860, delivery::DRAINED),
+    at_nodes(149_000_836, topics::SENTENCE),
+    at_nodes(149_001_494, topics::SENTENCE),
 ];
 
 const fn embedded(seed: u64, invariant: &'static str) -> Failure {

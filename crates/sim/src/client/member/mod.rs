@@ -54,6 +54,7 @@ use anabranch_core::ids::TopicId;
 pub use application::Application;
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
+pub(crate) use owning::WITHIN;
 pub use reset_policy::ResetPolicy;
 
 use super::{Clock, Seat};

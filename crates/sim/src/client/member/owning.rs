@@ -17,7 +17,7 @@ use crate::sights::Sight;
 /// The sentence about errors.
 const UNDERSTOOD: &str = "a client is told to ask again in words that it understands";
 /// The sentence about positions.
-const WITHIN: &str = "the position that a member is told lies between the ends that it is told";
+pub(crate) const WITHIN: &str = "the position that a member is told lies between the ends that it is told";
 
 impl Member {
     /// Takes what it does not own so far.
