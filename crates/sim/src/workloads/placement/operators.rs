@@ -133,7 +133,7 @@ fn draft_command(draft: &mut SettingsDraft<'_>, operator: usize, is_set: bool) -
     before
 }
 
-/// Sends commands for as long as there are faults. A successful one reports the settings that it has replaced.
+/// Sends commands for as long as there are faults. A successful one reports the settings that it has found.
 pub(super) async fn operate(clients: Clients, operator: usize) {
     while clients.seen().now_ms < FAULTS_END_MS {
         clients.pause(1, 1_500).await;
@@ -144,8 +144,16 @@ pub(super) async fn operate(clients: Clients, operator: usize) {
             is_sent = true;
             let arrived_at = shard.host.link.now().0;
             async move {
-                let decide = |draft: &mut SettingsDraft<'_>| draft_command(draft, operator, is_set);
-                spread::change_settings(&shard, arrived_at, decide).await
+                let mut found = Vec::new();
+                let decide = |draft: &mut SettingsDraft<'_>| {
+                    let before = draft_command(draft, operator, is_set);
+                    // A node that has missed records of the directory decides again, also after its own write.
+                    if found.is_empty() || before != [is_set; 3] {
+                        found.push(before);
+                    }
+                };
+                spread::change_settings(&shard, arrived_at, decide).await?;
+                Some(found)
             }
         };
         let replaced = clients.request(node, command).await;
@@ -156,7 +164,10 @@ pub(super) async fn operate(clients: Clients, operator: usize) {
             seen.failed_commands += u64::from(is_sent);
             continue;
         };
-        if let Err(violation) = expectation.judge(replaced) {
+        if let Err(violation) = replaced
+            .into_iter()
+            .try_for_each(|found| expectation.judge(found))
+        {
             seen.violation.get_or_insert(violation);
         }
         expectation.possible = BTreeSet::from([is_set]);
