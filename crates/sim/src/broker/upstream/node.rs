@@ -290,6 +290,18 @@ impl Host for Handle {
             self.stir();
         }
         process.report_appended();
+        if process.owner.is_none() {
+            // A request that is under way can still change the state that a stopping node hands over.
+            let entries = process.engine.journal().take_appended().into_iter();
+            let entries = Vec::from_iter(entries.map(|entry| Appended {
+                subject: Subject::of(&entry),
+                entry,
+                is_after_copy: false,
+            }));
+            if !entries.is_empty() {
+                self.link.report(Report::Appended(self.term, entries));
+            }
+        }
         result
     }
 
