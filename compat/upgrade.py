@@ -34,7 +34,7 @@ MEMBERS = ("first", "second", "third")
 BACKLOG = 90_000
 # The number of nodes in front of Kafka.
 LAYOUTS = {"nodes": 3, "node": 1, "standalone": 0}
-NEW_FORMAT = 10
+NEW_FORMAT = 11
 # The group settings that need data format 8.
 GATED = ("elastic.order.by=header:account", "elastic.suspended=true", "elastic.rate.records.per.second=100")
 

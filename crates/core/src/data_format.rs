@@ -5,7 +5,7 @@
 //! read or honour must pass [`crate::node::Node::require_data_format`] first, usually as a setting that is listed here.
 
 /// The highest format that this version reads and writes. A new deployment starts at it.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 11;
 
 /// The highest format that a deployment reaches without an operator.
 pub const AUTOMATIC: u32 = 7;

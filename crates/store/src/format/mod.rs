@@ -15,7 +15,7 @@ pub(crate) mod snapshot;
 
 /// Version of the data directory, which META carries. It covers the bytes inside state entries and snapshots too, so
 /// that a broker that cannot read those rejects the directory before it touches it.
-pub(crate) const FORMAT_VERSION: u32 = 10;
+pub(crate) const FORMAT_VERSION: u32 = 11;
 
 /// A start raises an older directory to this version. Only [`crate::Store::finalize_format`] goes further.
 pub(crate) const AUTOMATIC_VERSION: u32 = 7;

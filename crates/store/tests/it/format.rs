@@ -145,7 +145,7 @@ fn fixture_of(version: u32) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn todays_code_writes_the_bytes_of_the_fixture_except_for_what_later_formats_add() {
     let disk = written();
-    assert_eq!(disk.content(Path::new(META)), Some(meta_of(10)));
+    assert_eq!(disk.content(Path::new(META)), Some(meta_of(11)));
     assert!(disk.replace(Path::new(META), &fixture()[Path::new(META)]));
     assert!(disk.take_away(Path::new("/d/STARTED")), "format 2 adds this file");
     let text = dump(&disk);

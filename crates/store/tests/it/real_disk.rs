@@ -113,15 +113,15 @@ fn a_folder_of_a_later_release_is_refused() {
     let meta = folder.path().join("META");
     let text = std::fs::read_to_string(&meta)
         .unwrap()
-        .replace("format.version=10", "format.version=11");
+        .replace("format.version=11", "format.version=12");
     std::fs::write(&meta, text).unwrap();
     let error = open(folder.path(), disk(), small()).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 11,
-                supported: 10,
+                found: 12,
+                supported: 11,
                 ..
             }
         ),

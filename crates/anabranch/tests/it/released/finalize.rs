@@ -8,7 +8,7 @@ fn assert_format(server: &Server, current: u32) {
     let described = server.run("cluster --format json").expect(0).json();
     assert_eq!(
         described["data_format"],
-        json!({ "current": current, "supported": 10 })
+        json!({ "current": current, "supported": 11 })
     );
 }
 
@@ -16,12 +16,12 @@ fn assert_only_finalize_raises(stored: u32, start: impl Fn() -> Server) {
     start().stop();
     let server = start();
     assert_format(&server, stored);
-    for words in [&format!("from {stored} to 10"), "already 10"] {
+    for words in [&format!("from {stored} to 11"), "already 11"] {
         assert!(server.run("cluster finalize").expect(0).text().contains(words));
-        assert_format(&server, 10);
+        assert_format(&server, 11);
     }
     server.stop();
-    assert_format(&start(), 10);
+    assert_format(&start(), 11);
 }
 
 #[test]
@@ -32,6 +32,8 @@ fn a_data_directory_keeps_its_format_until_it_is_finalized() {
     assert_only_finalize_raises(8, || fixture.serve());
     let fixture = Fixture::of(include_bytes!("../../released/format-9.tar.gz"));
     assert_only_finalize_raises(9, || fixture.serve());
+    let fixture = Fixture::of(include_bytes!("../../released/format-10.tar.gz"));
+    assert_only_finalize_raises(10, || fixture.serve());
 }
 
 #[test]

@@ -39,10 +39,10 @@ async fn finalize(node: &Node) {
 async fn a_new_deployment_starts_at_the_newest_format_and_keeps_it_when_it_grows() {
     let kafka = kafka().await;
     let first = spreading(&kafka).await;
-    assert_eq!(format(&first).await, 10);
+    assert_eq!(format(&first).await, 11);
     let second = spreading(&kafka).await;
     until_both_serve([&first, &second]).await;
-    assert_eq!(format(&second).await, 10);
+    assert_eq!(format(&second).await, 11);
 }
 
 #[tokio::test]
@@ -53,23 +53,23 @@ async fn finalizing_at_one_node_reaches_those_that_share_the_work() {
     until_both_serve(nodes.each_ref()).await;
     assert_eq!(format(&nodes[1]).await, 7);
     finalize(&nodes[0]).await;
-    until(async || format(&nodes[1]).await == 10).await;
+    until(async || format(&nodes[1]).await == 11).await;
 }
 
 #[tokio::test]
 async fn finalizing_reaches_standbys_and_other_fixed_shards_and_outlasts_a_trim() {
     let kafka = upgraded().await;
-    let mut other = journal(&kafka, 1).await.claim(10).await.unwrap();
+    let mut other = journal(&kafka, 1).await.claim(11).await.unwrap();
     let owner = node(&kafka).await;
     let standby = node(&kafka).await;
     assert_eq!(format(&owner).await, 7);
     finalize(&owner).await;
-    until(async || format(&standby).await == 10).await;
+    until(async || format(&standby).await == 11).await;
     for _ in 0..2 {
         other.append(Kind::Snapshot, Bytes::new()).await.unwrap();
     }
     until(async || kafka.client().await.fetch(STATE, 1, 1, 0).await.error_code != 0).await;
-    assert_eq!(journal(&kafka, 1).await.contents().data_format(), 10);
+    assert_eq!(journal(&kafka, 1).await.contents().data_format(), 11);
 }
 
 #[tokio::test]

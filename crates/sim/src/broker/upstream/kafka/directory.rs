@@ -59,7 +59,7 @@ impl Table {
     /// Returns the table that a record leads to; `None` if the record is void.
     pub(super) fn after(&self, record: &[u8]) -> Option<Self> {
         let mut rest = record.strip_prefix(b"anbd")?;
-        assert!(matches!(rest.get_u8(), 1 | 10), "a node writes format 1 or 10");
+        assert!(matches!(rest.get_u8(), 1 | 11), "a node writes format 1 or 11");
         let flags = rest.get_u8();
         if rest.get_u64() != self.version {
             return None;
@@ -88,7 +88,7 @@ impl Table {
             3 => set(&mut self.groups, d.string()?, d.opt(group_entry)?),
             4 => set(&mut self.transfers, (d.uvar()?, d.uvar()?), d.opt(transfer)?),
             5 => set(&mut self.settings, section(d)?, d.opt(section)?),
-            6 => assert_eq!(d.uvar()?, 10, "a new deployment is at data format 10"),
+            6 => assert_eq!(d.uvar()?, 11, "a new deployment is at data format 11"),
             _ => return Err(d.invalid("the byte before is no kind of change")),
         }
         Ok(())

@@ -64,7 +64,7 @@ impl Journals {
             return None;
         }
         let mut value = record.strip_prefix(b"anbr")?;
-        assert!(matches!(value.get_u8(), 1 | 10), "a node writes format 1 or 10");
+        assert!(matches!(value.get_u8(), 1 | 11), "a node writes format 1 or 11");
         let kind = value.get_u8();
         if kind == CLAIM {
             *position = (offset, 0).max(*position);
