@@ -16,7 +16,7 @@ use crate::failure::{Failure, Outcome, reason};
 use crate::output;
 
 /// Pages about tasks: name, what it is about, text.
-const TOPICS: [(&str, &str, &str); 9] = [
+const TOPICS: [(&str, &str, &str); 10] = [
     (
         "start",
         "from nothing to a first record, and to a service",
@@ -36,6 +36,11 @@ const TOPICS: [(&str, &str, &str); 9] = [
         "upstream",
         "split a group of the Kafka cluster that you have",
         include_str!("help/upstream.txt"),
+    ),
+    (
+        "tenants",
+        "one tenant must not stop the others",
+        include_str!("help/tenants.txt"),
     ),
     (
         "queues",
@@ -66,7 +71,7 @@ const TOPICS: [(&str, &str, &str); 9] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A command, such as `topic create`, or a topic: start, lag, elastic, upstream, queues, offsets, security, trouble, kafka.
+    /// A command, such as `topic create`, or a topic: start, lag, elastic, upstream, tenants, queues, offsets, security, trouble, kafka.
     #[arg(value_name = "COMMAND or TOPIC")]
     words: Vec<String>,
 }
