@@ -3,7 +3,7 @@
 //!
 //! Large buffers lie in huge pages where the system has them. Direct IO hands the disk one piece for each stretch of
 //! contiguous physical memory; a group of 4 MiB is a thousand pieces in small pages, and two in huge ones. On a virtual disk
-//! that halves the time of a large write ([ADR 0003](../../../docs/internals/adr/0003-commit-groups-and-padding.md)).
+//! that halves the time of a large write ([ADR 0003](../../../adr/0003-commit-groups-and-padding.md)).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

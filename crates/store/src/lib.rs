@@ -26,7 +26,7 @@
 //!
 //! The store knows nothing of Kafka messages beyond five fields of a batch's header, and decides nothing: what is dead, when to
 //! take a snapshot, and when to refuse appends is told by its owner. The formats are in `docs/format`, the reasons in
-//! `docs/internals/adr`.
+//! `adr/`.
 //!
 //! [`Lsn`]: anabranch_ids::Lsn
 
