@@ -38,6 +38,7 @@ mod lags;
 mod moves;
 mod pauses;
 mod planning;
+mod proposals;
 mod reading;
 mod requests;
 mod restore;

@@ -13,6 +13,9 @@ pub const AUTOMATIC: u32 = 7;
 /// The format that a cursor with a boundary needs, and so `anabranch group defer`.
 pub const DEFERRAL: u32 = 9;
 
+/// The format from which the decision log stores the cause of each decision.
+pub const CAUSES: u32 = 11;
+
 /// The settings that an older release would ignore to a group's harm, with the format that each needs.
 pub(crate) const SETTINGS: &[(&str, u32)] = &[
     ("elastic.brakes.keys", 10),

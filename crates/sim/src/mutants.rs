@@ -235,6 +235,7 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         Fault::UnequalPairsFreed
         | Fault::DeferralEndsAtBoundary
         | Fault::SidesMixed
+        | Fault::LayoutIgnoresLimit
         | Fault::BoundaryStays
         | Fault::LastSlotLeavesKey
         | Fault::KeeperNotAwaited => return plan.broker.deferring.is_some(),

@@ -75,6 +75,7 @@ fn decision(seq: u64, verdict: Verdict) -> Decision {
         before: Vec::new(),
         after: Vec::new(),
         result: None,
+        cause: None,
         handover_ms: None,
         count: 1,
     }

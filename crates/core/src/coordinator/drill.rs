@@ -2,7 +2,9 @@
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::proposals::{Proposals, Proposer};
 use crate::elastic::control::AdminRequest;
+use crate::elastic::gate::Authority;
 use crate::group::Uncounted;
 use crate::group::elastic::{DrillAction, DrillReport};
 use crate::group::step::Step;
@@ -59,12 +61,15 @@ impl Coordinator {
             && let Some(snapshot) = self.snapshot_for(Initiator::Operator, &mut step, group, &Uncounted)
         {
             let decisions = self.inner.with_hooks(&mut step, group, |elastic, group| {
-                elastic.plan_hand_over(group, snapshot, member_id)
+                elastic.plan_hand_over(group, snapshot.clone(), member_id)
             });
-            for decision in decisions {
-                let decision = self.elastic_mut().control.exempt(group, decision);
-                self.start_decision(Initiator::Operator, &mut step, group, decision, &Uncounted);
-            }
+            let proposer = Proposer {
+                initiator: Initiator::Operator,
+                authority: Authority::Operator,
+                snapshot: &snapshot,
+                counts: &Uncounted,
+            };
+            self.start(&mut step, group, proposer, Proposals::Plan(decisions));
         }
         let (model, elastic) = self.inner.parts_mut();
         (elastic.review_drill(model.view(group)), step.effects)

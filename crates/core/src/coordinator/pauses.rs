@@ -15,6 +15,8 @@ pub(super) enum Initiator {
     Operator,
     /// A plan that waited for a takeover. No member has a partition then, so none can have paused one.
     Takeover,
+    /// The layout at the end of a switchover. No member has anything to revoke, and the caller raises the group epoch.
+    Switchover,
 }
 
 impl Initiator {
@@ -48,7 +50,7 @@ impl Coordinator {
             if rebalance == Rebalance::Needed && initiator == Initiator::Planner {
                 elastic.postponed.planned(group.view());
             }
-            rebalance
+            Rebalance::needed_if(rebalance == Rebalance::Needed && initiator != Initiator::Switchover)
         });
     }
 }

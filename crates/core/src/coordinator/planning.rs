@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::proposals::{Proposals, Proposer};
 use crate::cursor::Cursor;
-use crate::elastic::control::{self, AdminRequest, Control, Findings};
+use crate::elastic::control::{self, AdminRequest, Findings};
 use crate::elastic::enabled::{exclusion, split_mode};
-use crate::elastic::gate::Permitted;
+use crate::elastic::gate::Authority;
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::sibling_view::combine_siblings;
-use crate::elastic::{self, Decision, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals};
+use crate::elastic::{self, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -232,14 +233,22 @@ impl Coordinator {
         }
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
             let is_drill = elastic.drills.is_in_charge(group.id);
-            order.plan(group, &elastic.ownership, snapshot, is_drill)
+            order.plan(group, &elastic.ownership, snapshot.clone(), is_drill)
         });
         if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             self.elastic_mut().postponed.forget_group(group);
-            for decision in &result.decisions {
-                let decision = self.elastic_mut().control.exempt(group, decision.clone());
-                self.start_decision(initiator, &mut step, group, decision, counts);
-            }
+            let proposer = Proposer {
+                initiator,
+                authority: Authority::Operator,
+                snapshot: &snapshot,
+                counts,
+            };
+            self.start(
+                &mut step,
+                group,
+                proposer,
+                Proposals::Plan(result.decisions.clone()),
+            );
         }
         (Some(result), step.effects)
     }
@@ -334,34 +343,6 @@ impl Coordinator {
             }
             snapshot
         }))
-    }
-
-    /// Logs a decision, starts its moves, and tracks its handover.
-    pub(super) fn start_decision(
-        &mut self,
-        initiator: Initiator,
-        step: &mut Step<'_>,
-        group: &str,
-        decision: Permitted<Decision>,
-        counts: &dyn Counts,
-    ) {
-        let (decision, change) = decision.into_parts();
-        let number = self
-            .inner
-            .with_hooks(step, group, |_, group| Control::record_decision(group, decision));
-        self.change_for(initiator, step, group, |elastic, group| {
-            elastic
-                .ownership
-                .note_first_records(group, &change, |tp, scheme| counts.first_records(tp, scheme));
-            let mut rebalance = elastic.control.apply(group, &mut elastic.ownership, &change);
-            if initiator == Initiator::Operator {
-                rebalance |= elastic.interrupt_receivers(group, &change);
-            }
-            rebalance
-        });
-        self.inner.with_hooks(step, group, |elastic, group| {
-            elastic.ownership.track_handover(group, number, &change);
-        });
     }
 
     /// Lets the elastic parts change a group, and raises its epoch if they ask for that.

@@ -10,9 +10,10 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::proposals::{Proposals, Proposer};
 use crate::elastic::control::{self, Policy};
 use crate::elastic::enabled::clear_gap_mark;
-use crate::elastic::layout::Authority;
+use crate::elastic::gate::Authority;
 use crate::elastic::pauses::PauseGuard;
 use crate::elastic::sibling_view::combine_siblings;
 use crate::elastic::{self, Elastic, Snapshot, WhyNot};
@@ -144,9 +145,8 @@ impl Coordinator {
         }
         // The backlogs that this round moves or counts are no candidates for the members that are left.
         let is_moving = !plan.decisions.is_empty() || !plan.uncounted.is_empty();
-        for decision in self.elastic_mut().control.admit(group, &snapshot, plan.decisions) {
-            self.start_decision(Initiator::Planner, step, group, decision, counts);
-        }
+        let proposer = Proposer::planner(&snapshot, counts);
+        self.start(step, group, proposer, Proposals::Plan(plan.decisions));
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
                 if refusal.concerns_backlog(&snapshot)

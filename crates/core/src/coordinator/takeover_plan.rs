@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Coordinator;
 use super::pauses::Initiator;
+use super::proposals::{Proposals, Proposer};
 use crate::cursor::Record;
 use crate::elastic::control::TakeoverPlan;
 use crate::elastic::slot_schemes::slot_scheme;
@@ -64,25 +65,27 @@ impl Coordinator {
         };
         plan.snapshot.now = step.now;
         let counts = FirstRecords(plan.first_records);
-        let control = &mut self.elastic_mut().control;
-        for mut decision in control.admit(group, &plan.snapshot, plan.decisions) {
-            decision.set_time(step.now.wall_ms);
-            let change = decision.change.clone();
-            self.start_decision(Initiator::Takeover, step, group, decision, &counts);
-            self.inner.with_hooks(step, group, |elastic, group| {
-                for (one, owner) in change
-                    .moves
-                    .iter()
-                    .filter_map(|one| Some((one, one.from.as_ref()?)))
-                {
-                    let tp = (one.of.topic, one.of.partition);
-                    for sibling in elastic.ownership.siblings().of(group.id, tp) {
-                        elastic.ownership.keep_last_slot(group, sibling, owner);
-                    }
-                    elastic.control.revoked(group, owner);
-                }
-            });
+        for decision in &mut plan.decisions {
+            decision.at_ms = step.now.wall_ms;
         }
+        let proposer = Proposer {
+            initiator: Initiator::Takeover,
+            ..Proposer::planner(&plan.snapshot, &counts)
+        };
+        self.start(step, group, proposer, Proposals::Plan(plan.decisions));
+    }
+
+    /// Notes that the sources of these moves have revoked for them already, in the takeover.
+    pub(super) fn note_revoked_for_takeover(&mut self, step: &mut Step<'_>, group: &str, moves: &[Move]) {
+        self.inner.with_hooks(step, group, |elastic, group| {
+            for (one, owner) in moves.iter().filter_map(|one| Some((one, one.from.as_ref()?))) {
+                let tp = (one.of.topic, one.of.partition);
+                for sibling in elastic.ownership.siblings().of(group.id, tp) {
+                    elastic.ownership.keep_last_slot(group, sibling, owner);
+                }
+                elastic.control.revoked(group, owner);
+            }
+        });
     }
 
     fn is_still_valid(&mut self, step: &Step<'_>, group: &str, plan: &TakeoverPlan) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::round::{Round, return_to_planner};
 use crate::elastic::Snapshot;
-use crate::elastic::layout::Authority;
+use crate::elastic::gate::Authority;
 use crate::elastic::tenants::{KeyLayout, KeySources, Tenants, sole_holders_of_freed_slots};
 use crate::group::history::{Event, EventKind};
 use crate::group::hooks::Rebalance;
@@ -168,9 +168,9 @@ impl Coordinator {
     fn return_freed_slots(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) -> bool {
         let holders = sole_holders_of_freed_slots(snapshot);
         let has_any = !holders.is_empty();
-        for holder in holders {
+        let control = &mut self.elastic_mut().control;
+        for holder in control.admit(group, snapshot, Authority::Operator, holders) {
             self.change(step, group, |elastic, group| {
-                let holder = elastic.control.exempt_for_deferral(group.id, snapshot, holder);
                 elastic.ownership.assign_again(group, &holder)
             });
         }

@@ -185,6 +185,8 @@ faults! {
         DeferralEndsAtBoundary,
         /// The members of a group that defers read both sides of a boundary.
         SidesMixed,
+        /// The layout shares a partition among more members than its limit allows.
+        LayoutIgnoresLimit,
         /// A deferral never ends.
         BoundaryStays,
         /// A change of its layout frees slots before their member has revoked them.

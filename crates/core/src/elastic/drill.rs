@@ -304,9 +304,9 @@ impl Elastic {
     ) -> Vec<super::Decision> {
         super::sibling_view::combine_siblings(group, &self.ownership, &mut snapshot);
         let split = group.view().split_cursors();
-        Vec::from_iter(
-            split.flat_map(|(tp, _)| super::split_evenly(&snapshot, tp, Some(member_id)).decisions),
-        )
+        Vec::from_iter(split.flat_map(|(tp, _)| {
+            super::split_evenly(&snapshot, tp, Some(member_id), super::Cause::Drill).decisions
+        }))
     }
 
     /// Forgets the members and slices that are gone, and returns what a drill has seen.

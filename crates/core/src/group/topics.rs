@@ -59,6 +59,10 @@ pub trait Topics {
     fn dead_letter_topic(&self, _group: &str) -> Option<&str> {
         None
     }
+    /// Returns the [data format](crate::data_format) in use.
+    fn data_format(&self) -> u32 {
+        crate::data_format::NEWEST
+    }
     /// Returns the leader epoch that the latest restore began; 0 if there was none.
     fn leader_epoch(&self) -> i32 {
         0

@@ -282,6 +282,7 @@ impl Node {
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
+            data_format: self.data_format,
             proposed: None,
         };
         (&mut self.groups, partitions)
@@ -298,6 +299,7 @@ impl Node {
             layers: self.layers(),
             settings: &self.settings,
             lifts_budgets: self.options.lifts_budgets,
+            data_format: self.data_format,
             proposed: None,
         }
     }

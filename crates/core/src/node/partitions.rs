@@ -30,6 +30,7 @@ pub struct Partitions<'a> {
     pub(super) inherited: &'a Inherited,
     pub(super) settings: &'a BrokerSettings,
     pub(super) lifts_budgets: bool,
+    pub(super) data_format: u32,
     /// A group, and the settings that it is judged by before they are stored.
     pub(super) proposed: Option<(&'a str, &'a Values)>,
 }
@@ -109,6 +110,10 @@ impl Partitions<'_> {
 }
 
 impl Topics for Partitions<'_> {
+    fn data_format(&self) -> u32 {
+        self.data_format
+    }
+
     fn by_name(&self, name: &str) -> Option<TopicView<'_>> {
         self.state.topic_by_name(name).map(view)
     }

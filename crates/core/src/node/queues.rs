@@ -243,6 +243,7 @@ impl Node {
             inherited,
             settings,
             queue_watches,
+            data_format,
             ..
         } = self;
         let partitions = Partitions {
@@ -254,6 +255,7 @@ impl Node {
             layers: layers(options, state),
             settings,
             lifts_budgets: options.lifts_budgets,
+            data_format: *data_format,
             proposed: None,
         };
         let readers = groups.queue_readers(&partitions, state.queues().keys());

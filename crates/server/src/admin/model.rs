@@ -304,6 +304,9 @@ pub struct Decision {
     pub outcome: Verdict,
     /// Name of the reason, for programs.
     pub reason: String,
+    /// What the slots move for, such as `load`, `keepers` or `slices-max`; absent for refusals and for decisions about queues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
     /// The decision as a sentence, for people.
     pub text: String,
     /// The member that gives.

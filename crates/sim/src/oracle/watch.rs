@@ -2,7 +2,7 @@
 //! any; and sees what has happened.
 
 use anabranch_core::cursor::{Cursor, CursorChange, Edit, SliceIdsChange};
-use anabranch_core::elastic::{Decision, Kind, Outcome, Why, WhyNot};
+use anabranch_core::elastic::{Cause, Decision, Kind, Outcome, Why, WhyNot};
 use anabranch_core::group::GroupChange;
 use anabranch_core::node::Node;
 
@@ -417,7 +417,7 @@ impl Watch<'_> {
     fn decided(&mut self, decision: &Decision) -> Verdict {
         let is_slow = decision.change.why == Why::SlowRecord;
         self.sights.extend(match decision.change.kind {
-            _ if decision.is_for_keepers() => Some(Sight::MovedForKeepers),
+            _ if decision.cause.is_for_keepers() => Some(Sight::MovedForKeepers),
             Kind::Isolate if is_slow => Some(Sight::SlowRecordIsolated),
             Kind::Merge if is_slow => Some(Sight::SlowRecordRetried),
             // Whole partitions are placed by the assignor.
@@ -431,7 +431,14 @@ impl Watch<'_> {
             Kind::Plain => Some(Sight::MadePlain),
         });
         match decision.replay() {
-            Outcome::Change(change) if change == decision.change => Ok(()),
+            Some(Outcome::Change(change)) if change == decision.change => Ok(()),
+            None if !matches!(
+                decision.cause,
+                Cause::Load | Cause::Standing | Cause::Operator | Cause::Drill
+            ) =>
+            {
+                Ok(())
+            }
             other => Err(Violation::new(REPLAYED, format!("{decision:?} is {other:?}"))),
         }
     }

@@ -12,11 +12,12 @@ use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::control::AdminRequest;
 use crate::elastic::deferral::{self, Awaited, Occasion, Start};
-use crate::elastic::gate::Revocation;
-use crate::elastic::layout::{Authority, Sources, boundaries, stored_keepers};
+use crate::elastic::gate::{Authority, Revocation};
+use crate::elastic::layout::{Sources, boundaries, stored_keepers};
 use crate::group::Uncounted;
 use crate::group::deferral::{DeferralPhase, DeferralReport, DeferralRequest, NotDeferred};
 use crate::group::history::{Event, EventKind};
+use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::group::step::Step;
@@ -312,12 +313,14 @@ impl Coordinator {
         revocation: Revocation,
     ) {
         self.change(step, group, |elastic, group| {
-            let revocation = elastic
+            let permitted = elastic
                 .control
-                .exempt_for_deferral(group.id, snapshot, revocation);
+                .admit(group.id, snapshot, Authority::Operator, vec![revocation]);
             elastic.postponed.forget_group(group.id);
             elastic.control.plan_soon(group);
-            elastic.ownership.begin_switchover(group, &revocation)
+            permitted.first().map_or(Rebalance::NotNeeded, |revocation| {
+                elastic.ownership.begin_switchover(group, revocation)
+            })
         });
     }
 

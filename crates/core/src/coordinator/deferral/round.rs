@@ -1,13 +1,11 @@
 //! The planning rounds of a group that defers. The layout stands in for the planner.
 
-use std::collections::BTreeSet;
-
 use super::{Coordinator, Initiator, Uncounted, note};
+use crate::coordinator::proposals::{Proposals, Proposer};
 use crate::coordinator::round::{Round, return_to_planner};
-use crate::elastic::control::Control;
-use crate::elastic::gate::Permitted;
-use crate::elastic::layout::{Authority, Goal, boundaries, stored_keepers};
-use crate::elastic::{self, Kind, Snapshot};
+use crate::elastic::gate::Authority;
+use crate::elastic::layout::{Goal, boundaries, stored_keepers};
+use crate::elastic::{self, Cause, Kind, Snapshot};
 use crate::group::hooks::Rebalance;
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
@@ -100,7 +98,7 @@ impl Coordinator {
             let waits = elastic.deferrals.waits_mut(group.id);
             let due = waits.review_commits(group.now().mono_ms, delivered);
             let mut rebalance = Rebalance::NotNeeded;
-            for slice in elastic.control.admit_for_deferral(group.id, snapshot, due) {
+            for slice in elastic.control.admit(group.id, snapshot, Authority::Broker, due) {
                 waits.revokes_for_commit(&slice);
                 rebalance |= elastic.ownership.assign_again(group, &slice);
             }
@@ -175,25 +173,25 @@ impl Coordinator {
         goal: &Goal,
         authority: Authority,
     ) -> bool {
-        let rebalance = self.start_moves(step, group, snapshot, goal, authority);
         // A member whose outage begins just now hears of these moves later, and a Java consumer is drained for them.
-        self.change_for(Initiator::Planner, step, group, |_, _| {
-            rebalance.unwrap_or(Rebalance::NotNeeded)
-        });
-        rebalance.is_some()
+        let proposer = Proposer {
+            authority,
+            ..Proposer::planner(snapshot, &Uncounted)
+        };
+        self.lay_out_for(step, group, proposer, goal)
     }
 
-    /// Starts those moves of a layout that are permitted. Returns `None` if there are none.
-    pub(super) fn start_moves(
+    /// Proposes the moves of a layout. Returns whether anything moves.
+    pub(super) fn lay_out_for(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
-        snapshot: &Snapshot,
+        proposer: Proposer<'_>,
         goal: &Goal,
-        authority: Authority,
-    ) -> Option<Rebalance> {
+    ) -> bool {
+        let snapshot = proposer.snapshot;
         let sources = self.sources(step.topics, group, snapshot);
-        let layout = sources.lay_out(goal, authority);
+        let layout = sources.lay_out(goal, proposer.authority);
         let new_records = goal.quiet_lag().unwrap_or_else(|| sources.records_left().new);
         let elastic = self.elastic_mut();
         elastic
@@ -208,39 +206,11 @@ impl Coordinator {
             0
         };
         elastic.deferrals.set_settled(group, settled);
-        let control = &mut elastic.control;
-        let permitted = match authority {
-            Authority::Broker => control.admit_for_deferral(group, snapshot, layout.proposals),
-            Authority::Operator | Authority::Limit => {
-                let each = layout.proposals.into_iter();
-                each.map(|it| control.exempt_for_deferral(group, snapshot, it))
-                    .collect()
-            }
+        let proposals = Proposals::Layout {
+            cause: goal.cause(),
+            parts: layout.proposals,
         };
-        let change = Some(Permitted::of_layout(permitted)).filter(|it| !it.moves.is_empty())?;
-        let sources = self.sources(step.topics, group, snapshot);
-        let decisions = Vec::from_iter(change.moves.iter().filter_map(|one| sources.decision(one)));
-        Some(self.inner.with_hooks(step, group, |elastic, group| {
-            let sources = BTreeSet::from_iter(change.moves.iter().filter_map(|one| one.from.as_deref()));
-            if !sources.is_empty() {
-                let names = Vec::from_iter(sources).join(", ");
-                group.notice(format!(
-                    "the layout {} takes slots or partitions from {names}",
-                    goal.purpose()
-                ));
-            }
-            let mut numbered = Vec::new();
-            for decision in decisions {
-                let change = decision.change.clone();
-                numbered.push((Control::record_decision(group, decision), change));
-            }
-            let rebalance = elastic.control.apply(group, &mut elastic.ownership, &change);
-            elastic.ownership.plant_early_release(group, &change.moves);
-            for (number, change) in numbered {
-                elastic.ownership.track_handover(group, number, &change);
-            }
-            rebalance
-        }))
+        self.start(step, group, proposer, proposals)
     }
 
     /// Has the planner return the splits that have to end to log offsets, once one member has all slots at one offset.
@@ -250,9 +220,8 @@ impl Coordinator {
             elastic::sibling_view::combine_siblings(group, &elastic.ownership, &mut snapshot);
         });
         let mut decisions = elastic::plan(&snapshot).decisions;
-        decisions.retain(|it| it.change.kind == Kind::Plain && it.change.why == elastic::Why::SwitchedOff);
-        for decision in self.elastic_mut().control.admit(group, &snapshot, decisions) {
-            self.start_decision(Initiator::Planner, step, group, decision, &Uncounted);
-        }
+        decisions.retain(|it| it.change.kind == Kind::Plain && matches!(it.cause, Cause::Limit(_)));
+        let proposer = Proposer::planner(&snapshot, &Uncounted);
+        self.start(step, group, proposer, Proposals::Plan(decisions));
     }
 }

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Coordinator, Initiator, count, note};
+use super::{Coordinator, Initiator, Uncounted, count, note};
+use crate::coordinator::proposals::Proposer;
 use crate::cursor::Fault;
 use crate::elastic::Snapshot;
 use crate::elastic::deferral::{Occasion, Start};
-use crate::elastic::gate::Revocation;
-use crate::elastic::layout::{Authority, Goal, boundaries, stored_keepers};
+use crate::elastic::gate::{Authority, Revocation};
+use crate::elastic::layout::{Goal, boundaries, stored_keepers};
 use crate::elastic::ownership::Ownership;
 use crate::group::deferral::{DeferralRequest, NotDeferred};
 use crate::group::hooks::Rebalance;
@@ -83,7 +84,7 @@ impl Coordinator {
         };
         let parts = revocation.into_parts(|tp| ownership.siblings().first(group, tp), is_left);
         let control = &mut self.elastic_mut().control;
-        let permitted = control.admit_for_deferral(group, snapshot, parts);
+        let permitted = control.admit(group, snapshot, Authority::Broker, parts);
         if permitted.is_empty() {
             return false;
         }
@@ -300,7 +301,13 @@ impl Coordinator {
         let snapshot = self.operators_snapshot(step, group);
         if self.model().view(group).members().next().is_some() {
             let goal = after.unwrap_or_else(|| self.goal(step, group, &snapshot, &boundaries));
-            let _ = self.start_moves(step, group, &snapshot, &goal, Authority::Operator);
+            let proposer = Proposer {
+                initiator: Initiator::Switchover,
+                authority: Authority::Operator,
+                snapshot: &snapshot,
+                counts: &Uncounted,
+            };
+            self.lay_out_for(step, group, proposer, &goal);
             self.change(step, group, |elastic, group| {
                 elastic.ownership.drop_unused_sharers(group);
                 Rebalance::Needed

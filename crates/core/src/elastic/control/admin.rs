@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{CountWanted, counts_wanted};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::sibling_view::combine_siblings;
-use crate::elastic::{self, Adaptive, Decision, Refusal, Snapshot};
+use crate::elastic::{self, Adaptive, Cause, Decision, Kind, Refusal, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 
 /// An admin request to the planner.
@@ -41,6 +41,7 @@ impl Order {
         mut snapshot: Snapshot,
         is_drill: bool,
     ) -> Ordered {
+        let cause = if is_drill { Cause::Drill } else { Cause::Operator };
         let is_ordered = matches!(self, Self::Split(_));
         combine_siblings(group, ownership, &mut snapshot);
         let first = |tp| ownership.siblings().first(group.id, tp);
@@ -64,13 +65,20 @@ impl Order {
                 let mut moves = decision.change.moves.iter();
                 moves.any(|one| (one.of.topic, one.of.partition) == tp)
             });
+            // Slots without an owner, and those whose fence stays shut, would have moved without the request.
+            let is_requested = |decision: &&mut Decision| {
+                decision.cause == Cause::Load && !matches!(decision.change.kind, Kind::Merge | Kind::Return)
+            };
+            for decision in plan.decisions.iter_mut().filter(is_requested) {
+                decision.cause = cause;
+            }
         }
         if let Self::Split(tp) = order
             && plan.decisions.is_empty()
             && plan.uncounted.is_empty()
         {
             exclude_without_commit(group, ownership, &mut snapshot, tp);
-            let even = elastic::split_evenly(&snapshot, tp, None);
+            let even = elastic::split_evenly(&snapshot, tp, None, cause);
             if even != elastic::Plan::default() {
                 plan = even;
             }

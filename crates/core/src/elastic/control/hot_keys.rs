@@ -33,7 +33,7 @@ impl MovedKeys {
     /// Notes the hot keys that these decisions take from their owners.
     pub(super) fn decided(&mut self, snapshot: &Snapshot, decisions: &[&Decision]) {
         for decision in decisions {
-            if let Inputs::Divide(inputs) = &decision.inputs
+            if let Some(Inputs::Divide(inputs)) = &decision.inputs
                 && let Some(hot) = inputs.victim.as_ref().and_then(Weights::hot_key)
                 && let Some(moved) = decision
                     .change

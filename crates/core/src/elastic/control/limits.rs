@@ -7,7 +7,7 @@ use crate::elastic::clients::{Clients, check_rights, check_stateless};
 use crate::elastic::enabled::{awaited_trial, exclusion, is_split_by_its_key, lasting_exclusion};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::slot_schemes::{has_changed_order, siblings_without_key};
-use crate::elastic::{Reason, Restriction, Snapshot, SplitLimits};
+use crate::elastic::{Mode, Reason, Restriction, Snapshot, SplitLimits};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
@@ -48,6 +48,9 @@ impl LimitSources<'_> {
         ];
         let mut limits = SplitLimits::default();
         for (id, topic) in &snapshot.topics {
+            if topic.settings.mode == Mode::Off && self.topics.elastic_mode(self.group.id, *id) != Mode::Off {
+                limits.not_enabled.insert(*id);
+            }
             for reason in of_group.iter().flatten().cloned().chain(self.of_topic(*id)) {
                 limits.add_to_topic(*id, reason);
             }

@@ -6,8 +6,8 @@
 //! - `gains`: what splitting would gain in groups that are not split.
 //! - `hot_keys`: hot keys that must not move again.
 //! - `keepers`: which members are kept for the partitions without a backlog.
-//! - `layout`: what stays of all this while a group defers.
 //! - `limits`: why partitions may not be split freely.
+//! - `moves`: the way of a move through the gate and the decision log to `ownership`.
 //! - `policy`: what distributes the slots, and which requests that excludes.
 //! - `price`: what the latest moves have cost.
 //! - `revocations`: since when members have been asked to revoke.
@@ -24,9 +24,9 @@ mod admin;
 mod gains;
 mod hot_keys;
 mod keepers;
-mod layout;
 mod limits;
 mod member_load;
+mod moves;
 mod planted;
 mod policy;
 mod price;
@@ -51,13 +51,12 @@ pub use snapshot::{Counts, Uncounted};
 pub(crate) use takeover_plan::TakeoverPlan;
 
 use super::enabled::SplitModes;
-use super::gate::{Gate, Permitted};
+use super::gate::Gate;
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::slot_schemes::slot_scheme;
-use super::{Change, Decision, DecisionLog, How, Kind, Mode, Reading, Refusal, Snapshot, StoredEntry};
+use super::{DecisionLog, Mode, Reading, Refusal, Snapshot, StoredEntry};
 use crate::cursor::{Cursor, Fault, Pieces};
-use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::{GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
@@ -231,27 +230,6 @@ impl Control {
         self.groups.get(group)?.throughput.saturated_at()
     }
 
-    /// Returns those decisions of a planning round that may be applied.
-    pub(crate) fn admit(
-        &mut self,
-        group: &str,
-        snapshot: &Snapshot,
-        decisions: Vec<Decision>,
-    ) -> Vec<Permitted<Decision>> {
-        let state = self.group_mut(group);
-        let permitted = state.gate.admit(snapshot, decisions);
-        let admitted = Vec::from_iter(permitted.iter().map(|decision| &**decision));
-        state.prices.decided(snapshot, &admitted);
-        state.moved_keys.decided(snapshot, &admitted);
-        state.standing.decided(snapshot, &admitted);
-        if !snapshot.memory.roles.keepers.is_empty() && admitted.iter().any(|it| it.is_for_keepers()) {
-            state.keepers.moved();
-            state.standing.moved_for_keepers();
-        }
-        state.split_check.decided(snapshot, &admitted);
-        permitted
-    }
-
     /// Sets the plan that waits for a group's takeover, and returns the one before.
     pub(crate) fn replace_takeover_plan(
         &mut self,
@@ -262,17 +240,6 @@ impl Control {
         std::mem::replace(&mut state.takeover_plan, plan.map(Box::new)).map(|plan| *plan)
     }
 
-    /// Permits a decision that an operator has asked for, which is neither counted nor undone.
-    pub(crate) fn exempt(&mut self, group: &str, decision: Decision) -> Permitted<Decision> {
-        let state = self.group_mut(group);
-        state.gate.budgets.exempt(&decision.change);
-        if matches!(decision.change.kind, Kind::Split | Kind::Steal) {
-            state.keepers.overridden();
-        }
-        state.split_check.overridden();
-        Permitted::for_operator(decision)
-    }
-
     /// Notes that a member has revoked partitions.
     pub(crate) fn revoked(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
         if let Some((state, consumer)) = self.groups.get_mut(group.id).zip(group.view().consumer()) {
@@ -281,48 +248,6 @@ impl Control {
             budgets.set_members(now_ms, consumer.members.keys(), !consumer.shared.is_empty());
             budgets.revoked(now_ms, member_id, !consumer.shared.is_empty());
         }
-    }
-
-    /// Adds a decision to the decision log. Returns its id.
-    pub(crate) fn record_decision(group: &mut GroupEdit<'_, '_>, decision: Decision) -> u64 {
-        group.notice(decision.sentence());
-        let number = group.model().decisions().next_number(decision.at_ms);
-        group.record(GroupChange::Decided {
-            group: group.id.to_owned(),
-            decision: Box::new(decision),
-        });
-        number
-    }
-
-    /// Starts the moves of a decision, and the cooldowns that follow from it.
-    pub(crate) fn apply(
-        &mut self,
-        group: &mut GroupEdit<'_, '_>,
-        ownership: &mut Ownership,
-        change: &Permitted<Change>,
-    ) -> Rebalance {
-        let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
-        let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
-        for one in &change.moves {
-            if is_split {
-                state.split_ms.insert(one.of.topic, now_ms);
-            }
-            if one.how == How::Assign {
-                state.balanced_ms = Some(now_ms);
-            }
-        }
-        for one in change.moves.iter().filter(|one| one.how == How::Grant) {
-            let tp = (one.of.topic, one.of.partition);
-            // Otherwise members that keep leaving would prolong the time of a receiver that has paused.
-            if ownership
-                .grants()
-                .main_receiver(group.id, tp, &one.slots)
-                .is_some()
-            {
-                self.splits.get_or_default(group.id, tp).granted_ms = now_ms;
-            }
-        }
-        ownership.apply_change(group, change)
     }
 
     /// Adds a refusal to the decision log if it is new. A repeat is only counted.

@@ -1,5 +1,9 @@
 //! Which policy distributes a group's slots, and which requests of an operator that excludes.
 
+use super::{Control, GroupPlanning};
+use crate::elastic::delivery::{Delivery, QuietLimits};
+use crate::group::model::TopicPartition;
+
 /// What distributes the slots of a group. It follows from the group's state, and is never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
@@ -48,6 +52,32 @@ impl Policy {
                 Some("the group keeps loud keys apart; wait until they have caught up")
             }
         }
+    }
+}
+
+impl Control {
+    /// Forgets all that the planner has learned of a group, which does not hold for this layout nor after it. The budgets
+    /// stay. A slice with a boundary is no quiet partition, so it limits no queue.
+    pub(crate) fn set_planner_aside(
+        &mut self,
+        group: &str,
+        delivery: &mut Delivery,
+        boundaries: &[TopicPartition],
+    ) {
+        let state = self.group_mut(group);
+        let before = std::mem::take(state);
+        *state = GroupPlanning {
+            next_round_ms: before.next_round_ms,
+            repeats: before.repeats,
+            gate: before.gate,
+            revocations: before.revocations,
+            ..GroupPlanning::default()
+        };
+        let limits = QuietLimits {
+            backlogs: boundaries.iter().copied().collect(),
+            ..QuietLimits::default()
+        };
+        delivery.set_quiet_limits(group, limits);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::elastic::{Decision, MemberId, Mode, Reading, Snapshot};
+use crate::elastic::{Cause, Decision, MemberId, Mode, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
 use crate::limits::{SPLIT_FIRST_WORK_MS, STANDING_START_MS, STANDING_WAIT_MS, STANDING_WAIT_MS_MAX};
@@ -97,7 +97,9 @@ impl Standing {
         if !snapshot.settings.is_standing || self.waiting_since_ms.is_some() {
             return;
         }
-        let spreading = decisions.iter().filter(|decision| decision.is_standing());
+        let spreading = decisions
+            .iter()
+            .filter(|decision| decision.cause == Cause::Standing);
         let moves = spreading.flat_map(|decision| &decision.change.moves);
         for tp in BTreeSet::from_iter(moves.map(|one| (one.of.topic, one.of.partition))) {
             *self.attempts.entry(tp).or_default() += 1;

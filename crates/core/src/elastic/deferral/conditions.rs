@@ -6,9 +6,10 @@ use super::limits::PlannedRoles;
 use super::report::{DeferralRequest, NotDeferred};
 use crate::elastic::clients::{Family, check_rights, check_stateless};
 use crate::elastic::enabled::{SplitModes, lasting_exclusion, untried_records};
+use crate::elastic::gate::Authority;
 use crate::elastic::gate::Revocation;
 use crate::elastic::layout::{
-    Authority, Lags, Sources, boundaries, deferral_of, partitions_of, stored_keepers, topics_read,
+    Lags, Sources, boundaries, deferral_of, partitions_of, stored_keepers, topics_read,
 };
 use crate::elastic::names::CONNECT_PREFIX;
 use crate::elastic::programs::is_connect_task;

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::elastic::planner::{Interruption, Purpose};
-use crate::elastic::{Change, MemberId, MemberState, Snapshot};
+use crate::elastic::{MemberId, MemberState, Snapshot};
 use crate::limits::{MOVE_COOLDOWN_MS_MAX, MOVE_COOLDOWN_MS_MIN};
 
 /// The most revocations of one member in any time of this length.
@@ -182,14 +182,8 @@ impl Budgets {
         }
     }
 
-    /// Keeps the revocations of an operator's request out of the budgets.
-    pub(in crate::elastic) fn exempt(&mut self, change: &Change) {
-        let moves = change.moves.iter();
-        self.exempt_members(moves.flat_map(|one| one.from.iter().chain([&one.to])));
-    }
-
     /// Keeps the next revocation of these members out of the budgets.
-    pub(in crate::elastic) fn exempt_members<'a>(&mut self, ids: impl Iterator<Item = &'a MemberId>) {
+    pub(in crate::elastic) fn exempt<'a>(&mut self, ids: impl Iterator<Item = &'a MemberId>) {
         for id in ids {
             if let Some(moves) = self.members.get_mut(id) {
                 moves.expected.get_or_insert(Charge::Free);

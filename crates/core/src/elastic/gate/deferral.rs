@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Permitted, Proposal};
+use super::{Batch, Interrupts, Permitted};
 use crate::elastic::planner::{Interruption, Purpose};
-use crate::elastic::{Change, Kind, MemberId, Move, Snapshot, Why};
+use crate::elastic::{Cause, Decision, MemberId, Move};
 use crate::group::model::TopicPartition;
 use crate::ids::TopicId;
 
@@ -43,8 +43,8 @@ impl Revocation {
     }
 }
 
-impl Proposal for Revocation {
-    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+impl Interrupts for Revocation {
+    fn interruptions(&self) -> Vec<Interruption<'_>> {
         let each = self.owners.iter().map(|(tp, id)| Interruption {
             purpose: Purpose::Deferral,
             tp: *tp,
@@ -72,8 +72,8 @@ impl Relayout {
     }
 }
 
-impl Proposal for Relayout {
-    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+impl Interrupts for Relayout {
+    fn interruptions(&self) -> Vec<Interruption<'_>> {
         let each = self.moves.iter().filter_map(|one| {
             let from = one.from.as_ref()?;
             Some(Interruption {
@@ -96,16 +96,26 @@ impl Proposal for Relayout {
     }
 }
 
-impl Permitted<Change> {
-    /// Joins the permitted moves of one round, so that each member revokes once for all of them.
-    pub(crate) fn of_layout(parts: Vec<Permitted<Relayout>>) -> Self {
-        Self(Change {
-            kind: Kind::Merge,
-            why: Why::NoHolder,
-            moves: parts.into_iter().flat_map(|part| part.0.moves).collect(),
-            shares: Vec::new(),
-            passed_over: Vec::new(),
-            error: 0,
-        })
+impl AsRef<[Move]> for Relayout {
+    fn as_ref(&self) -> &[Move] {
+        &self.moves
+    }
+}
+
+impl Permitted<Batch> {
+    /// Joins the permitted moves of a layout, so that each member revokes once for all of them. `entry` returns what the
+    /// decision log gets for a move. Returns `None` if nothing moves.
+    pub(crate) fn join(
+        cause: Cause,
+        parts: Vec<Permitted<Relayout>>,
+        entry: impl Fn(&Move) -> Option<Decision>,
+    ) -> Option<Self> {
+        let moves = Vec::from_iter(parts.into_iter().flat_map(|part| part.0.moves));
+        let decisions = moves.iter().filter_map(entry).collect();
+        (!moves.is_empty()).then_some(Self(Batch {
+            cause,
+            moves,
+            decisions,
+        }))
     }
 }

@@ -6,8 +6,8 @@ use super::budgets::CALM_MS;
 use super::*;
 use crate::elastic::planner::Unrevocable;
 use crate::elastic::{
-    Commits, DivideInputs, ElasticSettings, Eligibility, Inputs, Kind, MemberState, MemberView, PartitionRef,
-    PartitionView, PlainView, Progress, Reading, TopicView,
+    Change, Commits, ElasticSettings, Eligibility, Kind, LimitCause, MemberState, MemberView, PartitionRef,
+    PartitionView, PlainView, Progress, Reading, TopicView, Why,
 };
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
@@ -62,7 +62,7 @@ impl Group {
     fn round(&mut self, after_ms: u64, proposed: Vec<Decision>) -> Vec<Permitted<Decision>> {
         self.snapshot.now.mono_ms += after_ms;
         self.gate.budgets.describe(&mut self.snapshot, true);
-        self.gate.admit(&self.snapshot, proposed)
+        self.gate.admit(&self.snapshot, Authority::Broker, proposed)
     }
 
     fn revoke(&mut self, after_ms: u64) {
@@ -95,24 +95,8 @@ fn decision(kind: Kind, how: How, from: u8, to: u8) -> Decision {
         to: to.to_string(),
         how,
     };
-    Decision {
-        at_ms: 0,
-        change: Change {
-            kind,
-            why: Why::MemberDrained,
-            moves: vec![moved],
-            shares: Vec::new(),
-            passed_over: Vec::new(),
-            error: 0,
-        },
-        inputs: Inputs::Divide(Box::new(DivideInputs {
-            paused: false,
-            needy: Vec::new(),
-            candidates: Vec::new(),
-            more_candidates: 0,
-            victim: None,
-        })),
-    }
+    let change = Change::new(kind, Why::MemberDrained, vec![moved], Vec::new());
+    Decision::new(0, Cause::Load, change, None)
 }
 
 #[test]
@@ -156,10 +140,10 @@ fn revocations_that_were_not_planned_use_the_budget_unless_an_operator_asked() {
         let mut group = Group::of(2);
         for _ in 0..6 {
             if is_ordered {
+                let split = decision(Kind::Split, How::Regrant, 0, 1);
                 group
                     .gate
-                    .budgets
-                    .exempt(&decision(Kind::Split, How::Regrant, 0, 1).change);
+                    .admit(&group.snapshot, Authority::Operator, vec![split]);
             }
             group.revoke(1_000);
         }
@@ -200,8 +184,8 @@ fn a_merge_of_many_slices_needs_room_for_several_revocations() {
 /// A proposal of member 0 for member 1.
 struct For(Purpose, [MemberId; 2]);
 
-impl Proposal for For {
-    fn interruptions<'a>(&'a self, _: &Snapshot) -> Vec<Interruption<'a>> {
+impl Interrupts for For {
+    fn interruptions(&self) -> Vec<Interruption<'_>> {
         let [from, to] = &self.1;
         vec![Interruption {
             purpose: self.0,
@@ -284,7 +268,10 @@ fn every_purpose_is_held_against_every_rule() {
             let mut group = Group::of(2);
             arrange(&mut group);
             let proposal = For(*purpose, ["0".into(), "1".into()]);
-            group.gate.admit(&group.snapshot, vec![proposal]).is_empty()
+            group
+                .gate
+                .admit(&group.snapshot, Authority::Broker, vec![proposal])
+                .is_empty()
         };
         assert_eq!(
             Vec::from_iter(ALL.iter().copied().filter(is_refused)),
@@ -300,7 +287,9 @@ fn a_split_that_has_to_end_and_slots_without_an_owner_pass_every_rule() {
     group.snapshot.paused = true;
     let mut end = decision(Kind::Fold, How::Regrant, 0, 1);
     assert!(group.round(1, vec![end.clone()]).is_empty());
-    end.change.why = Why::SwitchedOff;
+    end.cause = Cause::Limit(LimitCause::NoFaster);
+    assert!(group.round(1, vec![end.clone()]).is_empty());
+    end.cause = Cause::Limit(LimitCause::Off);
     assert_eq!(group.round(1, vec![end]).len(), 1);
     assert!(group.admits(Kind::Merge, How::Grant));
 }

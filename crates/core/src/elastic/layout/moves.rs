@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem::{Extent, Holders};
-use super::sources::{Authority, Goal, Sources, held_slots, holders, stays};
+use super::sources::{Goal, Sources, held_slots, holders, stays};
 use crate::cursor::Pieces;
 use crate::elastic::control::estimate;
-use crate::elastic::gate::Relayout;
-use crate::elastic::planner::{Aim, FoldInputs, FoldShare, Purpose};
+use crate::elastic::gate::{Authority, Relayout};
+use crate::elastic::planner::Purpose;
 use crate::elastic::{
-    CommitEvidence, Decision, GrantInputs, How, Inputs, MemberId, Mode, Move, Outcome, PartitionRef,
-    Receiver, decide,
+    Cause, Change, CommitEvidence, Decision, How, Kind, MemberId, Move, PartitionRef, ShareChange, Why,
 };
 use crate::group::model::TopicPartition;
 use crate::slots::SlotSet;
@@ -162,64 +161,43 @@ impl Sources<'_> {
     }
 
     /// Returns the entry of the decision log for a move of slots; `None` if they stay, or are a whole partition.
-    pub(crate) fn decision(&self, one: &Move) -> Option<Decision> {
+    pub(crate) fn decision(&self, cause: Cause, authority: Authority, one: &Move) -> Option<Decision> {
         let tp = (one.of.topic, one.of.partition);
         let (split, live) = self.ownership.split(self.group, tp)?;
         let end = self.topics.log_end(tp.0, tp.1);
         let remaining = |pieces: &Pieces| estimate(split.slot_scheme(), pieces, end, None);
-        let inputs = match (one.how, &one.from) {
+        let gained = |records| ShareChange {
+            member: one.to.clone(),
+            before: 0,
+            after: records,
+        };
+        let decision = |cause, kind, why, shares| {
+            let change = Change::new(kind, why, vec![one.clone()], shares);
+            Decision::new(self.snapshot.now.wall_ms, cause, change, None)
+        };
+        match (one.how, &one.from) {
             (How::Grant, _) => {
                 let pieces = split.grantable(live).restricted(&one.slots);
-                if pieces.slots() != one.slots {
-                    return None;
-                }
-                Inputs::Grant(Box::new(GrantInputs {
-                    of: one.of.clone(),
-                    slots: one.slots.clone(),
-                    remaining: remaining(&pieces),
-                    weights: None,
-                    for_ms: 0,
-                    receivers: vec![Receiver {
-                        id: one.to.clone(),
-                        load: 0,
-                        slots: 0,
-                    }],
-                    sharers: 0,
-                    slices_max: self.members_max(tp) as u32,
-                    split_min_remaining: 1,
-                }))
+                let shares = vec![gained(remaining(&pieces))];
+                (pieces.slots() == one.slots).then(|| decision(cause, Kind::Merge, Why::NoHolder, shares))
             }
             (How::Regrant, Some(from)) if *from != one.to => {
-                let source = FoldShare {
+                let records = remaining(&split.resume(live).restricted(&one.slots));
+                let lost = ShareChange {
                     member: from.clone(),
-                    slots: one.slots.clone(),
-                    remaining: remaining(&split.resume(live).restricted(&one.slots)),
-                    takes: false,
+                    before: records,
+                    after: 0,
                 };
-                let receiver = FoldShare {
-                    member: one.to.clone(),
-                    slots: SlotSet::empty(),
-                    remaining: 0,
-                    takes: true,
-                };
-                Inputs::Fold(Box::new(FoldInputs {
-                    aim: Aim::Deferral,
-                    of: one.of.clone(),
-                    shares: vec![source, receiver],
-                    quiet_for_ms: Some(0),
-                    merge_delay_ms: 0,
-                    mode: Mode::Slices,
-                }))
+                let limit = self.lowest_limit(tp).filter(|_| authority == Authority::Limit);
+                let cause = limit.map_or(cause, |limit| Cause::Limit(limit.cause_of_members_max()));
+                Some(decision(
+                    cause,
+                    Kind::Fold,
+                    Why::Quiet,
+                    vec![lost, gained(records)],
+                ))
             }
-            _ => return None,
-        };
-        let Outcome::Change(change) = decide(&inputs) else {
-            return None;
-        };
-        Some(Decision {
-            at_ms: self.snapshot.now.wall_ms,
-            change,
-            inputs,
-        })
+            _ => None,
+        }
     }
 }

@@ -7,10 +7,11 @@ use super::partitions::{Lags, deferral_of, partitions_of, topics_read};
 use super::problem::{Holders, KeySides, Partition, Problem, Reader, Readiness};
 use crate::cursor::{ChainState, Divided, Fault};
 use crate::elastic::clients::{Admission, Clients};
+use crate::elastic::gate::{Authority, Occupancy};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::planner::{Purpose, is_unresponsive};
 use crate::elastic::steering::Steering;
-use crate::elastic::{Eligibility, MemberId, MemberState, MemberView, Snapshot, SplitLimit};
+use crate::elastic::{Cause, Eligibility, MemberId, MemberState, MemberView, Snapshot, SplitLimit};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -32,17 +33,6 @@ pub(crate) struct Sources<'a> {
     pub(crate) steering: &'a Steering,
     /// It has each of co-partitioned topics by itself, and is empty unless the broker can assign the group.
     pub(crate) snapshot: &'a Snapshot,
-}
-
-/// Who wants a layout, which decides whom it may interrupt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Authority {
-    /// Only members that the gate allows.
-    Broker,
-    /// All but those that are away.
-    Operator,
-    /// All, in the partitions that more members share than may.
-    Limit,
 }
 
 /// What a layout is for.
@@ -91,12 +81,9 @@ impl Goal {
         with_later.map(|(tp, sides)| (*tp, sides.later.clone())).collect()
     }
 
-    /// Returns the words that follow "the layout" in the log.
-    pub(crate) fn purpose(&self) -> &'static str {
-        match self.keys {
-            Some(_) => "for loud or braked keys",
-            None => "of the deferral",
-        }
+    /// Returns the cause of the moves towards this goal.
+    pub(crate) fn cause(&self) -> Cause {
+        self.keys.as_ref().map_or(Cause::Deferral, |_| Cause::Tenants)
     }
 
     pub(crate) fn during(boundaries: &[TopicPartition], keepers: u16) -> Self {
@@ -267,11 +254,24 @@ impl<'a> Sources<'a> {
         holders(self.group, self.ownership, tp).len() > self.members_max(tp)
     }
 
+    pub(crate) fn occupancy(&self, tp: TopicPartition) -> Occupancy {
+        Occupancy {
+            holders: holders(self.group, self.ownership, tp),
+            members_max: self.members_max(tp),
+        }
+    }
+
+    /// Returns the limit that allows the fewest members, among those of a partition and its siblings.
+    pub(super) fn lowest_limit(&self, tp: TopicPartition) -> Option<SplitLimit<'a>> {
+        let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
+        let limits = siblings.filter_map(|tp| self.snapshot.limit(tp));
+        limits.min_by_key(|limit| limit.members_max())
+    }
+
     /// Returns how many members may share a partition and its siblings.
     pub(in crate::elastic) fn members_max(&self, tp: TopicPartition) -> usize {
-        let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
-        let limits = siblings.filter_map(|tp| Some(self.snapshot.limit(tp)?.members_max()));
-        limits.min().map_or(1, |most| most.max(1) as usize)
+        self.lowest_limit(tp)
+            .map_or(1, |limit| limit.members_max().max(1) as usize)
     }
 
     pub(in crate::elastic) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
@@ -324,7 +324,11 @@ impl<'a> Sources<'a> {
             Some(width) if keeps_up => width.min(widest),
             _ => widest,
         };
-        let allowed = self.members_max(tp);
+        let allowed = if self.ownership.planted().is(Fault::LayoutIgnoresLimit) {
+            widest
+        } else {
+            self.members_max(tp)
+        };
         let width = wanted.min(allowed);
         let views = siblings.iter().filter_map(|tp| self.snapshot.partition(*tp));
         let ids_left = views.map(|view| view.ids_left as usize).min().unwrap_or(0);

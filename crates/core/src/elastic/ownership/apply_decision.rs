@@ -5,25 +5,27 @@ use std::collections::BTreeMap;
 use super::Ownership;
 use super::sharers::{are_targets_stale, may_have_old_position, shared};
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
-use crate::elastic::gate::Permitted;
-use crate::elastic::{Change, Handover, How, Move, Why};
+use crate::elastic::gate::{Batch, Permitted};
+use crate::elastic::{Cause, Handover, How, Move};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
 use crate::slots::SlotSet;
 
 impl Ownership {
-    /// Starts the moves of a decision.
-    pub(in crate::elastic) fn apply_change(
+    /// Starts a batch of moves.
+    pub(in crate::elastic) fn apply_batch(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
-        change: &Permitted<Change>,
+        batch: &Permitted<Batch>,
     ) -> Rebalance {
         let mut rebalance = Rebalance::NotNeeded;
-        for (tp, moves) in self.moves_in_siblings(group, change) {
+        for (tp, moves) in self.moves_in_siblings(group, &batch.moves) {
             for whole in moves.iter().filter(|moved| moved.how == How::Assign) {
                 match &whole.from {
-                    Some(from) if change.why == Why::Quiet => self.placements.leaves_home(group.id, tp, from),
+                    Some(from) if batch.cause == Cause::Keepers => {
+                        self.placements.leaves_home(group.id, tp, from)
+                    }
                     _ => self.placements.forget_home(group.id, tp),
                 }
             }
@@ -32,6 +34,9 @@ impl Ownership {
             rebalance |= self.add_receivers(group, tp, &moves);
             self.grant_pending(group, tp);
             rebalance |= self.reassign_receivers(group, tp);
+        }
+        if matches!(batch.cause, Cause::Deferral | Cause::Tenants) {
+            self.plant_early_release(group, &batch.moves);
         }
         rebalance
     }

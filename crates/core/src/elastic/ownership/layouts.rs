@@ -271,7 +271,7 @@ impl Ownership {
     }
 
     /// Frees the slots of a layout's sources before they have revoked, if a simulator has planted that fault.
-    pub(crate) fn plant_early_release(&mut self, group: &mut GroupEdit<'_, '_>, moves: &[Move]) {
+    pub(super) fn plant_early_release(&mut self, group: &mut GroupEdit<'_, '_>, moves: &[Move]) {
         if !self.planted.is(Fault::KeeperNotAwaited) {
             return;
         }

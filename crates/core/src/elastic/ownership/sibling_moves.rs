@@ -14,7 +14,7 @@ use super::Ownership;
 use super::placements::take_out;
 use super::sharers::shared;
 use crate::cursor::{ChainState, Cursor, Plain};
-use crate::elastic::{Change, Handover, How, Move};
+use crate::elastic::{Handover, How, Move};
 use crate::group::GroupChange;
 use crate::group::assign::Plan;
 use crate::group::hooks::Rebalance;
@@ -48,10 +48,10 @@ impl Ownership {
     pub(super) fn moves_in_siblings<'a>(
         &self,
         group: &mut GroupEdit<'_, '_>,
-        change: &'a Change,
+        moves: &'a [Move],
     ) -> BTreeMap<TopicPartition, Vec<&'a Move>> {
         let mut by_partition: BTreeMap<TopicPartition, Vec<&Move>> = BTreeMap::new();
-        for one in &change.moves {
+        for one in moves {
             let decided = (one.of.topic, one.of.partition);
             for tp in self.siblings.of(group.id, decided) {
                 if one.how != How::Plain || group.view().is_split(tp) {

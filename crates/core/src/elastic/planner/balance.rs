@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 
 use super::decision::{Change, How, Kind, Move, Outcome, ShareChange, Why, WhyNot};
-use super::inputs::{Aim, BalanceInputs, Item, ItemTopic, Load, PartitionRef};
+use super::inputs::{BalanceInputs, Item, ItemTopic, Load, PartitionRef};
 use crate::slots::SlotSet;
 
 /// Answers the question.
@@ -21,9 +21,7 @@ pub(super) fn decide(inputs: &BalanceInputs) -> Outcome {
         why: None,
     };
     world.give_out();
-    if inputs.aim == Aim::Keepers {
-        world.give_all();
-    } else if !inputs.paused {
+    if !inputs.paused {
         while world.even_out_once() {}
     }
     let moves = world.moves();
@@ -102,18 +100,6 @@ impl World<'_> {
                 self.why = Some(Why::NoHolder);
             }
         }
-    }
-
-    /// Gives all partitions to the member that takes. A keeper counts as one without work.
-    fn give_all(&mut self) {
-        let inputs = self.inputs;
-        let Some((taker, to)) = inputs.members.iter().zip(0..).find(|(member, _)| member.takes) else {
-            return;
-        };
-        for (at, item) in inputs.items.iter().enumerate() {
-            self.assign(at, item, to);
-        }
-        self.why = Some(if taker.needy { Why::Quiet } else { Why::Uneven });
     }
 
     /// Makes the best single move, if one is good enough.

@@ -2,6 +2,8 @@
 
 use anabranch_wire::slot::Slot;
 
+use super::cause::Cause;
+use super::codec::Version;
 use super::inputs::{Inputs, PartitionRef};
 use super::snapshot::MemberId;
 use crate::ids::Offset;
@@ -224,15 +226,44 @@ pub enum Outcome {
     Uncounted(usize),
 }
 
-/// A change with the inputs it was made from.
+/// A change with its cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// When, wall clock, milliseconds since 1970 UTC.
     pub at_ms: i64,
+    /// What it is made for.
+    pub cause: Cause,
     /// The change.
     pub change: Change,
-    /// From what.
-    pub inputs: Inputs,
+    /// The question that the change answers; `None` if the cause left no choice.
+    pub inputs: Option<Inputs>,
+    pub(super) version: Version,
+}
+
+impl Decision {
+    pub(in crate::elastic) fn new(at_ms: i64, cause: Cause, change: Change, inputs: Option<Inputs>) -> Self {
+        Self {
+            at_ms,
+            cause,
+            change,
+            inputs,
+            version: Version::Two,
+        }
+    }
+}
+
+impl Change {
+    /// Returns a change whose numbers were all counted, and that has passed nothing over.
+    pub(in crate::elastic) fn new(kind: Kind, why: Why, moves: Vec<Move>, shares: Vec<ShareChange>) -> Self {
+        Self {
+            kind,
+            why,
+            moves,
+            shares,
+            passed_over: Vec::new(),
+            error: 0,
+        }
+    }
 }
 
 /// A refusal with the inputs it was made from.

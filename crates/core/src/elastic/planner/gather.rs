@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cause::Cause;
 use super::cut::{Weights, weigh};
-use super::decision::{Change, How, WhyNot};
+use super::decision::{Change, Decision, How, WhyNot};
 use super::grant;
 use super::inputs::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
@@ -116,6 +117,11 @@ impl<'a> Gather<'a> {
             kept_waiting,
             inherited: BTreeMap::new(),
         }
+    }
+
+    /// Returns the decision for a change that its cause leaves no choice about.
+    fn decision(&self, cause: Cause, change: Change) -> Decision {
+        Decision::new(self.snapshot.now.wall_ms, cause, change, None)
     }
 
     /// Keeps a change in mind.

@@ -249,8 +249,6 @@ pub struct ReturnInputs {
 /// For [`Inputs::Balance`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceInputs {
-    /// What the partitions move for.
-    pub aim: Aim,
     /// Whether the operator has stopped changes. Partitions that nobody has are given out all the same.
     pub paused: bool,
     /// The members.
@@ -267,17 +265,6 @@ pub struct BalanceInputs {
     pub cut_gives: u64,
     /// The fewest records for which a partition is moved: the least `elastic.split.min.remaining` of the topics.
     pub min_remaining: u64,
-}
-
-/// What a balance or a merge is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aim {
-    /// The loads call for it, or a split has to shrink.
-    Load,
-    /// It separates quiet partitions from a backlog, or undoes that. All goes to the one member that takes.
-    Keepers,
-    /// The layout of a deferral, or of loud keys, gives slots to the one member that takes. No balance has this aim.
-    Deferral,
 }
 
 /// What a member has to do.
@@ -322,8 +309,6 @@ pub struct Item {
 /// For [`Inputs::Fold`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoldInputs {
-    /// What the slices move for.
-    pub aim: Aim,
     /// The partition.
     pub of: PartitionRef,
     /// The shares.

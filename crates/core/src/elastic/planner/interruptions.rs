@@ -12,6 +12,7 @@
 //! | draining | while it has yet to commit and revoke for an earlier move |
 //! | the budget | once it has revoked too often; the gate has the exact count |
 
+use super::cause::{Cause, LimitCause};
 use super::decision::{Decision, Kind};
 use super::gather::sharing;
 use super::limit::SplitLimit;
@@ -47,21 +48,22 @@ pub(crate) struct Interruption<'a> {
 }
 
 impl Decision {
-    /// Returns what a decision of this planning round is for.
-    pub(in crate::elastic) fn purpose(&self, snapshot: &Snapshot) -> Purpose {
-        if self.is_for_keepers() {
-            let has_keepers = !snapshot.memory.roles.keepers.is_empty();
-            return if has_keepers {
-                Purpose::Keepers
-            } else {
-                Purpose::Home
-            };
-        }
-        match self.change.kind {
-            Kind::Split | Kind::Steal | Kind::Isolate | Kind::Merge | Kind::Return => Purpose::Split,
-            Kind::Balance => Purpose::Balance,
-            Kind::Fold | Kind::Plain => Purpose::Merge,
-        }
+    /// Returns what the gate judges a decision as; `None` if its revocations cannot wait.
+    pub(in crate::elastic) fn purpose(&self) -> Option<Purpose> {
+        Some(match self.cause {
+            Cause::Load | Cause::Operator | Cause::Drill | Cause::Other(_) => match self.change.kind {
+                Kind::Split | Kind::Steal | Kind::Isolate | Kind::Merge | Kind::Return => Purpose::Split,
+                Kind::Balance => Purpose::Balance,
+                Kind::Fold | Kind::Plain => Purpose::Merge,
+            },
+            Cause::Standing => Purpose::Split,
+            Cause::Keepers => Purpose::Keepers,
+            Cause::Home => Purpose::Home,
+            Cause::Deferral | Cause::Tenants => Purpose::Deferral,
+            // The broker chooses a trial, so the trial keeps the bound on revocations.
+            Cause::Limit(LimitCause::NoFaster) => Purpose::Merge,
+            Cause::Limit(_) => return None,
+        })
     }
 }
 

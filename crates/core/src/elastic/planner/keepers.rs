@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::decision::Decision;
-use super::inputs::{Aim, Inputs};
 use super::snapshot::MemberId;
 use crate::group::model::TopicPartition;
 
@@ -53,15 +51,4 @@ pub(super) fn grouped<'t, K: Ord>(
         groups.entry(key(transfer)).or_default().push(transfer);
     }
     groups
-}
-
-impl Decision {
-    /// Returns whether it separates quiet partitions from a backlog, or undoes that.
-    pub fn is_for_keepers(&self) -> bool {
-        match &self.inputs {
-            Inputs::Balance(inputs) => inputs.aim == Aim::Keepers,
-            Inputs::Fold(inputs) => inputs.aim == Aim::Keepers,
-            _ => false,
-        }
-    }
 }

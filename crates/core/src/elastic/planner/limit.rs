@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::cause::LimitCause;
 use super::settings::Mode;
 use super::snapshot::{MemberId, Snapshot, TopicView};
 use crate::group::model::TopicPartition;
@@ -78,6 +79,24 @@ impl Reason {
         }
     }
 
+    /// Returns the cause of a merge for this reason; `None` if the reason merges no slices.
+    fn cause(&self) -> Option<LimitCause> {
+        Some(match self {
+            Self::NoCommit | Self::Siblings(_) | Self::RateLimited | Self::UntriedKey(_) => return None,
+            Self::Clients(_) => LimitCause::Clients,
+            Self::Topic(_) => LimitCause::Topic,
+            Self::Rights(_) => LimitCause::Rights,
+            Self::UntriedTopic(_) => LimitCause::UntriedTopic,
+            Self::NoOrderingKey(_) => LimitCause::NoOrderingKey,
+            Self::Members(_) => LimitCause::Members,
+            Self::Barrier(_) => LimitCause::Barrier,
+            Self::NoFaster { .. } => LimitCause::NoFaster,
+            Self::UnreadSlice => LimitCause::UnreadSlice,
+            Self::OfSibling { .. } => LimitCause::Sibling,
+            Self::OrderChanged => LimitCause::OrderChanged,
+        })
+    }
+
     fn merge_at(&self) -> Option<&MemberId> {
         match self {
             Self::NoFaster { merge_at } => Some(merge_at),
@@ -118,6 +137,8 @@ impl fmt::Display for Reason {
 /// The reasons of all topics and partitions of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SplitLimits {
+    /// The topics whose mode is off only because the group is not enabled.
+    pub(in crate::elastic) not_enabled: BTreeSet<TopicId>,
     pub(in crate::elastic) topics: BTreeMap<TopicId, BTreeSet<Reason>>,
     pub(in crate::elastic) partitions: BTreeMap<TopicPartition, BTreeSet<Reason>>,
 }
@@ -127,6 +148,7 @@ impl SplitLimits {
     pub(crate) fn of_topic(&self, topic: TopicId, view: &TopicView) -> SplitLimit<'_> {
         SplitLimit {
             mode: view.settings.mode,
+            is_not_enabled: self.not_enabled.contains(&topic),
             slices_max: view.settings.slices_max,
             of_topic: self.topics.get(&topic),
             of_partition: None,
@@ -158,6 +180,7 @@ impl Snapshot {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SplitLimit<'a> {
     mode: Mode,
+    is_not_enabled: bool,
     slices_max: u32,
     of_topic: Option<&'a BTreeSet<Reason>>,
     of_partition: Option<&'a BTreeSet<Reason>>,
@@ -208,6 +231,30 @@ impl<'a> SplitLimit<'a> {
         } else {
             self.slices_max
         }
+    }
+
+    fn cause_of(self, restriction: Restriction) -> Option<LimitCause> {
+        let mut reasons = self.reasons();
+        reasons
+            .find(|reason| reason.restriction() == restriction)?
+            .cause()
+    }
+
+    /// Returns why a split has to end; `None` if it may last.
+    pub(crate) fn cause_of_end(self) -> Option<LimitCause> {
+        match self.mode {
+            Mode::Off if self.is_not_enabled => Some(LimitCause::NotEnabled),
+            Mode::Off => Some(LimitCause::Off),
+            Mode::Queues => Some(LimitCause::Queues),
+            Mode::Slices => self.cause_of(Restriction::Ends),
+        }
+    }
+
+    /// Returns what sets [`Self::members_max`].
+    pub(crate) fn cause_of_members_max(self) -> LimitCause {
+        self.cause_of_end()
+            .or_else(|| self.cause_of(Restriction::OneMember))
+            .unwrap_or(LimitCause::SlicesMax)
     }
 
     /// Returns the member at which a trial merges the slices.

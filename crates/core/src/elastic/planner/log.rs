@@ -300,10 +300,10 @@ impl DecisionLog {
 /// Notes the speeds in an entry, which must be the newest so far.
 fn note_record_times(times: &mut BTreeMap<TopicPartition, RecordTime>, number: u64, entry: &Entry) {
     let inputs = match entry {
-        Entry::Decided(decision) => &decision.inputs,
-        Entry::Refused { refusal, .. } => &refusal.inputs,
+        Entry::Decided(decision) => decision.inputs.as_ref(),
+        Entry::Refused { refusal, .. } => Some(&refusal.inputs),
     };
-    let Inputs::Divide(inputs) = inputs else {
+    let Some(Inputs::Divide(inputs)) = inputs else {
         return;
     };
     for holder in &inputs.candidates {

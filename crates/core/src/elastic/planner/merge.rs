@@ -42,43 +42,34 @@ pub(super) fn decide_fold(inputs: &FoldInputs) -> Outcome {
     else {
         return refused(WhyNot::NoReceiver);
     };
+    Outcome::Change(merge_at(&inputs.of, &inputs.shares, &target.member, why))
+}
+
+/// Returns the change that gives slices to `target`, whose own slice need not be among them.
+pub(super) fn merge_at(of: &PartitionRef, slices: &[FoldShare], target: &str, why: Why) -> Change {
     // The others give their shares up. A release would wait for commits that may never come: where there is nothing to read
     // nobody commits, and slots that come back from a fence that stayed shut would leave again at once, before anybody had
     // read what is in them. Where the topic is not to be divided any more, all give the partition up soon anyway.
     // A share that has no slot left is given up as well: while anybody holds one, the partition cannot become plain.
-    let others = inputs.shares.iter().filter(|share| share.member != target.member);
-    let moves: Vec<Move> = others
-        .map(|share| {
-            moved(
-                &inputs.of,
-                &share.slots,
-                &share.member,
-                &target.member,
-                How::Regrant,
-            )
-        })
-        .collect();
-    let total = inputs
-        .shares
+    let others = slices.iter().filter(|slice| slice.member != target);
+    let moves = others.map(|slice| moved(of, &slice.slots, &slice.member, target, How::Regrant));
+    let total = slices
         .iter()
-        .fold(0u64, |sum, share| sum.saturating_add(share.remaining));
-    let after = |share: &FoldShare| if share.member == target.member { total } else { 0 };
-    Outcome::Change(Change {
-        kind: Kind::Fold,
-        why,
-        moves,
-        shares: inputs
-            .shares
+        .fold(0u64, |sum, slice| sum.saturating_add(slice.remaining));
+    let share_change = |member: &str, before| ShareChange {
+        member: member.to_owned(),
+        before,
+        after: if member == target { total } else { 0 },
+    };
+    let mut shares = Vec::from_iter(
+        slices
             .iter()
-            .map(|share| ShareChange {
-                member: share.member.clone(),
-                before: share.remaining,
-                after: after(share),
-            })
-            .collect(),
-        passed_over: Vec::new(),
-        error: 0,
-    })
+            .map(|slice| share_change(&slice.member, slice.remaining)),
+    );
+    if slices.iter().all(|slice| slice.member != target) {
+        shares.push(share_change(target, 0));
+    }
+    Change::new(Kind::Fold, why, moves.collect(), shares)
 }
 
 /// Whether a partition of which one member has all slots becomes plain. It costs that member one give-up, so it, too, waits

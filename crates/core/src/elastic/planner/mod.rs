@@ -29,7 +29,7 @@
 //! and [`cut`] picks the slots. The owner has the partition revoked, and gets its own part back. Under
 //! [`Handover::Seamless`] later splits release slots instead, if the fence is expected to open in time.
 //!
-//! # Every decision can be replayed
+//! # Every answer can be replayed
 //!
 //! ```text
 //! Snapshot --gather--> Inputs --decide--> Decision or Refusal, with its Inputs --> DecisionLog
@@ -37,7 +37,8 @@
 //!
 //! `gather` copies what one step needs into [`Inputs`], and [`decide`] reads nothing else. So the recorded
 //! inputs give the recorded outcome. A step that needs records counted by slot says so in
-//! [`Plan::uncounted`], and the planner is called again with the counts.
+//! [`Plan::uncounted`], and the planner is called again with the counts. Where a decision's [`Cause`] leaves no
+//! choice, as for keepers or a limit, `gather` builds the moves itself, and the decision has no inputs.
 //!
 //! # Why planning ends
 //!
@@ -46,6 +47,7 @@
 //! after a return the next split of that slice is by revocation.
 
 mod balance;
+mod cause;
 mod codec;
 mod counts;
 pub mod cut;
@@ -75,6 +77,7 @@ mod totals;
 #[cfg(test)]
 mod tests;
 
+pub use cause::{Cause, LimitCause};
 pub use counts::{Precision, SlotCounts};
 pub use decision::{
     Change, Decision, How, Kind, Move, Outcome, PassedOver, Refusal, ShareChange, Why, WhyNot,
@@ -82,7 +85,7 @@ pub use decision::{
 pub(super) use gather::even::split_evenly;
 pub(super) use gather::is_unresponsive;
 pub use inputs::{
-    Aim, BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
+    BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
@@ -125,9 +128,9 @@ pub fn decide(inputs: &Inputs) -> Outcome {
 }
 
 impl Decision {
-    /// What the recorded inputs lead to today.
-    pub fn replay(&self) -> Outcome {
-        decide(&self.inputs)
+    /// Returns what the recorded inputs lead to today; `None` if the decision answers no question.
+    pub fn replay(&self) -> Option<Outcome> {
+        self.inputs.as_ref().map(decide)
     }
 }
 

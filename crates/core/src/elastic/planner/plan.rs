@@ -1,5 +1,6 @@
 //! The plan: asks the questions in order, and keeps in mind what the answers change.
 
+use super::cause::Cause;
 use super::decide;
 use super::decision::{Decision, Outcome, Refusal};
 use super::gather::{Cuts, Gather};
@@ -52,17 +53,17 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.merge_excess(snapshot);
     planning.isolate(snapshot);
     for place in &snapshot.memory.roles.backlogs {
-        planning.ask_all(planning.gather.relieve_keepers(*place));
+        planning.adopt(planning.gather.relieve_keepers(*place));
     }
     planning.place(snapshot);
-    planning.cut(planning.gather.deal_by_capacity());
+    planning.cut(Cause::Load, planning.gather.deal_by_capacity());
     planning.divide(snapshot);
     if !snapshot.paused {
-        planning.cut(planning.gather.deal_standing());
+        planning.cut(Cause::Standing, planning.gather.deal_standing());
         planning.keep_together(snapshot);
     }
     planning.calm_down(snapshot);
-    planning.ask_all(planning.gather.move_quiet(&planning.plan.decisions));
+    planning.adopt(planning.gather.move_quiet(&planning.plan.decisions));
     planning.plan
 }
 
@@ -73,24 +74,25 @@ struct Planning<'a> {
 }
 
 impl<'a> Planning<'a> {
-    /// Asks; a change is noted, and its effect on loads and partitions kept in mind.
+    /// Asks a question about the members' load.
     fn ask(&mut self, inputs: Inputs) -> Outcome {
+        self.ask_for(Cause::Load, inputs)
+    }
+
+    /// Asks; a change is noted, and its effect on loads and partitions kept in mind.
+    fn ask_for(&mut self, cause: Cause, inputs: Inputs) -> Outcome {
         let outcome = decide(&inputs);
         if let Outcome::Change(change) = &outcome {
-            self.gather.changed(change);
-            let (at_ms, change) = (self.at_ms, change.clone());
-            self.plan.decisions.push(Decision {
-                at_ms,
-                change,
-                inputs,
-            });
+            self.adopt([Decision::new(self.at_ms, cause, change.clone(), Some(inputs))]);
         }
         outcome
     }
 
-    fn ask_all(&mut self, questions: Vec<Inputs>) {
-        for inputs in questions {
-            self.ask(inputs);
+    /// Adds decisions to the plan, and keeps their effect in mind.
+    fn adopt(&mut self, decisions: impl IntoIterator<Item = Decision>) {
+        for decision in decisions {
+            self.gather.changed(&decision.change);
+            self.plan.decisions.push(decision);
         }
     }
 
@@ -149,7 +151,7 @@ impl<'a> Planning<'a> {
     fn merge_excess(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, split) in self.decidable(snapshot) {
             if !self.gather.is_held((topic, partition)) {
-                self.ask_all(self.gather.excess_merges((topic, partition), view, split));
+                self.adopt(self.gather.excess_merges((topic, partition), view, split));
             }
         }
     }
@@ -193,9 +195,9 @@ impl<'a> Planning<'a> {
     }
 
     /// Makes the cuts of a deal, or asks for its counts.
-    fn cut(&mut self, cuts: Cuts) {
+    fn cut(&mut self, cause: Cause, cuts: Cuts) {
         for inputs in cuts.questions {
-            self.ask(Inputs::Divide(Box::new(inputs)));
+            self.ask_for(cause, Inputs::Divide(Box::new(inputs)));
         }
         for (topic, partition) in cuts.uncounted {
             self.gather.hold((topic, partition));
@@ -206,7 +208,10 @@ impl<'a> Planning<'a> {
     /// Deals the slots of partitions whose slices have drifted apart.
     fn keep_together(&mut self, snapshot: &'a Snapshot) {
         for (topic, view, partition, split) in self.decidable(snapshot) {
-            self.cut(self.gather.deal_by_speed((topic, partition), view, split));
+            self.cut(
+                Cause::Load,
+                self.gather.deal_by_speed((topic, partition), view, split),
+            );
         }
     }
 
@@ -279,9 +284,7 @@ impl<'a> Planning<'a> {
             if is_moving || self.gather.is_held((topic, partition)) {
                 continue;
             }
-            if let Some(inputs) = self.gather.fold(topic, view, partition, divided) {
-                self.ask(inputs);
-            }
+            self.adopt(self.gather.fold(topic, view, partition, divided));
         }
     }
 }

@@ -1,45 +1,40 @@
 //! Decisions and refusals as one sentence each, for people.
 
+use super::cause::Cause;
 use super::decision::{Change, Decision, How, Kind, Move, Refusal, ShareChange, Why, WhyNot};
-use super::inputs::{IdleMember, Inputs, SlowInputs};
-use super::settings::Mode;
+use super::inputs::{DivideInputs, IdleMember, Inputs, SlowInputs};
 use crate::elastic::caveats::enable_hint;
 
 /// Most members that a sentence names.
 const NAMES_MAX: usize = 4;
 
 impl Decision {
-    /// Returns whether it spreads a partition for a standing split.
-    pub(in crate::elastic) fn is_standing(&self) -> bool {
-        self.change.kind == Kind::Split && before(&self.change) == 0 && has_parts(&self.inputs)
-    }
-
     /// What was done, and why, in one sentence.
     pub fn sentence(&self) -> String {
         let change = &self.change;
-        if let Inputs::Slow(inputs) = &self.inputs {
+        if let Some(Inputs::Slow(inputs)) = &self.inputs {
             return slow(inputs, change);
         }
         let first = change.moves.first();
         let of = first.map_or_else(String::new, |moved| moved.of.to_string());
         let owner = first.and_then(|moved| moved.from.clone()).unwrap_or_default();
         let to = first.map_or("", |moved| &moved.to);
+        let cause = self.clause();
         match change.kind {
-            Kind::Split if self.is_standing() => format!(
-                "split {of} for the standing split: {} {} of {owner}{}",
+            Kind::Split if self.cause == Cause::Standing => format!(
+                "split {of}{cause}: {} {} of {owner}{}",
                 takers(change),
                 slot_count(grants(change).iter().map(|moved| moved.slots.len()).sum()),
                 means(change, &owner),
             ),
-            Kind::Split if before(change) == 0 => format!(
-                "split {of} into {} even parts, for {}{}",
+            Kind::Split if before(change) == 0 && self.cause != Cause::Load => format!(
+                "split {of} into {} even parts{cause}, for {}{}",
                 change.shares.len(),
                 list(&change.shares, |share| share.member.clone()),
                 means(change, &owner),
             ),
             Kind::Split | Kind::Steal => format!(
-                "split {of} because {}: of {} remaining records, {}{}",
-                why(self),
+                "split {of}{cause}: of {} remaining records, {}{}",
                 number(before(change)),
                 list(&change.shares, |share| {
                     let verb = if share.member == owner { "keeps" } else { "gets" };
@@ -48,46 +43,63 @@ impl Decision {
                 means(change, &owner),
             ),
             Kind::Isolate => format!(
-                "split {of} around a hot key because {}: {owner} keeps the slot with most of the {} remaining records, \
+                "split {of} around a hot key{cause}: {owner} keeps the slot with most of the {} remaining records, \
                  and {} the rest{}",
-                why(self),
                 number(before(change)),
                 takers(change),
                 means(change, &owner),
             ),
-            Kind::Merge => format!("{} {} of {of} that had no owner", takers(change), slots(change)),
-            Kind::Balance if self.is_for_keepers() => {
-                let partitions = list(&change.moves, |moved| moved.of.to_string());
-                if change.why == Why::Quiet {
-                    format!(
-                        "moved {partitions} from {owner} to {to}, which reads only partitions without a backlog"
-                    )
-                } else {
-                    format!(
-                        "moved {partitions} from {owner} back to {to}, because the group has no keepers any more"
-                    )
-                }
-            }
-            Kind::Fold if matches!(&self.inputs, Inputs::Fold(inputs) if inputs.aim == super::Aim::Deferral) =>
-            {
-                format!(
-                    "moved {} of {of} from {owner} to {to}, for the layout of the keepers",
-                    slots(change)
-                )
-            }
-            Kind::Fold if self.is_for_keepers() => format!(
-                "moved {} of {of} from {} to {to}, so that no member reads both a backlog and quiet partitions",
-                slots(change),
-                list(&change.moves, |moved| moved.from.clone().unwrap_or_default()),
+            Kind::Merge => format!(
+                "{} {} of {of} that had no owner{cause}",
+                takers(change),
+                slots(change)
             ),
-            Kind::Balance => balance(change),
+            Kind::Balance if self.cause.is_for_keepers() => {
+                let partitions = list(&change.moves, |moved| moved.of.to_string());
+                let back = if self.cause == Cause::Home { " back" } else { "" };
+                format!("moved {partitions} from {owner}{back} to {to}{cause}")
+            }
+            Kind::Balance => balance(change, &cause),
             Kind::Return => format!(
                 "returned {} of {of} to {to}, which did not commit their delivered records in time",
                 slots(change),
             ),
-            Kind::Fold => format!("merged the slices of {of} at {to}{}", calm(self)),
-            Kind::Plain => format!("ended the split of {of} at {owner}{}", calm(self)),
+            Kind::Fold if self.merges_slices() => format!("merged the slices of {of} at {to}{cause}"),
+            Kind::Fold => format!(
+                "moved {} of {of} from {} to {to}{cause}",
+                slots(change),
+                list(&change.moves, |moved| moved.from.clone().unwrap_or_default()),
+            ),
+            Kind::Plain => format!("ended the split of {of} at {owner}{cause}"),
         }
+    }
+
+    /// Returns whether a decision of the kind `Fold` is there to leave fewer slices. Others exchange slots.
+    fn merges_slices(&self) -> bool {
+        self.inputs.is_some() || matches!(self.cause, Cause::Limit(_))
+    }
+
+    /// Returns the words that name the cause, with the space or comma before them. They are empty for slots that
+    /// only had no owner, and for an unknown cause.
+    fn clause(&self) -> String {
+        let words = match self.cause {
+            Cause::Load => {
+                return load_clause(self).map_or_else(String::new, |why| format!(" because {why}"));
+            }
+            Cause::Limit(limit) => return format!(" because {limit}"),
+            Cause::Standing => " for the standing split",
+            Cause::Keepers if self.change.kind == Kind::Balance => {
+                ", which reads only partitions without a backlog"
+            }
+            Cause::Keepers => ", so that no member reads both a backlog and quiet partitions",
+            Cause::Home => ", because the group has no keepers any more",
+            Cause::Deferral => ", for the layout of the deferral",
+            Cause::Tenants => ", to keep loud or braked keys apart",
+            Cause::Operator => " at an operator's request",
+            Cause::Drill => " in a drill",
+            Cause::Other(_) => "",
+        };
+        words.to_owned()
     }
 }
 
@@ -205,7 +217,7 @@ fn slow_record(inputs: &SlowInputs) -> String {
     }
 }
 
-fn balance(change: &Change) -> String {
+fn balance(change: &Change, cause: &str) -> String {
     let partitions = match &change.moves[..] {
         [one] => one.of.to_string(),
         many => format!("{} partitions", many.len()),
@@ -218,12 +230,7 @@ fn balance(change: &Change) -> String {
             number(share.before)
         )
     });
-    let why = match change.why {
-        Why::NoHolder => "a partition had no owner",
-        Why::MemberIdle => "a member was idle",
-        _ => "the load was uneven",
-    };
-    format!("assigned {partitions} because {why}; remaining records: {loads}")
+    format!("assigned {partitions}{cause}; remaining records: {loads}")
 }
 
 /// Returns the moves that give slots to another member.
@@ -252,16 +259,27 @@ fn slot_count(count: usize) -> String {
     }
 }
 
-/// Returns whether a cut was asked for with a part for each member.
-fn has_parts(inputs: &Inputs) -> bool {
-    matches!(inputs, Inputs::Divide(inputs) if inputs.needy.iter().any(|one| one.arrivals > 0))
-}
-
 fn before(change: &Change) -> u64 {
     change.shares.first().map_or(0, |share| share.before)
 }
 
-fn why(Decision { change, inputs, .. }: &Decision) -> String {
+/// Returns what about the members' load a decision answers, as a clause.
+fn load_clause(decision: &Decision) -> Option<String> {
+    let quiet = |delay_ms| format!("it had no backlog for {} ms", number(delay_ms));
+    Some(match decision.inputs.as_ref()? {
+        Inputs::Divide(inputs) => receivers_clause(&decision.change, inputs),
+        Inputs::Fold(inputs) => quiet(inputs.merge_delay_ms),
+        Inputs::Plain(inputs) => quiet(inputs.merge_delay_ms),
+        Inputs::Balance(_) => match decision.change.why {
+            Why::NoHolder => "a partition had no owner".to_owned(),
+            Why::MemberIdle => "a member was idle".to_owned(),
+            _ => "the load was uneven".to_owned(),
+        },
+        Inputs::Grant(_) | Inputs::Return(_) | Inputs::Slow(_) => return None,
+    })
+}
+
+fn receivers_clause(change: &Change, inputs: &DivideInputs) -> String {
     let grants = grants(change);
     let (who, was) = match grants[..] {
         [one] => (one.to.clone(), "was"),
@@ -270,7 +288,7 @@ fn why(Decision { change, inputs, .. }: &Decision) -> String {
     // A receiver that is still at work counts as drained for no time.
     let is_at_work =
         |one: &IdleMember| one.drained && one.for_ms == 0 && grants.iter().any(|moved| moved.to == one.id);
-    if matches!(inputs, Inputs::Divide(inputs) if inputs.needy.iter().any(is_at_work)) {
+    if inputs.needy.iter().any(is_at_work) {
         return format!("{who} had time to spare");
     }
     match change.why {
@@ -284,33 +302,6 @@ fn means(change: &Change, owner: &str) -> String {
         Some(How::Regrant) => " (the partition is revoked from its owner and assigned again)".to_owned(),
         Some(How::Divide) => format!(" (first split: the partition is revoked from {owner} once)"),
         _ => String::new(),
-    }
-}
-
-/// Returns the reason for a merge. An operator's merge is planned with a delay of 0, whatever the backlog, and gets none.
-///
-/// A decision stores the mode off for every merge that cannot wait, so its reason names each possible cause.
-fn calm(decision: &Decision) -> String {
-    let (mode, delay_ms) = match &decision.inputs {
-        Inputs::Fold(inputs)
-            if inputs.merge_delay_ms == 0 && inputs.shares.iter().any(|slice| !slice.takes) =>
-        {
-            return " because the split exceeded elastic.slices.max, did not seem to help, or had to end, as with \
-                    elastic.mode=off"
-                .to_owned();
-        }
-        Inputs::Fold(inputs) => (inputs.mode, inputs.merge_delay_ms),
-        Inputs::Plain(inputs) => (inputs.mode, inputs.merge_delay_ms),
-        _ => return String::new(),
-    };
-    match mode {
-        Mode::Off => {
-            " because elastic.mode is off, the group is not enabled, its order has changed, or the topic is now excluded"
-                .to_owned()
-        }
-        Mode::Queues => " because elastic.mode is queues".to_owned(),
-        Mode::Slices if delay_ms == 0 => String::new(),
-        Mode::Slices => format!(" because it had no backlog for {} ms", number(delay_ms)),
     }
 }
 

@@ -25,10 +25,13 @@ fn a_partition_without_a_backlog_is_split_evenly_and_stays_so() {
     let decisions = world.request(Order::Split(world.key())).decisions;
     assert_eq!(decisions.len(), 1);
     let sentence = decisions[0].sentence();
-    assert!(sentence.starts_with("split t-0 into 4 even parts"), "{sentence}");
+    assert!(
+        sentence.starts_with("split t-0 into 4 even parts at an operator's request"),
+        "{sentence}"
+    );
     assert_eq!(
         decisions[0].replay(),
-        Outcome::Change(decisions[0].change.clone())
+        Some(Outcome::Change(decisions[0].change.clone()))
     );
     world.live(10);
     for member in ["a", "b", "c", "d"] {

@@ -54,7 +54,7 @@ fn decisions(world: &World) -> Vec<Decision> {
 
 fn divide_inputs(decision: &Decision) -> &DivideInputs {
     match &decision.inputs {
-        Inputs::Divide(inputs) => inputs,
+        Some(Inputs::Divide(inputs)) => inputs,
         other => panic!("{other:?}"),
     }
 }
@@ -334,7 +334,7 @@ fn claim_14_the_method_compares_what_remains_with_a_threshold() {
             .next()
             .map(|(_, entry, _)| entry.clone());
         let inputs = if let Some(Entry::Decided(decision)) = logged {
-            decision.inputs
+            decision.inputs.unwrap()
         } else {
             let refusal = world.refusal();
             assert_eq!(refusal.why_not.code(), "below-threshold");

@@ -28,7 +28,7 @@ impl World {
         let decided = entries.filter_map(|(number, entry, _)| match entry {
             Entry::Decided(decision) => {
                 let replayed = decision.replay();
-                assert_eq!(replayed, Outcome::Change(decision.change.clone()));
+                assert_eq!(replayed, Some(Outcome::Change(decision.change.clone())));
                 Some((decision.change.kind.code(), coordinator.settled("g", number)))
             }
             Entry::Refused { .. } => None,

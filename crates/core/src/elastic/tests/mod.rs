@@ -66,15 +66,16 @@ mod takeover;
 mod timeouts;
 mod transactions;
 
-use super::Change;
 use super::gate::Permitted;
+use super::{Cause, Change, Decision};
 use crate::group::Coordinator;
 use crate::group::step::Step;
 
 /// Applies moves to group "g" as if the planner had decided them.
 fn apply(coordinator: &mut Coordinator, step: &mut Step<'_>, change: &Change) {
     coordinator.change(step, "g", |elastic, group| {
-        let change = Permitted::for_operator(change.clone());
-        elastic.control.apply(group, &mut elastic.ownership, &change)
+        let decision = Decision::new(0, Cause::Load, change.clone(), None);
+        let batch = Permitted::for_operator(decision).into_batch();
+        elastic.control.apply(group, &mut elastic.ownership, &batch)
     });
 }

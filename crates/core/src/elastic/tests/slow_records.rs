@@ -192,7 +192,7 @@ impl Crew {
         let sentences = entries.map(|(_, entry, _)| match entry {
             Entry::Decided(decision) => {
                 let read = Decision::decode(&decision.encode()).unwrap();
-                assert_eq!(read.replay(), Outcome::Change(decision.change.clone()));
+                assert_eq!(read.replay(), Some(Outcome::Change(decision.change.clone())));
                 read.sentence()
             }
             Entry::Refused { refusal, .. } => Refusal::decode(&refusal.encode()).unwrap().sentence(),

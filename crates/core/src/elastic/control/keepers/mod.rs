@@ -39,6 +39,7 @@ pub use separation::{Separation, SeparationCause};
 use super::Control;
 use crate::elastic::Snapshot;
 use crate::elastic::delivery::Delivery;
+use crate::elastic::gate::Authority;
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -79,7 +80,7 @@ impl Control {
         }
         snapshot.memory.roles = review.roles;
         let mut rebalance = Rebalance::NotNeeded;
-        for slice in state.gate.admit(snapshot, review.long_queues) {
+        for slice in state.gate.admit(snapshot, Authority::Broker, review.long_queues) {
             group.notice(format!(
                 "{} gets a quiet partition, so its slice of partition {} is revoked once to empty its queue",
                 slice.member_id, slice.tp.1

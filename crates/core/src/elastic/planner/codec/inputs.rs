@@ -6,7 +6,7 @@ use super::parts::{
 };
 use super::{Read, Reader, Writer};
 use crate::elastic::planner::inputs::{
-    Aim, BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
+    BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
     IdleMember, Inputs, Item, ItemTopic, Load, PlainInputs, Receiver, ReturnInputs, SlowInputs,
 };
 use crate::elastic::planner::settings::{CommitEvidence, Handover, Mode};
@@ -398,10 +398,8 @@ fn put_balance(w: &mut Writer, inputs: &BalanceInputs) {
     w.e.uvar(inputs.min_remaining);
 }
 
-/// The format has no field for the aim. Only a move for keepers has no least number of records.
 fn get_balance(r: &mut Reader<'_>) -> Read<BalanceInputs> {
-    let mut inputs = BalanceInputs {
-        aim: Aim::Load,
+    Ok(BalanceInputs {
         paused: r.d.bool()?,
         members: r.list(|r| {
             Ok(Load {
@@ -431,15 +429,8 @@ fn get_balance(r: &mut Reader<'_>) -> Read<BalanceInputs> {
         cooldown_ms: r.d.uvar()?,
         cut_gives: r.d.uvar()?,
         min_remaining: r.d.uvar()?,
-    };
-    if inputs.min_remaining == 0 && inputs.members.iter().any(|member| !member.takes) {
-        inputs.aim = Aim::Keepers;
-    }
-    Ok(inputs)
+    })
 }
-
-/// The quiet time that is stored for a move of a deferral. No other merge has it.
-const DEFERRAL_QUIET_MS: u64 = u64::MAX;
 
 fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
     put_partition(w, &inputs.of);
@@ -449,14 +440,9 @@ fn put_fold(w: &mut Writer, inputs: &FoldInputs) {
         w.e.uvar(share.remaining);
         w.e.bool(share.takes);
     });
-    let quiet_for_ms = match inputs.aim {
-        Aim::Deferral => Some(DEFERRAL_QUIET_MS),
-        Aim::Load | Aim::Keepers => inputs.quiet_for_ms,
-    };
-    put_quiet(w, quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
+    put_quiet(w, inputs.quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
 }
 
-/// The format has no field for the aim. A move for keepers has no delay, and slices that only give.
 fn get_fold(r: &mut Reader<'_>) -> Read<FoldInputs> {
     let of = get_partition(r)?;
     let shares = r.list(|r| {
@@ -468,22 +454,10 @@ fn get_fold(r: &mut Reader<'_>) -> Read<FoldInputs> {
         })
     })?;
     let (quiet_for_ms, merge_delay_ms, mode) = get_quiet(r)?;
-    let is_immediate = mode == Mode::Slices && quiet_for_ms == Some(0) && merge_delay_ms == 0;
-    let is_for_keepers = is_immediate && shares.iter().any(|slice| !slice.takes);
-    let aim = match quiet_for_ms {
-        Some(DEFERRAL_QUIET_MS) if merge_delay_ms == 0 => Aim::Deferral,
-        _ if is_for_keepers => Aim::Keepers,
-        _ => Aim::Load,
-    };
     Ok(FoldInputs {
-        aim,
         of,
         shares,
-        quiet_for_ms: if aim == Aim::Deferral {
-            Some(0)
-        } else {
-            quiet_for_ms
-        },
+        quiet_for_ms,
         merge_delay_ms,
         mode,
     })

@@ -3,17 +3,33 @@
 //! Strings come once, in a list at the front: member ids and topic names are repeated in inputs, moves and loads. Every
 //! value has one form. What is read is checked: the bytes may come from a damaged file.
 
+mod cause;
 mod change;
 mod inputs;
 mod parts;
+mod version_1;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::{Decision, Refusal};
+use super::inputs::Inputs;
 use crate::codec::{CodecError, Decoder, Encoder};
 
-/// Format version of decisions and refusals.
-const VERSION: u64 = 1;
+/// The format version of refusals.
+const REFUSAL_VERSION: u64 = 1;
+
+/// The newest format version of decisions.
+const DECISION_VERSION: u64 = 2;
+
+/// The format version of a decision. A decision keeps it, and so its bytes, in every snapshot and transfer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    /// It has no field for the cause, and always has inputs. These stand in for those of a decision without any.
+    One {
+        stand_in: Option<Inputs>,
+    },
+    Two,
+}
 
 /// What one read gives.
 type Read<T> = Result<T, CodecError>;
@@ -53,9 +69,9 @@ impl Writer {
     }
 
     /// Version, table and body together.
-    fn finish(self) -> Vec<u8> {
+    fn finish(self, version: u64) -> Vec<u8> {
         let mut all = Encoder::new();
-        all.uvar(VERSION);
+        all.uvar(version);
         all.list(&self.names, |e, name| e.str(name));
         let mut bytes = all.into_bytes();
         bytes.extend_from_slice(&self.e.into_bytes());
@@ -66,22 +82,23 @@ impl Writer {
 /// Reads an entry; strings come out of the table.
 struct Reader<'a> {
     d: Decoder<'a>,
+    version: u64,
     names: Vec<&'a str>,
     /// How many of them have been met: they are numbered in the order in which they come.
     met: usize,
 }
 
 impl<'a> Reader<'a> {
-    fn new(bytes: &'a [u8]) -> Read<Self> {
+    fn new(bytes: &'a [u8], newest: u64) -> Read<Self> {
         let mut d = Decoder::new(bytes);
         let found = d.uvar()?;
-        if found != VERSION {
+        if !(1..=newest).contains(&found) {
             return Err(match found {
                 0 => d.invalid("a format version of 0"),
                 _ => CodecError::Newer {
                     what: "a decision",
                     found,
-                    known: VERSION,
+                    known: newest,
                 },
             });
         }
@@ -90,7 +107,12 @@ impl<'a> Reader<'a> {
         if distinct.len() < names.len() {
             return Err(d.invalid("a string comes twice in the table"));
         }
-        Ok(Self { d, names, met: 0 })
+        Ok(Self {
+            d,
+            version: found,
+            names,
+            met: 0,
+        })
     }
 
     fn name(&mut self) -> Read<String> {
@@ -160,14 +182,20 @@ pub(super) fn words() -> (
     (&change::KINDS, &change::WHYS, &change::HOWS)
 }
 
+/// Iterates over the causes that this release knows, each with its number, for tests.
+#[cfg(test)]
+pub(super) fn causes() -> impl Iterator<Item = (u8, super::Cause)> {
+    cause::NUMBERS.into_iter()
+}
+
 /// Every reason for a refusal, with nothing in it, for tests.
 #[cfg(test)]
 pub(super) fn why_nots() -> Vec<super::WhyNot> {
     let of_number = |number: u8| {
         let mut w = Writer::default();
         w.name("");
-        let bytes = [w.finish(), vec![number], vec![0; 16]].concat();
-        let mut r = Reader::new(&bytes).ok()?;
+        let bytes = [w.finish(REFUSAL_VERSION), vec![number], vec![0; 16]].concat();
+        let mut r = Reader::new(&bytes, REFUSAL_VERSION).ok()?;
         r.name().ok()?;
         change::get_why_not(&mut r).ok()
     };
@@ -180,17 +208,42 @@ impl Decision {
         let mut w = Writer::default();
         w.e.ivar(self.at_ms);
         change::put(&mut w, &self.change);
-        inputs::put(&mut w, &self.inputs);
-        w.finish()
+        match &self.version {
+            Version::One { stand_in } => {
+                if let Some(inputs) = stand_in.as_ref().or(self.inputs.as_ref()) {
+                    inputs::put(&mut w, inputs);
+                }
+                w.finish(1)
+            }
+            Version::Two => {
+                w.e.u8(cause::number(self.cause));
+                w.opt(self.inputs.as_ref(), inputs::put);
+                w.finish(DECISION_VERSION)
+            }
+        }
+    }
+
+    /// Returns the decision as a deployment at this data format stores it.
+    pub(in crate::elastic) fn for_data_format(self, format: u32) -> Self {
+        if format >= crate::data_format::CAUSES {
+            return self;
+        }
+        let inputs = self
+            .inputs
+            .unwrap_or_else(|| version_1::stand_in(self.cause, &self.change));
+        version_1::recognise(self.at_ms, self.change, inputs)
     }
 
     /// Reads a decision back.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut r = Reader::new(bytes)?;
-        let decision = Self {
-            at_ms: r.d.ivar()?,
-            change: change::get(&mut r)?,
-            inputs: inputs::get(&mut r)?,
+        let mut r = Reader::new(bytes, DECISION_VERSION)?;
+        let at_ms = r.d.ivar()?;
+        let change = change::get(&mut r)?;
+        let decision = if r.version == 1 {
+            version_1::recognise(at_ms, change, inputs::get(&mut r)?)
+        } else {
+            let cause = cause::of_number(r.d.u8()?);
+            Self::new(at_ms, cause, change, r.opt(inputs::get)?)
         };
         r.finish()?;
         Ok(decision)
@@ -208,12 +261,12 @@ impl Refusal {
             w.name(owner);
         });
         inputs::put(&mut w, &self.inputs);
-        w.finish()
+        w.finish(REFUSAL_VERSION)
     }
 
     /// Reads a refusal back.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut r = Reader::new(bytes)?;
+        let mut r = Reader::new(bytes, REFUSAL_VERSION)?;
         let refusal = Self {
             at_ms: r.d.ivar()?,
             why_not: change::get_why_not(&mut r)?,

@@ -9,7 +9,7 @@ use super::{
 use crate::elastic::planner::counts::{Precision, SlotCounts};
 use crate::elastic::planner::cut::{Hottest, weigh};
 use crate::elastic::planner::decision::How;
-use crate::elastic::planner::inputs::{Aim, DivideInputs, DivideRules, Facts};
+use crate::elastic::planner::inputs::{DivideInputs, DivideRules, Facts};
 use crate::elastic::planner::plan::Uncounted;
 use crate::elastic::planner::settings::{ElasticSettings, Mode};
 use crate::elastic::planner::snapshot::{
@@ -314,7 +314,6 @@ impl<'a> Gather<'a> {
             .map(|topic| topic.settings.split_min_remaining)
             .min();
         Some(BalanceInputs {
-            aim: Aim::Load,
             paused: snapshot.paused,
             members,
             topics,

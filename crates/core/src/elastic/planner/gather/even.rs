@@ -3,14 +3,19 @@
 use super::{Gather, Place};
 use crate::elastic::planner::cut::weigh;
 use crate::elastic::planner::{
-    Decision, DivideInputs, IdleMember, Inputs, NEEDY_MAX, Outcome, Plan, Reading, Refusal, SlotCounts,
-    Snapshot, decide,
+    Cause, Decision, DivideInputs, IdleMember, Inputs, NEEDY_MAX, Outcome, Plan, Reading, Refusal,
+    SlotCounts, Snapshot, decide,
 };
 use crate::slots::SlotSet;
 
 /// Plans to deal the slice of `source` among all members. Without a source, it deals the partition's widest slice
 /// among its owner and the members that have none. The plan is empty if there is no such slice or member.
-pub(in crate::elastic) fn split_evenly(snapshot: &Snapshot, place: Place, source: Option<&str>) -> Plan {
+pub(in crate::elastic) fn split_evenly(
+    snapshot: &Snapshot,
+    place: Place,
+    source: Option<&str>,
+    cause: Cause,
+) -> Plan {
     let mut plan = Plan::default();
     let Some(inputs) = Gather::new(snapshot).even_parts(place, source) else {
         return plan;
@@ -20,11 +25,9 @@ pub(in crate::elastic) fn split_evenly(snapshot: &Snapshot, place: Place, source
     match decide(&inputs) {
         // The slice is too narrow to cut.
         Outcome::Change(change) if change.shares.len() < 2 => {}
-        Outcome::Change(change) => plan.decisions.push(Decision {
-            at_ms,
-            change,
-            inputs,
-        }),
+        Outcome::Change(change) => plan
+            .decisions
+            .push(Decision::new(at_ms, cause, change, Some(inputs))),
         Outcome::Refused { why_not, about } => plan.refusals.push(Refusal {
             at_ms,
             why_not,

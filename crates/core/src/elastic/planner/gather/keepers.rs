@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::{Gather, Place, is_unresponsive, of, sharing};
-use crate::elastic::planner::decision::{Decision, How, Kind};
-use crate::elastic::planner::inputs::{
-    Aim, BALANCE_ITEMS_MAX, BalanceInputs, FoldInputs, FoldShare, Inputs, Item, ItemTopic, Load,
-};
+use crate::elastic::planner::cause::Cause;
+use crate::elastic::planner::decision::{Change, Decision, How, Kind, Move, ShareChange, Why};
+use crate::elastic::planner::inputs::{BALANCE_ITEMS_MAX, FoldShare};
 use crate::elastic::planner::interruptions::{Interruption, Purpose};
 use crate::elastic::planner::keepers::{Transfer, grouped};
-use crate::elastic::planner::settings::Mode;
+use crate::elastic::planner::merge::merge_at;
 use crate::elastic::planner::snapshot::{DividedView, MemberId, PartitionView, Reading, TopicView};
 use crate::slots::SlotSet;
 
@@ -67,8 +66,8 @@ impl<'a> Gather<'a> {
         may_move.then_some((view, split))
     }
 
-    /// Returns the questions that give the keepers' slices of a backlog to helpers, in even parts.
-    pub(in crate::elastic::planner) fn relieve_keepers(&self, place: Place) -> Vec<Inputs> {
+    /// Returns the decisions that give the keepers' slices of a backlog to helpers, in even parts.
+    pub(in crate::elastic::planner) fn relieve_keepers(&self, place: Place) -> Vec<Decision> {
         let Some((view, split)) = self.movable_split(place).filter(|_| !self.is_held(place)) else {
             return Vec::new();
         };
@@ -84,7 +83,7 @@ impl<'a> Gather<'a> {
         let slots = slices.iter().flat_map(|slice| slice.slots.iter());
         let slots = Vec::from_iter(slots);
         let parts = slots.chunks(slots.len().div_ceil(helpers.len().max(1)).max(1));
-        let questions = parts.zip(helpers).map(|(part, helper)| {
+        let decisions = parts.zip(helpers).map(|(part, helper)| {
             let part = SlotSet::from_iter(part.iter().copied());
             let given = slices
                 .iter()
@@ -99,9 +98,9 @@ impl<'a> Gather<'a> {
                         takes: false,
                     }
                 });
-            give_slices(place, view, split, given.collect(), helper)
+            self.move_slices(place, view, split, given.collect(), helper)
         });
-        questions.collect()
+        decisions.collect()
     }
 
     /// Returns the members that can take the keepers' slices of a backlog: those that read it, and those without work.
@@ -161,8 +160,8 @@ impl<'a> Gather<'a> {
         readers
     }
 
-    /// Returns the questions that move quiet partitions to keepers, or back, beside the `planned` decisions.
-    pub(in crate::elastic::planner) fn move_quiet(&self, planned: &[Decision]) -> Vec<Inputs> {
+    /// Returns the decisions that move quiet partitions to keepers, or back, beside the `planned` decisions.
+    pub(in crate::elastic::planner) fn move_quiet(&self, planned: &[Decision]) -> Vec<Decision> {
         let snapshot = self.snapshot;
         let roles = &snapshot.memory.roles;
         if roles.to_keepers.is_empty() && roles.returns.is_empty() {
@@ -191,12 +190,12 @@ impl<'a> Gather<'a> {
             self.partition(transfer.tp)
                 .is_some_and(|(_, partition)| matches!(partition.reading, Reading::Plain(_)))
         });
-        let mut questions = Vec::new();
+        let mut decisions = Vec::new();
         for ((from, to), transfers) in grouped(&whole, |transfer| (&transfer.from, &transfer.to)) {
-            questions.extend(
+            decisions.extend(
                 transfers
                     .chunks(BALANCE_ITEMS_MAX)
-                    .map(|chunk| self.give_partitions(from, to, chunk)),
+                    .map(|chunk| self.move_partitions(from, to, chunk)),
             );
         }
         for ((place, to), transfers) in grouped(&slices, |transfer| (transfer.tp, &transfer.to)) {
@@ -214,76 +213,72 @@ impl<'a> Gather<'a> {
                     .get(to)
                     .is_some_and(|member| member.may_share(place.0))
             {
-                questions.push(give_slices(place, view, split, given, to));
+                decisions.push(self.move_slices(place, view, split, given, to));
             }
         }
-        questions
+        decisions
     }
 
-    /// Returns the question that moves whole partitions from one member to another.
-    fn give_partitions(&self, from: &MemberId, to: &MemberId, transfers: &[&Transfer]) -> Inputs {
-        let load = |id: &MemberId| Load {
-            id: id.clone(),
-            records: self.load(id).0,
-            items: self.load(id).1,
-            needy: id == to && self.is_keeper(to),
-            takes: id == to,
-        };
-        let mut topics = Vec::<ItemTopic>::new();
-        let mut items = Vec::new();
+    fn cause_of_transfers(&self) -> Cause {
+        if self.snapshot.memory.roles.keepers.is_empty() {
+            Cause::Home
+        } else {
+            Cause::Keepers
+        }
+    }
+
+    /// Returns the decision that moves whole partitions from one member to another.
+    fn move_partitions(&self, from: &MemberId, to: &MemberId, transfers: &[&Transfer]) -> Decision {
+        let mut moves = Vec::new();
+        let mut records = 0u64;
         for Transfer { tp, .. } in transfers {
-            let Some((view, partition)) = self.partition(*tp) else {
-                continue;
-            };
-            if topics.last().is_none_or(|topic| topic.topic != tp.0) {
-                topics.push(ItemTopic {
-                    topic: tp.0,
-                    name: view.name.clone(),
-                    takers: vec![1],
+            if let Some((view, partition)) = self.partition(*tp) {
+                records = records.saturating_add(partition.remaining());
+                moves.push(Move {
+                    of: of(tp.0, view, tp.1),
+                    slots: SlotSet::all(),
+                    from: Some(from.clone()),
+                    to: to.clone(),
+                    how: How::Assign,
                 });
             }
-            items.push(Item {
-                topic: (topics.len() - 1) as u16,
-                partition: tp.1,
-                owner: Some(0),
-                remaining: partition.remaining(),
-            });
         }
-        Inputs::Balance(Box::new(BalanceInputs {
-            aim: Aim::Keepers,
-            paused: false,
-            members: vec![load(from), load(to)],
-            topics,
-            items,
-            balanced_ago_ms: None,
-            cooldown_ms: 0,
-            cut_gives: 0,
-            min_remaining: 0,
-        }))
+        let share_change = |id: &MemberId, change: fn(u64, u64) -> u64| ShareChange {
+            member: id.clone(),
+            before: self.load(id).0,
+            after: change(self.load(id).0, records),
+        };
+        let shares = vec![
+            share_change(from, u64::saturating_sub),
+            share_change(to, u64::saturating_add),
+        ];
+        let why = if self.is_keeper(to) {
+            Why::Quiet
+        } else {
+            Why::Uneven
+        };
+        self.decision(
+            self.cause_of_transfers(),
+            Change::new(Kind::Balance, why, moves, shares),
+        )
     }
-}
 
-/// Returns the question that gives slices to a member.
-fn give_slices(
-    place: Place,
-    view: &TopicView,
-    split: &DividedView,
-    mut slices: Vec<FoldShare>,
-    to: &MemberId,
-) -> Inputs {
-    let own = split.shares.get(to);
-    slices.push(FoldShare {
-        member: to.clone(),
-        slots: own.map(|slice| slice.slots.clone()).unwrap_or_default(),
-        remaining: own.map_or(0, |slice| slice.remaining),
-        takes: true,
-    });
-    Inputs::Fold(Box::new(FoldInputs {
-        aim: Aim::Keepers,
-        of: of(place.0, view, place.1),
-        shares: slices,
-        quiet_for_ms: Some(0),
-        merge_delay_ms: 0,
-        mode: Mode::Slices,
-    }))
+    /// Returns the decision that gives slices to a member.
+    fn move_slices(
+        &self,
+        place: Place,
+        view: &TopicView,
+        split: &DividedView,
+        mut slices: Vec<FoldShare>,
+        to: &MemberId,
+    ) -> Decision {
+        slices.extend(split.shares.get(to).map(|own| FoldShare {
+            member: to.clone(),
+            slots: own.slots.clone(),
+            remaining: own.remaining,
+            takes: true,
+        }));
+        let change = merge_at(&of(place.0, view, place.1), &slices, to, Why::Quiet);
+        self.decision(self.cause_of_transfers(), change)
+    }
 }

@@ -3,25 +3,16 @@
 use std::cmp::Reverse;
 
 use super::{Gather, Place, of};
-use crate::elastic::planner::inputs::{Aim, FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
+use crate::elastic::planner::cause::{Cause, LimitCause};
+use crate::elastic::planner::decide;
+use crate::elastic::planner::decision::{Decision, Outcome, Why};
+use crate::elastic::planner::inputs::{FoldInputs, FoldShare, Inputs, PartitionRef, PlainInputs};
+use crate::elastic::planner::limit::SplitLimit;
+use crate::elastic::planner::merge::merge_at;
 use crate::elastic::planner::settings::{Handover, Mode};
 use crate::elastic::planner::snapshot::{DividedView, MemberId, MemberView, Reading, ShareView, TopicView};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
-
-/// Returns the question that merges slices at the one that takes, without a delay; `None` for a single slice.
-fn merge_now(of: PartitionRef, shares: Vec<FoldShare>) -> Option<Inputs> {
-    (shares.len() > 1).then(|| {
-        Inputs::Fold(Box::new(FoldInputs {
-            aim: Aim::Load,
-            of,
-            shares,
-            quiet_for_ms: None,
-            merge_delay_ms: 0,
-            mode: Mode::Off,
-        }))
-    })
-}
 
 /// Makes `target` the only member that takes. It need not hold a slice.
 fn only_to(target: &MemberId, mut shares: Vec<FoldShare>) -> Vec<FoldShare> {
@@ -40,8 +31,20 @@ fn only_to(target: &MemberId, mut shares: Vec<FoldShare>) -> Vec<FoldShare> {
 }
 
 impl Gather<'_> {
-    /// Returns the question that merges at `target` all slices whose members may revoke now.
-    fn merge_at(&self, of: PartitionRef, split: &DividedView, target: &MemberId) -> Option<Inputs> {
+    /// Returns the decision that merges slices at `target` for a limit; `None` if no other member has one of them.
+    fn merge_for(
+        &self,
+        cause: LimitCause,
+        of: &PartitionRef,
+        slices: &[FoldShare],
+        target: &str,
+    ) -> Option<Decision> {
+        let change = merge_at(of, slices, target, Why::SwitchedOff);
+        (!change.moves.is_empty()).then(|| self.decision(Cause::Limit(cause), change))
+    }
+
+    /// Returns the decision that merges at `target` all slices whose members may revoke now.
+    fn merge_for_trial(&self, of: &PartitionRef, split: &DividedView, target: &MemberId) -> Option<Decision> {
         let snapshot = self.snapshot;
         let is_ready = |id: &MemberId| {
             // The revocation of a receiver waits until it consumes.
@@ -61,10 +64,10 @@ impl Gather<'_> {
             remaining: slice.remaining,
             takes: true,
         }));
-        merge_now(of, only_to(target, shares))
+        self.merge_for(LimitCause::NoFaster, of, &shares, target)
     }
 
-    /// Returns the questions that merge the slices beyond `elastic.slices.max` into the others. `off` allows one.
+    /// Returns the decisions that merge the slices beyond `elastic.slices.max` into the others. `off` allows one.
     ///
     /// That is an operator's request, so it waits for no cooldown, no pause, no quiet time and no absent member.
     pub(in crate::elastic::planner) fn excess_merges(
@@ -72,12 +75,11 @@ impl Gather<'_> {
         (topic, partition): Place,
         view: &TopicView,
         split: &DividedView,
-    ) -> Vec<Inputs> {
-        // Where one member is needed for a time, the part that needs that merges the slices itself.
-        let most = match self.snapshot.limits.of((topic, partition), view).mode() {
-            Mode::Off => 1,
-            Mode::Slices | Mode::Queues => view.settings.slices_max as usize,
-        };
+    ) -> Vec<Decision> {
+        let limit = self.snapshot.limits.of((topic, partition), view);
+        // Slices first finish their records before a barrier. The part that needs one member then merges them itself.
+        let end = limit.cause_of_end().filter(|_| limit.mode() == Mode::Off);
+        let most = end.map_or(view.settings.slices_max as usize, |_| 1);
         if split.shares.len() <= most || !split.transits.is_empty() {
             return Vec::new();
         }
@@ -109,15 +111,14 @@ impl Gather<'_> {
                 .iter_mut()
                 .min_by_key(|slices| (slices.iter().map(|one| one.remaining).sum::<u64>(), slices.len()));
             if let Some(slices) = lightest {
-                slices.push(FoldShare {
-                    takes: false,
-                    ..slice
-                });
+                slices.push(slice);
             }
         }
+        let cause = end.unwrap_or(LimitCause::SlicesMax);
+        let of = of(topic, view, partition);
         merges
-            .into_iter()
-            .filter_map(|slices| merge_now(of(topic, view, partition), slices))
+            .iter()
+            .filter_map(|slices| self.merge_for(cause, &of, slices, &slices.first()?.member))
             .collect()
     }
 
@@ -134,14 +135,14 @@ impl Gather<'_> {
         })
     }
 
-    /// Returns the question whether slices merge or a split ends, or `None` while slots move or there is no need.
+    /// Returns the decision that merges slices or ends a split; `None` while slots move, or if it is not due.
     pub(in crate::elastic::planner) fn fold(
         &self,
         topic: TopicId,
         view: &TopicView,
         partition: i32,
         divided: &DividedView,
-    ) -> Option<Inputs> {
+    ) -> Option<Decision> {
         let limit = self.snapshot.limits.of((topic, partition), view);
         let mode = limit.mode();
         // The end of a split is no choice of the planner's that a pause could stop.
@@ -169,8 +170,30 @@ impl Gather<'_> {
             && divided.shares.len() > 1
             && let Some(target) = limit.merge_at()
         {
-            return self.merge_at(of(topic, view, partition), divided, target);
+            return self.merge_for_trial(&of(topic, view, partition), divided, target);
         }
+        let inputs = self.merge_question((topic, partition), view, divided, limit)?;
+        let Outcome::Change(change) = decide(&inputs) else {
+            return None;
+        };
+        let cause = limit.cause_of_end().map_or(Cause::Load, Cause::Limit);
+        Some(Decision::new(
+            self.snapshot.now.wall_ms,
+            cause,
+            change,
+            Some(inputs),
+        ))
+    }
+
+    /// Returns the question whether the slices of a partition merge, or its last one returns to log offsets.
+    fn merge_question(
+        &self,
+        (topic, partition): Place,
+        view: &TopicView,
+        divided: &DividedView,
+        limit: SplitLimit<'_>,
+    ) -> Option<Inputs> {
+        let mode = limit.mode();
         if self.snapshot.settings.is_standing && mode == Mode::Slices {
             return None;
         }
@@ -206,7 +229,7 @@ impl Gather<'_> {
             let shares: Vec<FoldShare> = shares.collect();
             // A member that is away keeps what it has.
             let away = shares.iter().any(|share| !share.takes);
-            // Without a delay, a merge at one member of several is that of keepers.
+            // In data formats before 11, a merge at one member of several without a delay reads as a move for keepers.
             let home = self.snapshot.memory.homes.get(&(topic, partition));
             let home = home.filter(|_| mode == Mode::Slices && merge_delay_ms > 0);
             let shares = match home {
@@ -215,7 +238,6 @@ impl Gather<'_> {
             };
             return (!away).then(|| {
                 Inputs::Fold(Box::new(FoldInputs {
-                    aim: Aim::Load,
                     of,
                     shares,
                     quiet_for_ms,

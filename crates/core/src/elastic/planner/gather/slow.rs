@@ -37,7 +37,10 @@ impl Gather<'_> {
         };
         let mut offer = self.grant(topic, view, partition, divided, &leaving);
         let ids_left = view.partitions.get(&partition)?.ids_left as usize;
-        offer.receivers.retain(|receiver| receiver.id != *holder);
+        let has_room = offer.sharers < offer.slices_max;
+        offer
+            .receivers
+            .retain(|receiver| receiver.id != *holder && (has_room || receiver.slots > 0));
         offer.receivers.truncate(ids_left.saturating_sub(IDS_BESIDES));
         // A stalled member cannot run its revocation callback.
         if self.ineligible(topic).is_some() || view.settings.handover == Handover::Revoke {

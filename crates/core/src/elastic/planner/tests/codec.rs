@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::cut::{Keys, workload};
 use super::fixture::{World, even, per_slot};
-use crate::elastic::planner::codec::{why_nots, words};
+use crate::elastic::planner::codec::{causes, why_nots, words};
 use crate::elastic::planner::*;
 
 /// A decision and a refusal that the format page shows.
@@ -32,7 +32,13 @@ fn hex(bytes: &[u8]) -> String {
 fn the_bytes_are_those_of_the_format_page() {
     let page = include_str!("../../../../../../docs/format/state.md");
     let (decision, refusal) = samples();
-    for bytes in [decision.encode(), refusal.encode()] {
+    let change = Change::new(Kind::Fold, Why::SwitchedOff, Vec::new(), Vec::new());
+    let merge = Decision::new(0, Cause::Limit(LimitCause::SlicesMax), change, None);
+    for bytes in [
+        decision.for_data_format(10).encode(),
+        refusal.encode(),
+        merge.encode(),
+    ] {
         let shown = hex(&bytes);
         assert!(
             page.contains(&shown),
@@ -84,6 +90,91 @@ fn the_page_for_operators_has_every_reason_and_every_end_of_a_decision_and_no_ot
     assert_eq!(codes_below("What became of a decision"), BTreeSet::from(ends));
 }
 
+#[test]
+fn the_pages_have_every_cause_and_its_number() {
+    let format = include_str!("../../../../../../docs/format/state.md");
+    for (number, cause) in causes() {
+        assert!(
+            format.contains(&format!(" {number} {}", cause.code())),
+            "{cause:?}"
+        );
+    }
+    let codes = causes().map(|(_, cause)| cause.code()).chain(["other"]);
+    assert_eq!(codes_below("Why keys move"), codes.collect());
+}
+
+#[test]
+fn a_cause_of_a_later_release_is_shown_as_other_and_keeps_its_number() {
+    let (mut decision, _) = samples();
+    decision.cause = Cause::Other(200);
+    let read = Decision::decode(&decision.encode()).unwrap();
+    assert_eq!(read.cause, Cause::Other(200));
+    assert_eq!(read.cause.code(), "other");
+    assert!(
+        read.sentence().starts_with("split orders-0: of 1,300"),
+        "{}",
+        read.sentence()
+    );
+}
+
+#[test]
+fn before_data_format_11_a_decision_without_inputs_keeps_what_stand_ins_can_say_of_its_cause() {
+    let unrecorded = Cause::Limit(LimitCause::Unrecorded);
+    for (cause, kind, why, how, read) in [
+        (
+            Cause::Keepers,
+            Kind::Balance,
+            Why::Quiet,
+            How::Assign,
+            Cause::Keepers,
+        ),
+        (Cause::Home, Kind::Balance, Why::Uneven, How::Assign, Cause::Home),
+        (
+            Cause::Keepers,
+            Kind::Fold,
+            Why::Quiet,
+            How::Regrant,
+            Cause::Keepers,
+        ),
+        (
+            Cause::Limit(LimitCause::Off),
+            Kind::Fold,
+            Why::SwitchedOff,
+            How::Regrant,
+            unrecorded,
+        ),
+        (
+            Cause::Deferral,
+            Kind::Fold,
+            Why::Quiet,
+            How::Regrant,
+            Cause::Other(0),
+        ),
+        (
+            Cause::Tenants,
+            Kind::Merge,
+            Why::NoHolder,
+            How::Grant,
+            Cause::Other(0),
+        ),
+    ] {
+        let mut change = samples().0.change;
+        change.moves.retain(|moved| moved.to == "b");
+        change.moves[0].how = how;
+        let change = Change { kind, why, ..change };
+        let bytes = Decision::new(0, cause, change.clone(), None)
+            .for_data_format(10)
+            .encode();
+        assert_eq!(bytes[0], 1, "an older release reads version 1");
+        let stored = Decision::decode(&bytes).unwrap();
+        assert_eq!(
+            (stored.cause, &stored.change, &stored.inputs),
+            (read, &change, &None)
+        );
+        assert_eq!(stored.encode(), bytes);
+    }
+}
+
 /// What a split costs in the journal: E3 allows 4 KiB in all.
 #[test]
 fn a_decision_takes_a_kilobyte_or_two() {
@@ -114,7 +205,7 @@ proptest! {
         at in any::<prop::sample::Index>(), value in any::<u8>(), cut in any::<prop::sample::Index>(),
     ) {
         let (decision, refusal) = samples();
-        for bytes in [decision.encode(), refusal.encode()] {
+        for bytes in [decision.encode(), decision.clone().for_data_format(10).encode(), refusal.encode()] {
             let short = &bytes[..cut.index(bytes.len())];
             prop_assert!(Decision::decode(short).is_err());
             prop_assert!(Refusal::decode(short).is_err());

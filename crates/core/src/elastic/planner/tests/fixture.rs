@@ -259,16 +259,7 @@ impl World {
         );
         let mut changed = BTreeSet::new();
         for decision in &plan.decisions {
-            assert_eq!(
-                decision.replay(),
-                Outcome::Change(decision.change.clone()),
-                "replay"
-            );
-            assert_eq!(
-                Decision::decode(&decision.encode()).as_ref(),
-                Ok(decision),
-                "codec"
-            );
+            assert_is_stored_whole(decision);
             assert!(!decision.sentence().is_empty());
             let of: BTreeSet<_> = decision
                 .change
@@ -463,10 +454,22 @@ pub(super) fn joined(mut world: World, change: impl FnOnce(&mut Snapshot)) -> Pl
     change(&mut snapshot);
     let plan = crate::elastic::planner::plan(&snapshot);
     for decision in &plan.decisions {
-        assert_eq!(decision.replay(), Outcome::Change(decision.change.clone()));
-        assert_eq!(Decision::decode(&decision.encode()).as_ref(), Ok(decision));
+        assert_is_stored_whole(decision);
     }
     plan
+}
+
+/// Checks that a decision is read back in both versions, and that its inputs give its change. Only a limit and the
+/// keepers need none.
+fn assert_is_stored_whole(decision: &Decision) {
+    let needs_none = matches!(decision.cause, Cause::Limit(_) | Cause::Keepers | Cause::Home);
+    match decision.replay() {
+        Some(outcome) => assert_eq!(outcome, Outcome::Change(decision.change.clone())),
+        None => assert!(needs_none, "{decision:?}"),
+    }
+    for stored in [decision.clone(), decision.clone().for_data_format(10)] {
+        assert_eq!(Decision::decode(&stored.encode()), Ok(stored));
+    }
 }
 
 pub(super) fn divided(snapshot: &mut Snapshot) -> &mut DividedView {

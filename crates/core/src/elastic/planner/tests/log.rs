@@ -48,7 +48,7 @@ fn what_became_of_a_decision_stands_beside_it_and_the_decision_stays_as_it_was()
         let Entry::Decided(decision) = &*stored.decode() else {
             panic!()
         };
-        assert_eq!(decision.replay(), Outcome::Change(decision.change.clone()));
+        assert_eq!(decision.replay(), Some(Outcome::Change(decision.change.clone())));
     }
     // What is forgotten takes it along.
     let fewer = again(&log, 1, 1 << 20);
@@ -147,7 +147,7 @@ fn damaged_logs_are_errors() {
 /// Returns a decision whose candidate needs so long for a record.
 fn timed(record_us: Option<u64>) -> (Decision, crate::group::model::TopicPartition) {
     let mut decision = decision();
-    let Inputs::Divide(inputs) = &mut decision.inputs else {
+    let Some(Inputs::Divide(inputs)) = &mut decision.inputs else {
         panic!()
     };
     let candidate = &mut inputs.candidates[0];

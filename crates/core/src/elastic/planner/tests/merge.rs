@@ -64,7 +64,7 @@ fn a_quiet_partition_merges_at_its_home_even_if_that_holds_no_slice() {
         assert_eq!(kinds(&plan), [Kind::Fold]);
         let decision = &plan.decisions[0];
         assert!(decision.change.moves.iter().all(|moved| moved.to == home));
-        assert!(!decision.is_for_keepers() && decision.sentence().contains("had no backlog"));
+        assert!(decision.cause == Cause::Load && decision.sentence().contains("had no backlog"));
         assert_eq!(world.shares(0), 1);
     }
 }
@@ -124,7 +124,7 @@ fn a_topic_that_is_switched_off_flows_together_at_once() {
 fn a_merge_that_a_setting_causes_names_the_setting() {
     for (mode, slices_max, kind, words) in [
         (Mode::Slices, 2, Kind::Fold, "elastic.slices.max"),
-        (Mode::Off, 64, Kind::Fold, "elastic.mode=off"),
+        (Mode::Off, 64, Kind::Fold, "elastic.mode is off"),
         (Mode::Queues, 64, Kind::Fold, "elastic.mode is queues"),
         (Mode::Off, 64, Kind::Plain, "elastic.mode is off"),
         (Mode::Queues, 64, Kind::Plain, "elastic.mode is queues"),
@@ -140,6 +140,50 @@ fn a_merge_that_a_setting_causes_names_the_setting() {
         let sentence = plan.decisions[0].sentence();
         assert!(sentence.contains(words), "{sentence}");
     }
+}
+
+#[test]
+fn each_merge_for_a_limit_names_its_one_cause() {
+    use crate::elastic::Reason;
+    let text = || "why".to_owned();
+    let of_sibling = Reason::OfSibling {
+        name: text(),
+        reason: Box::new(Reason::Topic(text())),
+    };
+    let merge_at = "m2".to_owned();
+    for (reason, cause) in [
+        (Reason::Clients(text()), LimitCause::Clients),
+        (Reason::Rights(text()), LimitCause::Rights),
+        (Reason::OrderChanged, LimitCause::OrderChanged),
+        (of_sibling, LimitCause::Sibling),
+        (Reason::NoFaster { merge_at }, LimitCause::NoFaster),
+    ] {
+        let mut snapshot = shared_by(3, 40_000).look();
+        // A reason that merges nothing comes first in a refusal, and is no cause.
+        snapshot.restrict(TOPIC, Some(0), Reason::NoCommit);
+        snapshot.restrict(TOPIC, Some(0), reason);
+        let decision = plan(&snapshot).decisions.remove(0);
+        assert_eq!(decision.cause, Cause::Limit(cause));
+        assert!(decision.sentence().ends_with(&format!(" because {cause}")));
+    }
+}
+
+#[test]
+fn the_planner_leaves_slices_to_finish_their_records_before_a_barrier() {
+    let mut snapshot = shared_by(3, 40_000).look();
+    snapshot.restrict(TOPIC, Some(0), crate::elastic::Reason::Barrier("no key".into()));
+    let plan = plan(&snapshot);
+    assert_eq!(plan.decisions, []);
+    assert_eq!(plan.useful_members, 1);
+}
+
+#[test]
+fn members_stay_useful_while_a_split_ends_for_a_new_order_since_another_follows() {
+    let mut snapshot = shared_by(3, 40_000).look();
+    let useful = plan(&snapshot).useful_members;
+    snapshot.restrict(TOPIC, Some(0), crate::elastic::Reason::OrderChanged);
+    assert!(useful > 1);
+    assert_eq!(plan(&snapshot).useful_members, useful);
 }
 
 #[test]
