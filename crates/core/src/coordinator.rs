@@ -45,6 +45,7 @@ mod restore;
 mod round;
 mod slices;
 mod slot_schemes;
+mod snapshots;
 mod steering;
 mod takeover_plan;
 mod tenants;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
+use crate::elastic::measurements::Audience;
 use crate::elastic::{Gain, Snapshot, Workload, control};
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts};
@@ -17,7 +18,7 @@ impl Coordinator {
 
     /// Returns the records that a member of a group processes in a second, if that was measured under a backlog.
     pub fn member_rate(&self, group: &str) -> Option<f64> {
-        Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
+        Some(1e6 / self.elastic().delivery.record_us(Audience::Viewer, group)?.max(1) as f64)
     }
 
     /// Returns the uncommitted records of a group whose owners have committed twice since they arrived, and go on
@@ -29,7 +30,9 @@ impl Coordinator {
     /// Returns after how many milliseconds without a commit a member is stalled if its calls are as long as the longest
     /// recent one in its group; `None` without recent commits.
     pub fn stall_after_ms(&self, now: Now, group: &str) -> Option<u64> {
-        self.elastic().delivery.stall_after_ms(now.mono_ms, group)
+        self.elastic()
+            .delivery
+            .stall_after_ms(Audience::Viewer, now.mono_ms, group)
     }
 
     /// Returns the number of members beyond which a group with a backlog has not become faster, if more were tried.

@@ -10,12 +10,10 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use super::proposals::{Proposals, Proposer};
 use crate::cursor::Cursor;
-use crate::elastic::control::{self, AdminRequest, Findings};
+use crate::elastic::control::{self, AdminRequest};
 use crate::elastic::enabled::{exclusion, split_mode};
 use crate::elastic::gate::Authority;
-use crate::elastic::pauses::PauseGuard;
-use crate::elastic::sibling_view::combine_siblings;
-use crate::elastic::{self, Elastic, Mode, Reading, Settled, Snapshot, StoredEntry, Totals};
+use crate::elastic::{Elastic, Mode, Settled, StoredEntry, Totals};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -132,60 +130,6 @@ impl Coordinator {
         step.effects
     }
 
-    /// Returns a group for operators, or `None` unless the broker assigns its partitions.
-    ///
-    /// It is the planner's snapshot, except that an unsplit partition stays with its owner until that has revoked it.
-    pub fn look_at(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        group: &str,
-        counts: &dyn Counts,
-    ) -> Option<Snapshot> {
-        let mut snapshot = self.snapshot(&mut Step::new(now, topics), group, counts)?;
-        let view = self.model().view(group);
-        for (id, topic) in &mut snapshot.topics {
-            for (number, partition) in &mut topic.partitions {
-                if let Reading::Plain(unsplit) = &mut partition.reading
-                    && let Some(owner) = view.owners((*id, *number)).and_then(BTreeSet::first)
-                {
-                    unsplit.holder = Some(owner.clone());
-                }
-            }
-        }
-        Some(snapshot)
-    }
-
-    /// Returns a sentence about what a group's standing split waits for, if it does and all its topics are visible.
-    pub fn standing_wait(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        group: &str,
-        is_visible: &dyn Fn(&str) -> bool,
-    ) -> Option<String> {
-        if !topics.elastic_group(group).is_standing {
-            return None;
-        }
-        let mut step = Step::new(now, topics);
-        let mut snapshot = self.snapshot(&mut step, group, &crate::group::Uncounted)?;
-        if !snapshot.settings.is_standing {
-            return Some("The standing split waits for `anabranch group enable`.".to_owned());
-        }
-        if !snapshot.topics.values().all(|topic| is_visible(&topic.name)) {
-            return None;
-        }
-        self.inner.with_hooks(&mut step, group, |elastic, group| {
-            combine_siblings(group, &elastic.ownership, &mut snapshot);
-        });
-        let passed = self.model().view(group).passed();
-        let awaits_commit = passed.is_some_and(|passed| !passed.has_committed);
-        let for_commit = || "The standing split waits for a member to commit through this node.".to_owned();
-        snapshot
-            .standing_wait()
-            .or_else(|| awaits_commit.then(for_commit))
-    }
-
     /// Returns whether the settings of a group and a topic allow splits, and no sign stops them.
     pub fn allows_splits(&self, topics: &dyn Topics, group: &str, topic: TopicId) -> bool {
         let group = self.model().view(group);
@@ -286,63 +230,6 @@ impl Coordinator {
     /// Returns the counts of decisions and refusals since the process started.
     pub fn totals(&self) -> &Totals {
         self.model().totals()
-    }
-
-    /// Returns a group as the planner sees it: an unsplit partition is with the member of its target assignment.
-    pub(crate) fn snapshot(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &str,
-        counts: &dyn Counts,
-    ) -> Option<Snapshot> {
-        self.snapshot_for(Initiator::Planner, step, group, counts)
-    }
-
-    pub(super) fn snapshot_for(
-        &mut self,
-        initiator: Initiator,
-        step: &mut Step<'_>,
-        group: &str,
-        counts: &dyn Counts,
-    ) -> Option<Snapshot> {
-        let subscriptions = self.inner.subscriptions(step.topics, group)?;
-        let mut awaited = self.inner.late_members(group);
-        awaited.extend(self.inner.overdue_members(group).into_iter().map(|(id, _)| id));
-        let seek_refusal = self.seek_refusal(step.topics, group);
-        Some(self.inner.with_hooks(step, group, |elastic, group| {
-            // While a client leads, a topic that is created or grows does not raise the group epoch.
-            if group
-                .view()
-                .consumer()
-                .is_some_and(|consumer| consumer.led.is_some() || group.view().passed().is_some())
-            {
-                elastic.ownership.update_siblings(group, subscriptions.iter());
-            }
-            elastic.note_held_back(group.view(), group.now().mono_ms);
-            let obstacle = group.view().passed().and_then(|passed| passed.obstacle.clone());
-            let findings = Findings {
-                of_members: obstacle.or(seek_refusal),
-                unread: elastic
-                    .steering
-                    .unread_slices(group.view(), &mut elastic.ownership),
-                ..Findings::default()
-            };
-            let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
-            let control = &mut elastic.control;
-            let mut snapshot =
-                control.snapshot(group, parts, &elastic.steering, subscriptions, counts, findings);
-            snapshot.paused |= elastic.drills.is_in_charge(group.id);
-            if let Some(guard) = PauseGuard::of(elastic, group).filter(|_| initiator == Initiator::Planner) {
-                elastic.postponed.describe(group.view(), &mut snapshot);
-                guard.annotate(&mut snapshot);
-            }
-            for member_id in &awaited {
-                if let Some(member) = snapshot.members.get_mut(member_id) {
-                    member.state = elastic::MemberState::Away;
-                }
-            }
-            snapshot
-        }))
     }
 
     /// Lets the elastic parts change a group, and raises its epoch if they ask for that.

@@ -289,8 +289,7 @@ impl Elastic {
             let now_ms = group.now().mono_ms;
             self.delivery
                 .estimators
-                .get_or_start(now_ms, group.id, &id)
-                .withheld(now_ms);
+                .report(now_ms, group.id, &id, |estimator| estimator.withheld(now_ms));
         }
         rebalance
     }

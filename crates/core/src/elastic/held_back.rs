@@ -111,8 +111,9 @@ impl Elastic {
             if self.holding_back(group, state, now_ms).is_some() {
                 self.delivery
                     .estimators
-                    .get_or_start(now_ms, group.id, &state.member.member_id)
-                    .held_back(now_ms);
+                    .report(now_ms, group.id, &state.member.member_id, |estimator| {
+                        estimator.held_back(now_ms)
+                    });
             }
         }
     }

@@ -48,6 +48,7 @@ pub(crate) mod gate;
 pub(crate) mod held_back;
 mod hooks;
 pub(crate) mod layout;
+pub(crate) mod measurements;
 pub mod names;
 mod offset_maps;
 pub(crate) mod ownership;

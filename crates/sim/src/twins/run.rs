@@ -29,6 +29,8 @@ const LATE_STARTS_S: f64 = 2.0;
 
 const AUTOSCALER_INTERVAL_S: f64 = 15.0;
 
+const EVENTS_PER_VISIT: usize = 13;
+
 /// A run gives up when no record has arrived or been processed for so long. A member that hangs can keep its keys for 21 minutes.
 const STALL_MAX: Micros = 1_800_000_000;
 
@@ -127,6 +129,7 @@ struct Run<'a> {
     rng: Rng,
     produced: usize,
     steps: usize,
+    visitor: Option<fn(&mut Broker)>,
 }
 
 /// What a run has left, beside its history.
@@ -144,19 +147,32 @@ pub(super) fn run(
     twin: Twin,
     is_traced: bool,
 ) -> Result<(History, Transcript)> {
-    run_longer(application, records, twin, is_traced, 0)
+    let options = RunOptions {
+        is_traced,
+        ..RunOptions::default()
+    };
+    run_with(application, records, twin, options)
 }
 
-/// Runs one twin as [`run`] does, and for at least `extra` after its last record.
-pub(super) fn run_longer(
+/// What a run does besides the application.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RunOptions {
+    pub(super) is_traced: bool,
+    /// The run goes on for at least so long after its last record.
+    pub(super) extra: Micros,
+    /// It is called after every [`EVENTS_PER_VISIT`] events.
+    pub(super) visitor: Option<fn(&mut Broker)>,
+}
+
+/// Runs one twin as [`run`] does.
+pub(super) fn run_with(
     application: &Application,
     records: &[Record],
     twin: Twin,
-    is_traced: bool,
-    extra: Micros,
+    options: RunOptions,
 ) -> Result<(History, Transcript)> {
     let mut broker = Broker::start(application.layout(), Overrides::of(application, twin))?;
-    broker.trace = is_traced.then(Vec::new);
+    broker.trace = options.is_traced.then(Vec::new);
     let mut run = Run {
         world: World {
             application,
@@ -171,11 +187,12 @@ pub(super) fn run_longer(
         rng: Rng::new(!application.seed),
         produced: 0,
         steps: 0,
+        visitor: options.visitor,
     };
     run.set_up();
     run.process_all()?;
     let history = &run.world.history;
-    let mut end = history.last_progress + extra;
+    let mut end = history.last_progress + options.extra;
     if history.shared_until().is_some() {
         end = end.max(micros(
             merge_deadline_s(application, records, history) + MERGE_WATCH_S,
@@ -293,6 +310,12 @@ impl Run<'_> {
             }
         }
         let world = &mut self.world;
+        if let Some(visit) = self
+            .visitor
+            .filter(|_| self.steps.is_multiple_of(EVENTS_PER_VISIT))
+        {
+            visit(&mut world.broker);
+        }
         world.broker.wake_fetches()?;
         while let Some((member, response)) = world.broker.responses.pop() {
             let is_mixed = self.members[member].mixes(world, &response);

@@ -56,10 +56,14 @@ impl MovedKeys {
         }
     }
 
-    /// Adds to a snapshot which keys must not move again.
-    pub(super) fn describe(&mut self, snapshot: &mut Snapshot) {
+    /// Forgets the keys that may move again.
+    pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         self.keys
             .retain(|(tp, slot), key| key.stays(snapshot, *tp, *slot));
+    }
+
+    /// Adds to a snapshot which keys must not move again.
+    pub(super) fn describe(&self, snapshot: &mut Snapshot) {
         snapshot.memory.pinned = self.keys.keys().copied().collect();
     }
 }

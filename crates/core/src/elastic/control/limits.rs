@@ -14,7 +14,7 @@ use crate::ids::TopicId;
 use crate::ordering::SETTING;
 
 /// What other parts have found out about a group.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Findings {
     /// Why a node cannot take the group from Kafka, or why its members may seek.
     pub(crate) of_members: Option<String>,

@@ -99,13 +99,17 @@ impl Prices {
         }
     }
 
-    /// Measures, and sets [`Snapshot::move_price_ms`] to the median.
-    pub(super) fn describe(&mut self, snapshot: &mut Snapshot) {
+    /// Measures the members' commits since their moves.
+    pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         self.members.retain(|id, measurement| {
             let member = snapshot.members.get(id);
             member.inspect(|member| measurement.observe(member)).is_some()
                 && snapshot.now.mono_ms.saturating_sub(measurement.decided_ms) < VALID_MS
         });
+    }
+
+    /// Sets [`Snapshot::move_price_ms`] to the median.
+    pub(super) fn describe(&self, snapshot: &mut Snapshot) {
         let mut prices = Vec::from_iter(self.members.values().map(|measurement| measurement.lost_ms));
         prices.sort_unstable();
         snapshot.move_price_ms = prices.get(prices.len() / 2).copied();

@@ -13,6 +13,7 @@ use crate::elastic::clients::{Admission, Clients, Family, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::enabled::SplitModes;
 use crate::elastic::estimator::Work;
+use crate::elastic::measurements::Audience;
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::steering::{ReadPosition, Steering};
@@ -54,15 +55,26 @@ impl Counts for Uncounted {
 }
 
 impl Control {
-    /// Builds the snapshot of a broker-assigned group, and tells `delivery` in which state each member is.
-    pub(crate) fn snapshot(
+    /// Puts the measurements in place that a snapshot for this audience advances.
+    pub(crate) fn begin_snapshot(&mut self, audience: Audience, group: &str, delivery: &mut Delivery) {
+        self.traffic.groups.begin_snapshot(audience, group);
+        delivery.estimators.groups.begin_snapshot(audience, group);
+    }
+
+    pub(crate) fn end_snapshot(&mut self, group: &str, delivery: &mut Delivery) {
+        self.traffic.groups.end_snapshot(group);
+        delivery.estimators.groups.end_snapshot(group);
+    }
+
+    /// Builds the snapshot of a broker-assigned group, and tells `delivery` in which state each member is. The snapshot
+    /// lacks what [`Self::describe`] adds.
+    pub(crate) fn measure(
         &mut self,
         group: &GroupEdit<'_, '_>,
         (clients, ownership, delivery): (&Clients, &Ownership, &mut Delivery),
         steering: &Steering,
         subscriptions: Subscriptions,
         counts: &dyn Counts,
-        mut findings: Findings,
     ) -> Snapshot {
         let (now, view) = (group.now(), group.view());
         let sources = Sources {
@@ -78,12 +90,12 @@ impl Control {
             largest_id: largest_usable_id(view),
         };
         let mut snapshot = sources.without_members(&subscriptions);
-        self.traffic.describe(group, ownership, &mut snapshot);
+        self.traffic.measure(group, ownership, &mut snapshot);
         let admission = Admission::of(view, group.topics());
         let indistinct = clients.indistinct(view);
         let mut loads = Load::of_members(view, &snapshot, (ownership, &self.traffic));
         let batch_records = delivery.estimators.batch_records(view.id);
-        let usual_speed = delivery.estimators.usual_speed(view.id);
+        let usual_speed = delivery.estimators.usual_speed(Audience::Planner, view.id);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
                 continue;
@@ -143,36 +155,65 @@ impl Control {
         self.describe_grants(view, &mut snapshot);
         self.describe_partitions(view, ownership, &mut snapshot);
         snapshot.estimate_loads();
-        if let Some(state) = self.groups.get_mut(view.id) {
-            state
-                .gate
-                .budgets
-                .describe(&mut snapshot, ownership.has_splits(view.id));
-            state.prices.describe(&mut snapshot);
-            state.moved_keys.describe(&mut snapshot);
-            state.standing.describe(&mut snapshot);
-            state.keepers.describe(&mut snapshot);
-        }
-        snapshot.downstream_limit = self.downstream_limit(view.id);
-        let split_check = self.groups.get(view.id).map(|state| &state.split_check);
-        if let Some(check) = split_check {
-            snapshot.memory.homes = check.homes(&snapshot, view.model.decisions().get(view.id));
+        snapshot
+    }
+
+    /// Lets the planner's memory learn from a snapshot. A viewer's snapshot must not come here.
+    pub(crate) fn learn(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        delivery: &mut Delivery,
+        counts: &dyn Counts,
+        snapshot: &Snapshot,
+    ) {
+        if let Some(state) = self.groups.get_mut(group.id) {
+            let budgets = &mut state.gate.budgets;
+            budgets.set_members(
+                snapshot.now.mono_ms,
+                snapshot.members.keys(),
+                ownership.has_splits(group.id),
+            );
+            state.prices.observe(snapshot);
+            state.moved_keys.observe(snapshot);
+            state.standing.observe(snapshot);
         }
         let counted = |tp, scheme: &SlotScheme| counts.first_barriers(tp, scheme);
-        let record_us = delivery.record_us(view.id);
-        findings.barriers = delivery
+        let record_us = delivery.record_us(Audience::Planner, group.id);
+        delivery
             .barriers
-            .review(group, ownership, &counted, record_us, &snapshot);
+            .review(group, ownership, &counted, record_us, snapshot);
+    }
+
+    /// Adds the planner's memory and the limits to a snapshot.
+    pub(crate) fn describe(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        clients: &Clients,
+        ownership: &Ownership,
+        findings: Findings,
+        snapshot: &mut Snapshot,
+    ) {
+        let state = self.groups.get(group.id);
+        snapshot.downstream_limit = self.downstream_limit(group.id);
+        if let Some(state) = state {
+            state.gate.budgets.describe(snapshot);
+            state.prices.describe(snapshot);
+            state.moved_keys.describe(snapshot);
+            state.standing.describe(snapshot);
+            state.keepers.describe(snapshot);
+            let log = group.model().decisions().get(group.id);
+            snapshot.memory.homes = state.split_check.homes(snapshot, log);
+        }
         let limits = LimitSources {
-            group: view,
+            group: group.view(),
             topics: group.topics(),
             clients,
             ownership,
-            split_check,
+            split_check: state.map(|state| &state.split_check),
         };
-        limits.collect(findings, &mut snapshot);
-        super::planted::falsify(&mut snapshot, ownership);
-        snapshot
+        limits.collect(findings, snapshot);
+        super::planted::falsify(snapshot, ownership);
     }
 
     /// Sets [`Snapshot::counted_ms`] and [`Snapshot::uncommitted`].

@@ -32,6 +32,8 @@ pub(super) struct Standing {
     changed_ms: u64,
     /// The first of the changes that are being waited out.
     waiting_since_ms: Option<u64>,
+    /// When that wait ends, as of the latest planning round.
+    due_ms: u64,
     /// Whether the group's first members are still joining. They replace no other, so they do not wait.
     is_starting: bool,
     /// The moves of each partition since the last change, or [`ATTEMPTS_MAX`] once it has been even.
@@ -44,8 +46,8 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// Notes changes, and adds to a snapshot what is due.
-    pub(super) fn describe(&mut self, snapshot: &mut Snapshot) {
+    /// Notes the changes of members, partitions and backlogs.
+    pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         if !snapshot.settings.is_standing {
             *self = Self::default();
             return;
@@ -59,17 +61,25 @@ impl Standing {
             self.spread_again(now_ms);
         }
         let since_ms = self.waiting_since_ms.filter(|_| !self.is_starting);
-        let due_ms = since_ms.map_or(0, |since_ms| {
+        self.due_ms = since_ms.map_or(0, |since_ms| {
             let calm_ms = self.changed_ms.saturating_add(STANDING_WAIT_MS);
             calm_ms.min(since_ms.saturating_add(STANDING_WAIT_MS_MAX))
         });
-        self.waiting_since_ms = since_ms.filter(|_| now_ms < due_ms);
+        self.waiting_since_ms = since_ms.filter(|_| now_ms < self.due_ms);
+    }
+
+    /// Adds to a snapshot what is due, and the members whose backlog has not fallen, whatever their estimates say.
+    pub(super) fn describe(&self, snapshot: &mut Snapshot) {
+        let now_ms = snapshot.now.mono_ms;
+        let backlogs = self.backlogs.iter();
+        let lasting = backlogs.filter(|(_, then)| now_ms.saturating_sub(then.at_ms) >= SPLIT_FIRST_WORK_MS);
+        snapshot.memory.stay_behind = lasting.map(|(id, _)| id.clone()).collect();
         let done = self
             .attempts
             .iter()
             .filter(|(_, attempts)| **attempts >= ATTEMPTS_MAX);
         snapshot.memory.evened = done.map(|(tp, _)| *tp).collect();
-        snapshot.memory.spread_in_ms = due_ms.saturating_sub(now_ms);
+        snapshot.memory.spread_in_ms = self.due_ms.saturating_sub(now_ms);
         snapshot.memory.partitions = self.topics.values().map(|(partitions, _)| partitions).sum();
     }
 
@@ -108,8 +118,8 @@ impl Standing {
             .extend(snapshot.newly_even().into_iter().map(|tp| (tp, ATTEMPTS_MAX)));
     }
 
-    /// Adds to a snapshot the members whose backlog has not fallen, whatever their estimates say.
-    fn note_backlogs(&mut self, snapshot: &mut Snapshot) {
+    /// Notes when the backlog of each member that is behind has last fallen.
+    fn note_backlogs(&mut self, snapshot: &Snapshot) {
         let before = std::mem::take(&mut self.backlogs);
         let behind = snapshot
             .members
@@ -122,9 +132,6 @@ impl Standing {
             };
             let has_not_fallen = |then: &Backlog| now.work_ms as f64 > then.work_ms as f64 * CATCHING_UP;
             let then = before.get(id).copied().filter(has_not_fallen).unwrap_or(now);
-            if now.at_ms.saturating_sub(then.at_ms) >= SPLIT_FIRST_WORK_MS {
-                snapshot.memory.stay_behind.insert(id.clone());
-            }
             self.backlogs.insert(id.clone(), then);
         }
     }

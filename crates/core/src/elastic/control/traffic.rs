@@ -1,10 +1,10 @@
 //! Measures when and how fast records arrive in the partitions of a group and are deleted there, and remembers how they
 //! spread over the slots.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use crate::elastic::measurements::{Audience, Measurements};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::{PartitionTraffic, STANDARD_ERRORS, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
@@ -29,11 +29,11 @@ const DELETION_REPEATS_MS: u64 = 660_000;
 /// The measurements of all groups.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    partitions: PartitionMap<Meter>,
+    pub(super) groups: Measurements<BTreeMap<TopicPartition, Meter>>,
 }
 
-#[derive(Debug, Default)]
-struct Meter {
+#[derive(Clone, Debug, Default)]
+pub(super) struct Meter {
     /// When the latest interval ended, in monotonic milliseconds, and the log end then.
     last: Option<(u64, Offset)>,
     /// Records a minute in each interval, oldest first.
@@ -54,19 +54,19 @@ struct Meter {
 
 impl Traffic {
     /// Measures the partitions of a snapshot, and adds the results to it.
-    pub(super) fn describe(
+    pub(super) fn measure(
         &mut self,
         group: &GroupEdit<'_, '_>,
         ownership: &Ownership,
         snapshot: &mut Snapshot,
     ) {
         let (topics, positions) = (group.topics(), ownership.positions(group.view()));
-        self.partitions
-            .retain(group.id, |tp, _| snapshot.topics.contains_key(&tp.0));
+        let meters = self.groups.get_or_default(group.id);
+        meters.retain(|tp, _| snapshot.topics.contains_key(&tp.0));
         for (&topic, view) in &snapshot.topics {
             for (&partition, state) in &view.partitions {
                 let (tp, end) = ((topic, partition), topics.log_end(topic, partition));
-                let meter = self.partitions.get_or_default(group.id, tp);
+                let meter = meters.entry(tp).or_default();
                 let (now_ms, lowest) = (snapshot.now.mono_ms, positions.lowest(tp));
                 let gap_ms = SPLIT_FIRST_WORK_MS.saturating_add(snapshot.settings.interval_ms);
                 if meter
@@ -95,20 +95,29 @@ impl Traffic {
         tp: TopicPartition,
         offset: Offset,
     ) {
-        let meter = self.partitions.get_or_default(group.id, tp);
-        meter.note_end(group.now().mono_ms, offset, group.topics().log_end(tp.0, tp.1));
+        let end = group.topics().log_end(tp.0, tp.1);
+        self.groups.report(group.id, |meters| {
+            meters
+                .entry(tp)
+                .or_default()
+                .note_end(group.now().mono_ms, offset, end);
+        });
+    }
+
+    fn meter(&self, group: &str, tp: TopicPartition) -> Option<&Meter> {
+        self.groups.get(Audience::Planner, group)?.get(&tp)
     }
 
     /// Returns by when an uncommitted record had arrived, in monotonic milliseconds.
     pub(super) fn arrived_ms(&self, group: &str, tp: TopicPartition, offset: Offset) -> Option<u64> {
-        let ends = &self.partitions.get(group, tp)?.ends;
+        let ends = &self.meter(group, tp)?.ends;
         ends.get(ends.partition_point(|(end, _)| *end <= offset))
             .map(|(_, at_ms)| *at_ms)
     }
 
     /// Returns whether two more deletions like a recent one would pass an offset.
     pub(crate) fn may_expire_soon(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
-        let meter = self.partitions.get(group, tp);
+        let meter = self.meter(group, tp);
         meter
             .and_then(|meter| meter.log_start.zip(meter.deletion))
             .is_some_and(|(start, (_, deleted))| offset.saturating_sub(start) < deleted.saturating_mul(2))
@@ -116,8 +125,7 @@ impl Traffic {
 
     /// Returns whether a record arrived while the planner did not watch the group.
     pub(super) fn came_unwatched(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
-        self.partitions
-            .get(group, tp)
+        self.meter(group, tp)
             .is_some_and(|meter| offset < meter.unwatched_end)
     }
 
@@ -127,13 +135,14 @@ impl Traffic {
         group: &str,
         topic: TopicId,
     ) -> impl Iterator<Item = (TopicPartition, (u64, Offset))> {
-        let meters = self.partitions.of_topic(group, topic);
-        meters.filter_map(|(tp, meter)| Some((tp, meter.hottest?)))
+        let meters = self.groups.get(Audience::Viewer, group).into_iter();
+        let of_topic = meters.flat_map(move |meters| meters.range((topic, 0)..=(topic, i32::MAX)));
+        of_topic.filter_map(|(tp, meter)| Some((*tp, meter.hottest?)))
     }
 
     /// Returns whether a partition may be counted for an estimate now, which reads the log.
     pub(crate) fn take_count(&mut self, group: &str, tp: TopicPartition, now_ms: u64) -> bool {
-        let meter = self.partitions.get_or_default(group, tp);
+        let meter = self.groups.get_or_default(group).entry(tp).or_default();
         let pause_ms = LOAD_HORIZON_MS / if meter.hottest.is_some() { 1 } else { 10 };
         let is_due = meter
             .asked_ms
@@ -145,7 +154,7 @@ impl Traffic {
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
-        self.partitions.remove_group(group);
+        self.groups.forget_group(group);
     }
 }
 

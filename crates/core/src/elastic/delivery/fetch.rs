@@ -128,8 +128,9 @@ impl Delivery {
             let delivered = records.partition_point(|record| record.offset < reserved.end);
             if delivered > 0 {
                 self.estimators
-                    .get_or_start(now_ms, group.id, chain.member())
-                    .delivered(now_ms);
+                    .report(now_ms, group.id, chain.member(), |estimator| {
+                        estimator.delivered(now_ms)
+                    });
             }
             let pace = self.estimators.pace(group.id, chain.member());
             let limit = self.flows.batch_limit(group.id);

@@ -68,6 +68,7 @@ pub use verdict::{FetchAttempt, FetchVerdict, Limiter, PartitionRequest, Screeni
 use std::collections::BTreeMap;
 
 use super::estimator::{Estimator, Estimators, Speed, Work, stall_after_ms};
+use super::measurements::Audience;
 use super::offset_maps::portable_metadata;
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
@@ -159,12 +160,14 @@ impl Delivery {
             }
             self.note_batch(group, member_id, waited_ms);
         }
-        let estimator = self.estimators.get_or_start(now_ms, group.id, member_id);
-        estimator.committed(now_ms, before.saturating_sub(after));
         let queue = self.queues.get_mut(group.id, member_id);
-        if queue.is_some_and(|queue| queue.committed(now_ms, tp, before, after)) {
-            estimator.withheld(now_ms);
-        }
+        let was_withheld = queue.is_some_and(|queue| queue.committed(now_ms, tp, before, after));
+        self.estimators.report(now_ms, group.id, member_id, |estimator| {
+            estimator.committed(now_ms, before.saturating_sub(after));
+            if was_withheld {
+                estimator.withheld(now_ms);
+            }
+        });
         let pace = self.estimators.pace(group.id, member_id);
         let flow = self.flows.get_or_start(now_ms, group.id, tp, member_id, pace);
         flow.committed(now_ms, before, after, pace);
@@ -190,32 +193,34 @@ impl Delivery {
         let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
         let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
         let has_progress = !matches!(view.cursor(tp), Some(Cursor::Plain(before)) if offset <= before.offset);
-        let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
+        let estimator = self.estimators.get(view.id, member_id);
+        let busy_ms = estimator.and_then(|estimator| estimator.busy_ms(now_ms));
         // A member that has caught up may only have waited for enough records to commit.
-        if let Some(waited_ms) = estimator.busy_ms(now_ms).filter(|_| has_progress && left > 0) {
+        if let Some(waited_ms) = busy_ms.filter(|_| has_progress && left > 0) {
             self.note_batch(group, member_id, waited_ms);
         }
-        let estimator = self.estimators.get_or_start(now_ms, view.id, member_id);
-        estimator.commit_leaves(now_ms, left);
-        match view.cursor(tp) {
-            None => estimator.committed_first(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
-            Some(Cursor::Plain(before)) if offset > before.offset => {
-                // A member works through what it has fetched, deleted or not. But its first commit, and one that
-                // reaches the log start, may follow an offset reset.
-                let is_overtaken =
-                    offset < topics.log_start(tp.0, tp.1) && estimator.commits().last_ms.is_some();
-                let records = if is_overtaken {
-                    offset.abs_diff(before.offset.max(0))
-                } else {
-                    between(before.offset, offset)
-                };
-                estimator.committed(now_ms, records);
-                if view.sharers(tp).is_some() {
-                    estimator.committed_to_revoke();
+        let log_start = topics.log_start(tp.0, tp.1);
+        self.estimators.report(now_ms, view.id, member_id, |estimator| {
+            estimator.commit_leaves(now_ms, left);
+            match view.cursor(tp) {
+                None => estimator.committed_first(now_ms, between(log_start, offset), left),
+                Some(Cursor::Plain(before)) if offset > before.offset => {
+                    // A member works through what it has fetched, deleted or not. But its first commit, and one that
+                    // reaches the log start, may follow an offset reset.
+                    let is_overtaken = offset < log_start && estimator.commits().last_ms.is_some();
+                    let records = if is_overtaken {
+                        offset.abs_diff(before.offset.max(0))
+                    } else {
+                        between(before.offset, offset)
+                    };
+                    estimator.committed(now_ms, records);
+                    if view.sharers(tp).is_some() {
+                        estimator.committed_to_revoke();
+                    }
                 }
+                Some(_) => {}
             }
-            Some(_) => {}
-        }
+        });
     }
 
     /// Notes that a member has got other partitions. None of their records are processed yet.
@@ -226,15 +231,16 @@ impl Delivery {
         before: &Current,
     ) {
         if let Some(state) = group.view().member(member_id) {
-            let estimator = self
-                .estimators
-                .get_or_start(group.now().mono_ms, group.id, member_id);
-            estimator.assigned(group.now().mono_ms);
-            if state.current.partitions() != before.partitions() {
-                estimator.interrupted(group.now().mono_ms);
-                if let Some(queue) = self.queues.get_mut(group.id, member_id) {
-                    queue.interrupted();
+            let now_ms = group.now().mono_ms;
+            let is_interrupted = state.current.partitions() != before.partitions();
+            self.estimators.report(now_ms, group.id, member_id, |estimator| {
+                estimator.assigned(now_ms);
+                if is_interrupted {
+                    estimator.interrupted(now_ms);
                 }
+            });
+            if is_interrupted && let Some(queue) = self.queues.get_mut(group.id, member_id) {
+                queue.interrupted();
             }
         }
     }
@@ -330,8 +336,8 @@ impl Delivery {
     }
 
     /// Returns the median of the microseconds that a record takes the members of a group.
-    pub(crate) fn record_us(&self, group: &str) -> Option<u64> {
-        self.estimators.usual_speed(group).map(Speed::record_us)
+    pub(crate) fn record_us(&self, audience: Audience, group: &str) -> Option<u64> {
+        self.estimators.usual_speed(audience, group).map(Speed::record_us)
     }
 
     /// Returns the records that the members of a group are known to work on.
@@ -340,8 +346,8 @@ impl Delivery {
     }
 
     /// Returns after how many milliseconds without a commit a member is stalled, by the longest recent call in its group.
-    pub(crate) fn stall_after_ms(&self, now_ms: u64, group: &str) -> Option<u64> {
-        let wait_ms = self.estimators.recent_wait_ms(now_ms, group)?;
+    pub(crate) fn stall_after_ms(&self, audience: Audience, now_ms: u64, group: &str) -> Option<u64> {
+        let wait_ms = self.estimators.recent_wait_ms(audience, now_ms, group)?;
         Some(stall_after_ms(Some(wait_ms)))
     }
 
@@ -356,8 +362,7 @@ impl Delivery {
     ) -> &Estimator {
         if self.draining.includes(group, member_id) {
             self.estimators
-                .get_or_start(now_ms, group, member_id)
-                .withheld(now_ms);
+                .report(now_ms, group, member_id, |estimator| estimator.withheld(now_ms));
         }
         self.estimators.observe(now_ms, group, member_id, state, work)
     }

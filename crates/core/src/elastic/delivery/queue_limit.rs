@@ -257,8 +257,7 @@ impl Delivery {
                 verdict.fills_queue = true;
                 verdict.retry_ms = Some(fetch.real_ms.saturating_add(RETRY_MS));
                 self.estimators
-                    .get_or_start(now_ms, group, member_id)
-                    .withheld(now_ms);
+                    .report(now_ms, group, member_id, |estimator| estimator.withheld(now_ms));
                 is_separating = true;
             }
             if is_separating || !self.has_queue_limit(model.view(group), state, fetch) {

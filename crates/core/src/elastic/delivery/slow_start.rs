@@ -143,10 +143,9 @@ impl Delivery {
                 || may_expire_soon(group.id, tp, at.offset()),
         };
         if fetch.is_in_poll {
-            self.estimators
-                .get_or_start(now_ms, group.id, member_id)
-                .poll_gaps
-                .fetched(now_ms);
+            self.estimators.report(now_ms, group.id, member_id, |estimator| {
+                estimator.poll_gaps.fetched(now_ms)
+            });
         }
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
         if let Some(timed) = timed {

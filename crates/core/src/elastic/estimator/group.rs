@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::speed::{Recovery, Speed, SpeedMeter};
+use super::speed::{Speed, SpeedMeter};
 use super::{Estimator, Timed, Work};
+use crate::elastic::measurements::{Audience, Measurements};
 use crate::elastic::planner::ROUGH_RECORDS_MAX;
 use crate::elastic::{ASSUMED_BUSY, MemberState, Progress, STANDARD_ERRORS, Snapshot};
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, LOAD_HORIZON_MS};
@@ -51,44 +52,49 @@ impl Pace {
 /// The estimators by group and member id.
 #[derive(Debug, Default)]
 pub(in crate::elastic) struct Estimators {
-    groups: BTreeMap<String, BTreeMap<String, Estimator>>,
+    pub(in crate::elastic) groups: Measurements<Members>,
+}
+
+pub(in crate::elastic) type Members = BTreeMap<String, Estimator>;
+
+/// Returns a member's estimator, which starts now if the member is new.
+fn get_or_start<'a>(members: &'a mut Members, now_ms: u64, member_id: &str) -> &'a mut Estimator {
+    members
+        .entry(member_id.to_owned())
+        .or_insert_with(|| Estimator::new(now_ms))
 }
 
 impl Estimators {
     pub(in crate::elastic) fn get(&self, group: &str, member_id: &str) -> Option<&Estimator> {
-        self.groups.get(group)?.get(member_id)
+        self.groups.get(Audience::Planner, group)?.get(member_id)
     }
 
-    /// Returns a member's estimator, which starts now if the member is new.
-    pub(in crate::elastic) fn get_or_start(
+    /// Reports an event to a member's estimator.
+    pub(in crate::elastic) fn report(
         &mut self,
         now_ms: u64,
         group: &str,
         member_id: &str,
-    ) -> &mut Estimator {
-        let members = self.groups.entry(group.to_owned()).or_default();
-        members
-            .entry(member_id.to_owned())
-            .or_insert_with(|| Estimator::new(now_ms))
+        event: impl Fn(&mut Estimator),
+    ) {
+        self.groups
+            .report(group, |members| event(get_or_start(members, now_ms, member_id)));
     }
 
     /// Notes that a member's client has got through a response.
     pub(in crate::elastic) fn polled(&mut self, now_ms: u64, group: &str, member_id: &str, timed: Timed) {
-        let estimator = self.get_or_start(now_ms, group, member_id);
-        if let Some(recovery) = estimator.polled(now_ms, timed) {
-            estimator.recover(now_ms, recovery);
-            for other in self
-                .groups
-                .get_mut(group)
-                .into_iter()
-                .flat_map(BTreeMap::values_mut)
-            {
-                other.doubt(now_ms, recovery);
+        self.groups.report(group, |members| {
+            let estimator = get_or_start(members, now_ms, member_id);
+            if let Some(recovery) = estimator.polled(now_ms, timed) {
+                estimator.recover(now_ms, recovery);
+                for other in members.values_mut() {
+                    other.doubt(now_ms, recovery);
+                }
             }
-        }
+        });
     }
 
-    /// Notes what a planning round sees of a member, and returns its estimator.
+    /// Notes what a snapshot sees of a member, and returns its estimator.
     pub(in crate::elastic) fn observe(
         &mut self,
         now_ms: u64,
@@ -97,29 +103,23 @@ impl Estimators {
         state: MemberState,
         work: Work,
     ) -> &Estimator {
-        let recovery = self
-            .get_or_start(now_ms, group, member_id)
-            .observe(now_ms, state, work);
-        self.recover(now_ms, group, recovery);
-        self.get_or_start(now_ms, group, member_id)
-    }
-
-    fn recover(&mut self, now_ms: u64, group: &str, recovery: Option<Recovery>) {
-        if let Some((recovery, members)) = recovery.zip(self.groups.get_mut(group)) {
+        let members = self.groups.get_or_default(group);
+        if let Some(recovery) = get_or_start(members, now_ms, member_id).observe(now_ms, state, work) {
             for estimator in members.values_mut() {
                 estimator.recover(now_ms, recovery);
             }
         }
+        get_or_start(members, now_ms, member_id)
     }
 
     pub(in crate::elastic) fn forget_member(&mut self, group: &str, member_id: &str) {
-        if let Some(members) = self.groups.get_mut(group) {
+        self.groups.forget(group, |members| {
             members.remove(member_id);
-        }
+        });
     }
 
     pub(in crate::elastic) fn forget_group(&mut self, group: &str) {
-        self.groups.remove(group);
+        self.groups.forget_group(group);
     }
 
     /// Returns a member's pace, with the medians of its group for what is not known of it.
@@ -154,7 +154,7 @@ impl Estimators {
         let own = self.get(group, member_id).map(|member| &member.speed);
         let measured = own
             .and_then(SpeedMeter::smoothed)
-            .or_else(|| self.usual_speed(group))?;
+            .or_else(|| self.usual_speed(Audience::Planner, group))?;
         let latest = own.and_then(SpeedMeter::latest);
         Some(
             latest
@@ -187,8 +187,13 @@ impl Estimators {
     }
 
     /// Returns the longest time that a member has lately had records before it committed some, in milliseconds.
-    pub(in crate::elastic) fn recent_wait_ms(&self, now_ms: u64, group: &str) -> Option<u64> {
-        self.of_group(group)
+    pub(in crate::elastic) fn recent_wait_ms(
+        &self,
+        audience: Audience,
+        now_ms: u64,
+        group: &str,
+    ) -> Option<u64> {
+        self.for_audience(audience, group)
             .filter_map(|member| member.commits.recent_wait_ms(now_ms))
             .max()
     }
@@ -196,7 +201,7 @@ impl Estimators {
     /// Returns the records whose owners have committed twice since they arrived, and are not stalled. Returns `None`
     /// without a recent planning round.
     pub(in crate::elastic) fn confirmed_backlog(&self, now_ms: u64, group: &str) -> Option<u64> {
-        let each = self.of_group(group).filter_map(|member| {
+        let each = self.for_audience(Audience::Viewer, group).filter_map(|member| {
             let records = member.backlog.confirmed(now_ms)?;
             let stalled_ms = member.commits.stalled_ms(now_ms, member.commits().interval_ms);
             Some(if stalled_ms.is_some() { 0 } else { records })
@@ -205,8 +210,10 @@ impl Estimators {
     }
 
     /// Returns the median speed of the measured members of a group.
-    pub(in crate::elastic) fn usual_speed(&self, group: &str) -> Option<Speed> {
-        let speeds = self.of_group(group).filter_map(|member| member.speed.smoothed());
+    pub(in crate::elastic) fn usual_speed(&self, audience: Audience, group: &str) -> Option<Speed> {
+        let speeds = self
+            .for_audience(audience, group)
+            .filter_map(|member| member.speed.smoothed());
         median_by(speeds, |speed| speed.record_us())
     }
 
@@ -217,7 +224,26 @@ impl Estimators {
     }
 
     fn of_group(&self, group: &str) -> impl Iterator<Item = &Estimator> {
-        self.groups.get(group).into_iter().flat_map(BTreeMap::values)
+        self.for_audience(Audience::Planner, group)
+    }
+
+    fn for_audience(&self, audience: Audience, group: &str) -> impl Iterator<Item = &Estimator> {
+        self.groups
+            .get(audience, group)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+    }
+}
+
+#[cfg(test)]
+impl Estimators {
+    pub(in crate::elastic) fn get_or_start(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+    ) -> &mut Estimator {
+        get_or_start(self.groups.get_or_default(group), now_ms, member_id)
     }
 }
 

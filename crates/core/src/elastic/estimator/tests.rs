@@ -1,4 +1,5 @@
 use super::*;
+use crate::elastic::measurements::Audience;
 
 fn speed(records: u64, ms: u64) -> Option<Speed> {
     Period { ms, records }.speed()
@@ -489,6 +490,6 @@ fn the_longest_call_of_a_group_counts_until_it_is_long_ago() {
             group.get_or_start(0, "g", id).committed(now_ms, 500);
         }
     }
-    assert_eq!(group.recent_wait_ms(84_999, "g"), Some(20_000));
-    assert_eq!(group.recent_wait_ms(85_000, "g"), None);
+    assert_eq!(group.recent_wait_ms(Audience::Planner, 84_999, "g"), Some(20_000));
+    assert_eq!(group.recent_wait_ms(Audience::Planner, 85_000, "g"), None);
 }

@@ -192,11 +192,13 @@ impl Budgets {
     }
 
     /// Adds to a snapshot how long each member has to be left alone.
-    pub(in crate::elastic) fn describe(&mut self, snapshot: &mut Snapshot, has_splits: bool) {
+    pub(in crate::elastic) fn describe(&self, snapshot: &mut Snapshot) {
         let now_ms = snapshot.now.mono_ms;
-        self.set_members(now_ms, snapshot.members.keys(), has_splits);
         let is_gated = snapshot.topics.values().any(|topic| topic.settings.is_budgeted);
-        for (moves, (id, member)) in self.members.values().zip(&mut snapshot.members) {
+        for (id, member) in &mut snapshot.members {
+            let Some(moves) = self.members.get(id) else {
+                continue;
+            };
             let recent = moves
                 .counted_ms
                 .iter()

@@ -40,7 +40,7 @@ impl Group {
         for id in 0..members {
             group.join(id);
         }
-        group.gate.budgets.describe(&mut group.snapshot, false);
+        group.measure(false);
         group
     }
 
@@ -59,9 +59,19 @@ impl Group {
         self.snapshot.members.insert(id.to_string(), member);
     }
 
+    fn measure(&mut self, has_splits: bool) {
+        let budgets = &mut self.gate.budgets;
+        budgets.set_members(
+            self.snapshot.now.mono_ms,
+            self.snapshot.members.keys(),
+            has_splits,
+        );
+        budgets.describe(&mut self.snapshot);
+    }
+
     fn round(&mut self, after_ms: u64, proposed: Vec<Decision>) -> Vec<Permitted<Decision>> {
         self.snapshot.now.mono_ms += after_ms;
-        self.gate.budgets.describe(&mut self.snapshot, true);
+        self.measure(true);
         self.gate.admit(&self.snapshot, Authority::Broker, proposed)
     }
 

@@ -114,20 +114,21 @@ impl Ownership {
         self.split_mut(group, tp).awaits_reader = true;
     }
 
-    /// Returns the partitions that have to stay with one member, which may read the log instead of its slice. The wait for
-    /// a partition ends for good once `is_read` holds for it.
-    pub(in crate::elastic) fn awaiting_readers(
-        &mut self,
-        group: &str,
-        is_read: impl Fn(TopicPartition) -> bool,
-    ) -> Vec<TopicPartition> {
-        let mut awaiting = Vec::new();
+    /// Iterates over the partitions that have to stay with one member until it has read its slice, and not the log.
+    pub(in crate::elastic) fn awaiting_readers(&self, group: &str) -> impl Iterator<Item = TopicPartition> {
+        let awaiting = self
+            .splits
+            .of_group(group)
+            .filter(|(_, split)| split.awaits_reader);
+        awaiting.map(|(tp, _)| tp)
+    }
+
+    /// Ends that wait for good in all partitions but those that are still `unread`.
+    pub(crate) fn keep_awaiting_readers(&mut self, group: &str, unread: &[TopicPartition]) {
         self.splits.retain(group, |tp, split| {
-            split.awaits_reader = split.awaits_reader && !is_read(tp);
-            awaiting.extend(split.awaits_reader.then_some(tp));
+            split.awaits_reader &= unread.contains(&tp);
             true
         });
-        awaiting
     }
 
     /// Makes a member revoke a partition and get its slots again. No slot's position changes.

@@ -130,11 +130,7 @@ impl Reassignment {
 impl Steering {
     /// Returns the partitions that were assigned to one member for a Fetch of the log, until that member
     /// fetches its slice. If the Fetch was the member's, a second one would read the same keys beside it.
-    pub(crate) fn unread_slices(
-        &self,
-        group: GroupView<'_>,
-        ownership: &mut Ownership,
-    ) -> Vec<TopicPartition> {
+    pub(crate) fn unread_slices(&self, group: GroupView<'_>, ownership: &Ownership) -> Vec<TopicPartition> {
         let is_read = |tp| {
             let mut sharers = group.sharers(tp).into_iter().flatten();
             !group.is_split(tp)
@@ -143,6 +139,6 @@ impl Steering {
                     chain.is_some_and(|(name, chain)| !self.is_fresh(group.id, tp, name, chain))
                 })
         };
-        ownership.awaiting_readers(group.id, is_read)
+        Vec::from_iter(ownership.awaiting_readers(group.id).filter(|tp| !is_read(*tp)))
     }
 }

@@ -19,7 +19,7 @@ pub(super) use cluster::GroupLog;
 
 use super::application::{Application, Commit};
 use super::input::{self, Record, arrived_by, fraction};
-use super::run::{Twin, run_longer};
+use super::run::{RunOptions, Twin, run_with};
 use super::time::{micros, seconds};
 use super::{Options, Pair, select};
 use crate::rng::Rng;
@@ -61,7 +61,11 @@ impl Trial {
             _ => 0.0,
         };
         let extra = micros(timer_s + LAST_COMMIT_S);
-        let (history, _) = run_longer(application, records, Twin::Off, false, extra)?;
+        let options = RunOptions {
+            extra,
+            ..RunOptions::default()
+        };
+        let (history, _) = run_with(application, records, Twin::Off, options)?;
         let incidents = application.incidents.iter();
         let from_s = incidents
             .clone()

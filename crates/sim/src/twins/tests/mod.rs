@@ -6,6 +6,7 @@ mod rate_limit;
 mod retention;
 mod standing;
 mod timeouts;
+mod viewers;
 
 use super::application::{Arrivals, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream};
 use super::history::{History, Processing};

@@ -7,7 +7,7 @@
 //! needs the topics in which it has a partition without a commit, whose next owner looks up where to begin.
 
 use anabranch_core::elastic::{self, MemberState};
-use anabranch_core::group::{Effects, Uncounted};
+use anabranch_core::group::Effects;
 use anabranch_core::node::Node;
 use anabranch_engine::journal::Appender;
 
@@ -23,7 +23,7 @@ fn worth_splitting(core: &mut Locked<'_, impl Appender>, tenure: &Tenure, id: &s
     let mut found = None;
     core.group(|groups, topics, now| {
         if is_held || groups.is_wanted(id) || groups.would_split(now, topics, id) {
-            found = groups.look_at(now, topics, id, &Uncounted);
+            found = groups.snapshot_for_placement(now, topics, id);
         }
         Effects::default()
     });

@@ -45,8 +45,8 @@ struct PartitionBarriers {
     hold: Option<Hold>,
     /// Whether the slices have merged for `next`. Their positions may be far before it.
     has_merged: bool,
-    /// Whether the latest snapshot has kept it with one member.
-    is_kept_whole: bool,
+    /// The clause for operators, if the latest review has kept it with one member.
+    kept_whole: Option<String>,
 }
 
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl Barriers {
     pub(crate) fn kept_whole(&self, group: &str, topic: TopicId) -> impl Iterator<Item = TopicPartition> {
         let partitions = self.partitions.of_topic(group, topic);
         partitions
-            .filter(|(_, state)| state.is_kept_whole)
+            .filter(|(_, state)| state.kept_whole.is_some())
             .map(|(tp, _)| tp)
     }
 
@@ -151,8 +151,14 @@ impl Barriers {
         found.is_some_and(|(state, (chain, _))| state.waiting.contains_key(&chain))
     }
 
-    /// Learns from the planner's counts, forgets what is passed, and returns the partitions that a split would not
-    /// help, each with the clause for operators. `counted` gives the first barrier of each cause in a partition.
+    /// Returns the partitions of a group that one member has to read for now, each with the clause for operators.
+    pub(crate) fn holds(&self, group: &str) -> Vec<(TopicPartition, String)> {
+        let partitions = self.partitions.of_group(group);
+        Vec::from_iter(partitions.filter_map(|(tp, state)| Some((tp, state.kept_whole.clone()?))))
+    }
+
+    /// Learns from the planner's counts, forgets what is passed, and finds the partitions that a split would not
+    /// help. `counted` gives the first barrier of each cause in a partition.
     pub(in crate::elastic) fn review(
         &mut self,
         group: &GroupEdit<'_, '_>,
@@ -160,7 +166,7 @@ impl Barriers {
         counted: &dyn Fn(TopicPartition, &SlotScheme) -> Vec<Barrier>,
         record_us: Option<u64>,
         snapshot: &Snapshot,
-    ) -> Vec<(TopicPartition, String)> {
+    ) {
         let view = group.view();
         let topics = group.topics();
         let may_split = |topic| {
@@ -185,7 +191,6 @@ impl Barriers {
         let all = known.chain(found.iter().map(|(tp, _)| *tp));
         let checks = BTreeMap::from_iter(all.map(|tp| (tp, check_of(group, ownership, tp))));
         let now_ms = snapshot.now.mono_ms;
-        let mut near = Vec::new();
         for (&tp, check) in &checks {
             let state = self.partitions.get_or_default(view.id, tp);
             let start = topics.log_start(tp.0, tp.1);
@@ -218,14 +223,11 @@ impl Barriers {
             // A merged partition has two sharers while it changes its owner, and must not be spread again then.
             let cause = state.review_hold(state.has_merged || (is_near && !is_shared(view, tp)), now_ms);
             let cause = cause.filter(|_| topic.partitions.contains_key(&tp.1));
-            let why = cause.map(|cause| refusal(view.id, cause, &slot_scheme(view, topics, tp)));
-            state.is_kept_whole = why.is_some();
-            near.extend(why.map(|why| (tp, why)));
+            state.kept_whole = cause.map(|cause| refusal(view.id, cause, &slot_scheme(view, topics, tp)));
         }
         self.partitions.retain(view.id, |tp, state| {
             snapshot.topics.contains_key(&tp.0) && !state.is_empty()
         });
-        near
     }
 
     pub(crate) fn forget_group(&mut self, group: &str) {

@@ -357,7 +357,7 @@ fn a_change_of_keepers_and_a_cancel_are_in_the_decision_log() {
             Entry::Refused { .. } => None,
         });
         sentences
-            .filter(|text| text.ends_with("for the layout of the deferral"))
+            .filter(|text| text.starts_with("moved") && text.ends_with("for the layout of the deferral"))
             .count()
     };
     assert_eq!(moves(&incident), 0);
