@@ -1,8 +1,10 @@
 //! The console: one page with its scripts and styles, in the binary.
 //!
-//! The files are those of the folder `console/page`, as they are; nothing is built. They may load nothing from
-//! elsewhere, and nobody may put the page into a frame: the policy that is sent with each of them says so. All data comes
-//! from [`crate::admin`].
+//! The files are those of the folder `console/page`; scripts and styles are sent without comments and indentation. They
+//! may load nothing from elsewhere, and nobody may put the page into a frame: the policy that is sent with each of them
+//! says so. All data comes from [`crate::admin`].
+
+use std::sync::LazyLock;
 
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, REFERRER_POLICY,
@@ -23,7 +25,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 struct File {
     path: &'static str,
     kind: &'static str,
-    text: &'static str,
+    text: String,
 }
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -33,16 +35,12 @@ const IMAGE: &str = "image/svg+xml";
 
 macro_rules! files {
     ($($path:literal $kind:ident $name:literal;)*) => {
-        &[$(File {
-            path: $path,
-            kind: $kind,
-            // A link to console/page, which `cargo package` follows.
-            text: include_str!(concat!("../../console/", $name)),
-        },)*]
+        // ../../console is a link to console/page, which `cargo package` follows.
+        LazyLock::new(|| vec![$(File::new($path, $kind, include_str!(concat!("../../console/", $name))),)*])
     };
 }
 
-static FILES: &[File] = files! {
+static FILES: LazyLock<Vec<File>> = files! {
     "/" HTML "index.html";
     "/console/app.js" SCRIPT "app.js";
     "/console/base.css" STYLE "base.css";
@@ -117,8 +115,36 @@ pub(crate) fn routes() -> Router {
     FILES.iter().fold(router, add)
 }
 
+/// Removes the indentation of a script or a style, and the comments that begin a line. Every line keeps its number, so a
+/// browser's errors point into the source. A string must not span lines.
+fn compact(source: &str) -> String {
+    let mut text = String::with_capacity(source.len());
+    let mut is_in_comment = false;
+    for line in source.lines() {
+        let mut code = line.trim_start();
+        if is_in_comment || code.starts_with("/*") {
+            let rest = code.split_once("*/").map(|(_, rest)| rest);
+            is_in_comment = rest.is_none();
+            code = rest.unwrap_or_default().trim_start();
+        }
+        if !code.starts_with("//") {
+            text.push_str(code);
+        }
+        text.push('\n');
+    }
+    text
+}
+
 impl File {
-    fn answer(&self, headers: &HeaderMap) -> Response {
+    fn new(path: &'static str, kind: &'static str, source: &str) -> Self {
+        let text = match kind {
+            SCRIPT | STYLE => compact(source),
+            _ => source.to_owned(),
+        };
+        Self { path, kind, text }
+    }
+
+    fn answer(&'static self, headers: &HeaderMap) -> Response {
         let tag = self.tag();
         let is_known = headers
             .get(IF_NONE_MATCH)
@@ -141,7 +167,7 @@ impl File {
         ];
         match is_known {
             true => (StatusCode::NOT_MODIFIED, common, [(ETAG, tag)]).into_response(),
-            false => (common, [(ETAG, tag)], self.text).into_response(),
+            false => (common, [(ETAG, tag)], self.text.as_str()).into_response(),
         }
     }
 
@@ -183,7 +209,7 @@ mod tests {
         assert_eq!(kept, served);
         let bytes: usize = FILES.iter().map(|file| file.text.len()).sum();
         assert!(bytes < 300_000, "{bytes} bytes are more than a page may have");
-        for file in FILES {
+        for file in FILES.iter() {
             let is_quiet = !file.text.contains("//cdn") && !file.text.contains("innerHTML");
             assert!(
                 is_quiet,
@@ -194,12 +220,31 @@ mod tests {
     }
 
     #[test]
+    fn a_script_loses_its_comments_and_keeps_its_lines() {
+        let source = "// a\n/**\n * b\n */\nf(\n  \"http://c\", /* d */ 1,\n  /** e */ 2\n    * 3);\n";
+        assert_eq!(
+            compact(source),
+            "\n\n\n\nf(\n\"http://c\", /* d */ 1,\n2\n* 3);\n"
+        );
+    }
+
+    #[test]
+    fn no_string_of_the_page_spans_lines() {
+        for file in FILES.iter() {
+            for line in file.text.lines() {
+                let backticks = line.replace("\"`\"", "").matches('`').count();
+                assert!(
+                    backticks.is_multiple_of(2) && !line.ends_with('\\'),
+                    "{}: {line}",
+                    file.path
+                );
+            }
+        }
+    }
+
+    #[test]
     fn a_tag_changes_with_the_content() {
-        let file = |text| File {
-            path: "/",
-            kind: HTML,
-            text,
-        };
+        let file = |text| File::new("/", HTML, text);
         assert_ne!(file("a").tag(), file("b").tag());
         assert_eq!(file("a").tag(), file("a").tag());
     }
