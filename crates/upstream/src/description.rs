@@ -28,7 +28,8 @@ pub(crate) struct DescribedMember {
 pub(crate) struct Description {
     /// The assignor of a classic group, which may be empty during a rebalance. `None` in the other protocols.
     pub(crate) protocol: Option<String>,
-    pub(crate) is_stable: bool,
+    /// Its state under Kafka's names.
+    pub(crate) state: String,
     pub(crate) members: Vec<DescribedMember>,
 }
 
@@ -77,7 +78,7 @@ impl Description {
         });
         Ok(Some(Self {
             protocol: Some(found.protocol_data),
-            is_stable: found.group_state == "Stable",
+            state: found.group_state,
             members: members.collect(),
         }))
     }
@@ -105,7 +106,7 @@ impl Description {
         });
         Ok(Self {
             protocol: None,
-            is_stable: found.group_state == "Stable",
+            state: found.group_state,
             members: members.collect(),
         })
     }
@@ -130,9 +131,13 @@ impl Description {
         });
         Ok(Self {
             protocol: None,
-            is_stable: found.group_state == "Stable",
+            state: found.group_state,
             members: members.collect(),
         })
+    }
+
+    pub(crate) fn is_stable(&self) -> bool {
+        self.state == "Stable"
     }
 
     /// Returns the placeholder that locks the group, with its name. Other members get no assignment beside it.
@@ -140,7 +145,7 @@ impl Description {
         let protocol = self.protocol.as_deref()?;
         self.members.iter().find_map(|member| {
             let name = member.instance.as_deref()?;
-            let is_joining = !self.is_stable && parse_placeholder(name).is_some();
+            let is_joining = !self.is_stable() && parse_placeholder(name).is_some();
             (name == protocol || is_joining).then_some((name, member))
         })
     }
@@ -162,6 +167,41 @@ impl Description {
             (None, 0) => Occupants::None,
             (None, count) => Occupants::Others(direct_members(count)),
         }
+    }
+}
+
+/// Who is in a group in Kafka, for an operator.
+#[derive(Debug)]
+pub struct Membership {
+    /// The group's state under Kafka's names. One that does not exist is `Empty`.
+    pub state: String,
+    /// The number of its members; 0 if this shard's placeholder locks it.
+    pub members: usize,
+    /// Where they are, as a clause; `None` without members.
+    pub whereabouts: Option<String>,
+}
+
+impl Membership {
+    /// Asks the group's coordinator. `own_name` is the name of this shard's placeholder.
+    ///
+    /// # Errors
+    /// [`Failure`]
+    pub async fn of(cluster: &Cluster, group: &str, own_name: &str) -> Result<Self, Failure> {
+        let found = Description::of(cluster, group).await?;
+        let whereabouts = match found.occupants(own_name) {
+            Occupants::Others(clause) => Some(clause),
+            Occupants::None | Occupants::Placeholder => None,
+        };
+        let members = whereabouts.as_ref().map_or(0, |_| found.members.len());
+        Ok(Self {
+            state: if members == 0 {
+                "Empty".to_owned()
+            } else {
+                found.state
+            },
+            members,
+            whereabouts,
+        })
     }
 }
 

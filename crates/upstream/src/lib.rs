@@ -32,6 +32,7 @@ pub mod topics;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use description::Membership;
 pub use failure::{Failure, error_code};
 
 /// Locks a mutex. A panic under one of them leaves at worst a cache entry missing.

@@ -68,7 +68,12 @@ impl Elastic {
         inherited: Option<Plain>,
     ) -> Result<Rebalance, NotSkipped> {
         let (view, topics) = (group.view(), group.topics());
-        let has_members = !view.state.ok_or(NotSkipped::Unknown)?.is_empty();
+        // A node forgets a group soon after its last member, and Kafka keeps its offsets.
+        let is_forgotten = view.state.is_none();
+        if is_forgotten && inherited.is_none() {
+            return Err(NotSkipped::Unknown);
+        }
+        let has_members = view.state.is_some_and(|state| !state.is_empty());
         let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
         if !log.contains(&offset) {
             return Err(NotSkipped::OutOfRange(log));
@@ -105,6 +110,10 @@ impl Elastic {
         }
         if skipped.len() > SKIPPED_RECORDS_MAX {
             return Err(NotSkipped::TooMany);
+        }
+        if is_forgotten && let Some(committed) = &unsplit {
+            // That creates the group, without which no skip is stored.
+            group.store_past_skipped(tp, committed.clone());
         }
         group.set_skipped(tp, skipped);
         match unsplit {

@@ -114,14 +114,18 @@ impl Node {
             .collect()
     }
 
-    /// Returns whether a group is enabled with keepers for loud keys.
-    pub fn has_keepers(&self, id: &str) -> bool {
+    /// Returns a group's setting `elastic.keepers`.
+    pub fn keepers_of(&self, id: &str) -> u16 {
         let keepers = self
             .state
             .group_configs(id)
             .and_then(|own| own.get("elastic.keepers"));
-        keepers.is_some_and(|count| count.parse::<u16>().is_ok_and(|count| count > 0))
-            && self.order_of(id) == crate::elastic::RecordOrder::Key
+        keepers.and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
+    /// Returns whether a group is enabled with keepers for loud keys.
+    pub fn has_keepers(&self, id: &str) -> bool {
+        self.keepers_of(id) > 0 && self.order_of(id) == crate::elastic::RecordOrder::Key
     }
 
     /// Returns the known topics that a group of either kind subscribes to, is assigned, or has own positions in.

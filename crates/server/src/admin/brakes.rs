@@ -145,13 +145,11 @@ fn direct_members(broker: &Broker, group: &str) -> Option<String> {
 
 /// Fails unless a group exists here or has a brake: the HTTP port must not open Kafka's other groups.
 pub(super) fn require_known(broker: &Broker, group: &str) -> Result<(), Rejection> {
-    let is_known = broker.with(|core| {
-        let groups = core.node().groups();
-        groups.groups().contains_key(group)
-            || core.node().partitions().is_share_group(group)
-            || groups.brakes(group) != Brakes::default()
+    let has_state = broker.with(|core| {
+        core.node().partitions().is_share_group(group)
+            || core.node().groups().brakes(group) != Brakes::default()
     });
-    if is_known {
+    if has_state || super::custody::is_known(broker, group) {
         return Ok(());
     }
     Err(refused(

@@ -16,9 +16,12 @@ use super::health::plural;
 use super::model::{Custody, Release};
 use super::routes::{Live, Rejection, refused};
 use crate::broker::Broker;
+use crate::broker::stopped::StoppedGroups;
 
+/// Returns whether the broker has a consumer group, or the group has stopped at this node.
 pub(super) fn is_known(broker: &Broker, group: &str) -> bool {
     broker.with(|core| core.node().groups().groups().contains_key(group))
+        || StoppedGroups::of(broker).contains(group)
 }
 
 fn of(broker: &Broker, group: &str) -> Result<Custody, Box<Response>> {

@@ -20,6 +20,7 @@
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
 //! | `monitor`, `health` | samples of all groups; one group's state in a sentence, its stalls and hot keys |
 //! | `records` | one record, on either back end |
+//! | `in_kafka` | the topics and groups that only Kafka has, and who may see them |
 //! | `decisions` | what was decided and refused |
 //! | `topics`, `queues`, `messages`, `offsets` | one topic, its queues, its records, what groups have committed |
 //! | `decoder` | keys and values with a schema in the registry |
@@ -63,6 +64,7 @@ pub(crate) mod guard;
 mod health;
 pub(crate) mod history;
 mod identity;
+mod in_kafka;
 mod logins;
 mod messages;
 pub mod model;

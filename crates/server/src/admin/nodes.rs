@@ -171,7 +171,7 @@ impl Origin {
     }
 
     /// Returns the documents of the other nodes, and the nodes that have sent none.
-    async fn ask<T: DeserializeOwned>(&self, broker: &Broker, uri: String) -> (Vec<T>, Vec<i32>) {
+    pub(super) async fn ask<T: DeserializeOwned>(&self, broker: &Broker, uri: String) -> (Vec<T>, Vec<i32>) {
         let (mut documents, mut missing) = (Vec::new(), Vec::new());
         if !self.is_relayed {
             for (node, body) in Arc::clone(&broker.backend).ask_nodes(self.requester(), uri).await {

@@ -18,6 +18,7 @@ use super::durably::{durable, unavailable};
 use super::identity::Identity;
 use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
+use super::records::SeesRecords;
 use super::reset_plan::{Proposal, plan};
 use super::routes::{Live, Rejection, bad_request, refused};
 use super::topics::{no_partition, no_topic};
@@ -31,13 +32,18 @@ const COMMIT_VERSION: i16 = 9;
 
 pub(super) async fn offsets(
     Live(broker): Live,
+    sees_records: SeesRecords,
     Extension(visible): Extension<Visibility>,
     Path(group): Path<String>,
 ) -> Result<Json<Offsets>, Rejection> {
     let in_kafka = broker.backend.stored_offsets(&group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
     let seen = broker.with(|core| see(core, &visible, &group, &in_kafka));
-    let (offsets, after) = seen.ok_or_else(|| no_group(&group))?;
+    let Some((offsets, after)) = seen else {
+        return super::in_kafka::offsets(&broker, &visible, sees_records, &group)
+            .await
+            .map(Json);
+    };
     durable(&broker, after).await?;
     Ok(Json(offsets))
 }
@@ -71,7 +77,7 @@ pub(super) fn places_in_kafka(core: &Core, group: &str, in_kafka: &KafkaOffsets)
 fn see(core: &Core, visible: &Visibility, group: &str, in_kafka: &KafkaOffsets) -> Option<(Offsets, Lsn)> {
     let node = core.node();
     let described = node.groups().describe(&node.partitions(), group);
-    if !described.exists {
+    if !described.exists && in_kafka.is_empty() {
         return None;
     }
     let place = |progress: Progress<'_>| Place {
@@ -85,17 +91,29 @@ fn see(core: &Core, visible: &Visibility, group: &str, in_kafka: &KafkaOffsets) 
     let mut places: Vec<Place> = progress::of(node, group, ..).map(place).collect();
     places.extend(places_in_kafka(core, group, in_kafka));
     places.retain(|place| visible.topic(&place.topic));
+    let state = if described.exists {
+        described.state
+    } else {
+        "Empty"
+    };
+    Some((
+        listed(group, state, described.members.len(), places),
+        node.state_lsn(),
+    ))
+}
+
+/// Returns the document of a group's offsets: sorted, and cut to the limit.
+pub(super) fn listed(group: &str, state: &str, members: usize, mut places: Vec<Place>) -> Offsets {
     places.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let left_out = places.len().saturating_sub(ADMIN_PLACES_MAX);
     places.truncate(ADMIN_PLACES_MAX);
-    let offsets = Offsets {
+    Offsets {
         group: group.to_owned(),
-        state: described.state.to_owned(),
-        members: described.members.len() as u32,
+        state: state.to_owned(),
+        members: members as u32,
         places,
         places_left_out: left_out as u64,
-    };
-    Some((offsets, node.state_lsn()))
+    }
 }
 
 /// A partition whose offset is to be set.

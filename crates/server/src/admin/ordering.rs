@@ -49,10 +49,10 @@ pub(super) async fn ordering(
     // Another node may just have stored the change.
     let refreshed = broker.backend.refresh_settings().await;
     refreshed.map_err(|why| unavailable("unavailable", &why))?;
+    let is_consumer_group = super::custody::is_known(&broker, &group);
     let found = broker.with(|core| {
         let node = core.node();
-        let exists =
-            node.groups().groups().contains_key(&group) || node.shares().groups().contains_key(&group);
+        let exists = is_consumer_group || node.shares().groups().contains_key(&group);
         exists.then(|| (state(node, &visible, &group), node.state_lsn()))
     });
     let Some((mut ordering, after)) = found else {
@@ -88,6 +88,15 @@ fn ordering_key(node: &Node, group: &str, topic: TopicId) -> Option<OrderingKey>
     }
 }
 
+/// Describes the ordering key of a topic in a group; `None` if it has none.
+pub(super) fn of_topic(node: &Node, group: &str, topic: &str) -> Option<TopicOrdering> {
+    let key = ordering_key(node, group, node.topic_by_name(topic)?.id)?;
+    Some(TopicOrdering {
+        topic: topic.to_owned(),
+        order_by: key.to_string(),
+    })
+}
+
 /// Describes the order of a group, without a record.
 pub(super) fn state(node: &Node, visible: &Visibility, group: &str) -> Ordering {
     let former = node.groups().splits_in_former_order(&node.partitions(), group);
@@ -101,13 +110,11 @@ pub(super) fn state(node: &Node, visible: &Visibility, group: &str) -> Ordering 
             split_by: scheme.to_string(),
         })
     });
-    let topics = node.share_topics(group).into_iter().filter_map(|name| {
-        let key = ordering_key(node, group, node.topic_by_name(name)?.id)?;
-        visible.topic(name).then(|| TopicOrdering {
-            topic: name.to_owned(),
-            order_by: key.to_string(),
-        })
-    });
+    let topics = node
+        .share_topics(group)
+        .into_iter()
+        .filter(|name| visible.topic(name));
+    let topics = topics.filter_map(|name| of_topic(node, group, name));
     let mut ordering = Ordering {
         holds: former.is_empty(),
         pending: pending.collect(),

@@ -21,8 +21,10 @@ use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
 use crate::api::group_status::order_name;
+use crate::broker::backend::KafkaOffsets;
 use crate::broker::progress::GroupProgress;
 use crate::broker::recalling::with_estimates;
+use crate::broker::stopped::StoppedGroups;
 use crate::broker::{Broker, Core, ShareView};
 use crate::support::clock::wall_ms;
 
@@ -57,10 +59,16 @@ struct Seen {
 pub(super) struct Filter<'a> {
     /// Hidden ones have no row, and count in no sum.
     pub(super) visible: &'a Visibility,
-    /// Only those with this in their names have a row.
+    /// Only those with this in their names, in any case, have a row. It is in lower case.
     pub(super) part: &'a str,
     /// The most rows of topics, and of groups.
     pub(super) rows_max: usize,
+}
+
+impl Filter<'_> {
+    fn matches(&self, name: &str) -> bool {
+        self.part.is_empty() || name.to_lowercase().contains(self.part)
+    }
 }
 
 /// Takes an overview. `rates` is shared by all principals, and gets the numbers of hidden resources too.
@@ -73,10 +81,11 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
         }
         one.logs.len()
     });
+    let stopped = StoppedGroups::of(broker);
     let mut after = None;
     broker.in_portions(|core| {
         let now = core.group_clock.now(broker.clock.now());
-        after = groups(admin, core, now, after.as_deref(), &mut seen, filter);
+        after = groups(admin, core, now, &stopped, after.as_deref(), &mut seen, filter);
         after
             .as_ref()
             .map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
@@ -201,7 +210,7 @@ fn topic(core: &Core, topic: &Topic, seen: &mut Seen, filter: &Filter<'_>) {
     }
     seen.totals.topics += 1;
     seen.totals.partitions += topic.logs.len() as u64;
-    if !topic.name.contains(filter.part) {
+    if !filter.matches(&topic.name) {
         return;
     }
     if seen.topics.len() >= filter.rows_max {
@@ -223,15 +232,16 @@ fn groups(
     admin: &Admin,
     core: &mut Core,
     now: Now,
+    stopped: &StoppedGroups,
     after: Option<&str>,
     seen: &mut Seen,
     filter: &Filter<'_>,
 ) -> Option<String> {
-    let portion = core.node().groups().list_after(after, GROUPS_PORTION);
+    let portion = stopped.list_after(core.node(), after, GROUPS_PORTION);
     let last = portion.last()?.group_id.clone();
     for listed in portion {
         let (id, visible) = (&listed.group_id, filter.visible);
-        let (mut row, done) = group(core, now, &listed, &Visibility::All);
+        let (mut row, done) = group(core, now, &listed, stopped.offsets(id), &Visibility::All);
         let mut snapshot = None;
         if (row.divided > 0 || admin.monitor().suspects(id)) && seen.looks < LOOKS_MAX {
             seen.looks += 1;
@@ -260,7 +270,7 @@ fn groups(
         }
         if row.topics.iter().any(|name| !visible.topic(name)) {
             seen.hidden_rates.insert(id.clone());
-            (row, _) = group(core, now, &listed, visible);
+            (row, _) = group(core, now, &listed, stopped.offsets(id), visible);
         }
         row.unread = unread(row.unread, &counts, visible);
         let stalls = admin.monitor().stalls(core.node(), id, snapshot.as_ref());
@@ -278,7 +288,7 @@ fn add_group(mut row: GroupRow, seen: &mut Seen, filter: &Filter<'_>) {
     seen.totals.groups += 1;
     seen.totals.members += u64::from(row.members);
     seen.totals.unread = seen.totals.unread.saturating_add(row.unread);
-    if !row.group.contains(filter.part) {
+    if !filter.matches(&row.group) {
         return;
     }
     if seen.groups.len() >= filter.rows_max {
@@ -321,7 +331,13 @@ fn share_group(mut view: ShareView, seen: &mut Seen, filter: &Filter<'_>) {
 }
 
 /// The row of a group, and the sum of its committed offsets. Its unread records do not allow for splits yet.
-fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (GroupRow, i64) {
+fn group(
+    core: &Core,
+    now: Now,
+    listed: &Listed,
+    in_kafka: &KafkaOffsets,
+    visible: &Visibility,
+) -> (GroupRow, i64) {
     let node = core.node();
     let groups = node.groups();
     let id = &listed.group_id;
@@ -344,7 +360,7 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
     let mut names = BTreeSet::new();
     let mut done = 0_i64;
     let reading = GroupProgress::new(node, id, now);
-    for progress in reading.within(..).filter(|one| visible.topic(&one.topic.name)) {
+    for progress in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
         if progress.basis.is_read() {
             row.unread = row.unread.saturating_add(progress.lag());
         }

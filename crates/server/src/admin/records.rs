@@ -20,15 +20,17 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use serde::Deserialize;
 
+use super::durably::unavailable;
 use super::guard::is_local;
+use super::in_kafka;
 use super::messages::{BYTES_MAX, message, read_batches, read_off_worker};
 use super::model::FoundRecord;
-use super::routes::{Live, Rejection, broker, key_of, refused};
+use super::routes::{Live, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::no_partition;
 use crate::broker::Broker;
 
-/// Whether a request may see records, as far as permissions do not decide that.
+/// Whether a request may see records, and Kafka's unused topics and groups, as far as permissions do not decide that.
 ///
 /// Where Kafka has the permissions, a client that is no user of Kafka sees records only if it could fetch them from this
 /// node anyway: it is local, and a listener needs no login.
@@ -172,6 +174,29 @@ pub(super) struct Address {
     offset: i64,
 }
 
+/// Returns the reader of a partition, for a user who sees records. Unless the offset is known to be stable, a node first
+/// asks Kafka for the topic and its ends.
+async fn reader_for(
+    broker: &Broker,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<LogReader, Rejection> {
+    let current =
+        || broker.with(|core| LogReader::of(core.node(), (core.node().topic_by_name(topic)?.id, partition)));
+    let log_offset = |reader: &LogReader| SliceOffset::log_offset(offset, reader.end).unwrap_or(offset);
+    if let Some(reader) = current().filter(|reader| log_offset(reader) < reader.last_stable) {
+        return Ok(reader);
+    }
+    let outdated = in_kafka::refresh_topic(broker, SeesRecords(true), topic).await?;
+    let reader = current().ok_or_else(|| no_partition(topic, partition))?;
+    if outdated.contains(&partition) && log_offset(&reader) >= reader.end {
+        let text = format!("Kafka has not reported where {topic}-{partition} ends; retry");
+        return Err(unavailable("unavailable", &text).into());
+    }
+    Ok(reader)
+}
+
 pub(super) async fn record(
     State(admin): State<Admin>,
     Live(broker): Live,
@@ -183,9 +208,7 @@ pub(super) async fn record(
         let text = "Kafka decides who may read this record; read it with `anabranch consume`";
         return Err(refused(StatusCode::FORBIDDEN, "forbidden", text).into());
     }
-    let key = key_of(&broker, &topic, partition)?;
-    let reader = broker.with(|core| LogReader::of(core.node(), key));
-    let reader = reader.ok_or_else(|| no_partition(&topic, partition))?;
+    let reader = reader_for(&broker, &topic, partition, offset).await?;
     let (start, end) = (reader.start, reader.end);
     let offset = SliceOffset::log_offset(offset, end).unwrap_or(offset);
     let missing = |why: &str| {

@@ -270,7 +270,7 @@ impl FromRequestParts<Admin> for Live {
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Rows {
-    /// Only topics and groups whose name contains this.
+    /// Only topics and groups whose name contains this, in any case.
     contains: Option<String>,
     /// The most topics and the most groups to return: up to 1,000.
     limit: Option<usize>,

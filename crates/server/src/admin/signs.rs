@@ -52,6 +52,8 @@ pub(super) struct Signs {
     order: &'static str,
     /// The ordering keys that were tried, as in `elastic.order.by`; empty without any.
     order_by: String,
+    /// The group's setting `elastic.keepers`.
+    keepers: u16,
     /// The first item of the safety checklist under that order. It completes "the application ...".
     first_item: &'static str,
     /// Why `group enable` would reject them; `None` if it would not.
@@ -216,6 +218,7 @@ pub(super) async fn signs(
     let is_unordered = order_by.as_ref().is_none_or(OrderBy::is_empty)
         && broker.with(|core| is_unordered(core.node(), &group));
     let given = order_by.clone();
+    let keepers = broker.with(|core| core.node().keepers_of(&group));
     let inquiry = Inquiry {
         group,
         is_unordered,
@@ -234,6 +237,7 @@ pub(super) async fn signs(
     Ok(Json(Signs {
         order: if is_unordered { "none" } else { "key" },
         order_by: found.order_by,
+        keepers,
         first_item: first_item(is_unordered, given.as_ref().unwrap_or(found.stored.order_by())),
         rejection: found.rejection,
         signs: report.signs.sentences().cloned().collect(),
@@ -269,7 +273,9 @@ pub(super) async fn examine(broker: Arc<Broker>, inquiry: Inquiry) -> Result<Exa
     let now = broker.clock.now();
     let found = broker.with(|core| {
         let node = core.node();
-        node.groups().groups().get(group)?;
+        if in_kafka.is_empty() {
+            node.groups().groups().get(group)?;
+        }
         let members = node.groups().members(core.group_clock.now(now), group).len();
         Some((
             topics_of(node, group, &in_kafka),

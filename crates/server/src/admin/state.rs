@@ -162,7 +162,7 @@ impl Admin {
             &mut rates,
             &overview::Filter {
                 visible,
-                part,
+                part: &part.to_lowercase(),
                 rows_max,
             },
         )

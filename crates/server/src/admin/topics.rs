@@ -16,11 +16,16 @@ use axum::{Extension, Json};
 use serde::Deserialize;
 
 use super::durably::durable;
+use super::in_kafka;
 use super::model::{Config, Reader, Topic, TopicPartition};
+use super::nodes::Origin;
+use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::view::mode_name;
 use super::visibility::Visibility;
+use crate::broker::backend::KafkaOffsets;
 use crate::broker::progress;
+use crate::broker::stopped::StoppedGroups;
 use crate::broker::{Broker, Core};
 
 /// Kafka's number of the resource type.
@@ -34,17 +39,51 @@ pub(super) struct Part {
     from: Option<usize>,
     /// The most partitions to return: up to 1,000.
     limit: Option<usize>,
+    /// In upstream mode: respond with what the topic's node knows, and ask neither Kafka nor the other nodes.
+    #[serde(default)]
+    local: bool,
 }
 
 pub(super) async fn topic(
     Live(broker): Live,
+    origin: Origin,
+    sees_records: SeesRecords,
     Path(name): Path<String>,
     Extension(visible): Extension<Visibility>,
     Query(part): Query<Part>,
 ) -> Result<Json<Topic>, Rejection> {
-    let (topic, after) = look(&broker, &visible, &name, &part).ok_or_else(|| no_topic(&name))?;
+    let mut missing = None;
+    if !part.local {
+        // A topic that the engine has is worth showing while Kafka does not respond.
+        missing = in_kafka::refresh_topic(&broker, sees_records, &name).await.err();
+    }
+    let found = look(&broker, &visible, &name, &part);
+    let (mut topic, after) = found.ok_or_else(|| missing.unwrap_or_else(|| no_topic(&name).into()))?;
+    if !part.local {
+        add_other_nodes(&broker, origin, &mut topic).await;
+    }
     durable(&broker, after).await?;
     Ok(Json(topic))
+}
+
+/// Adds the groups that read a topic at the other nodes.
+async fn add_other_nodes(broker: &Broker, origin: Origin, topic: &mut Topic) {
+    // The topic's node asks, also if another node has passed the request on.
+    let origin = Origin {
+        is_relayed: false,
+        ..origin
+    };
+    let uri = format!("/api/v1/topics/{}?limit=0&local=true", topic.topic);
+    let (others, _) = origin.ask::<Topic>(broker, uri).await;
+    for other in others.into_iter().filter(|other| other.id == topic.id) {
+        topic.readers.extend(other.readers);
+        topic.readers_left_out += other.readers_left_out;
+        topic.has_hidden_groups |= other.has_hidden_groups;
+    }
+    topic.readers.sort_by(|one, other| one.group.cmp(&other.group));
+    topic.readers.dedup_by(|one, other| one.group == other.group);
+    topic.readers_left_out += topic.readers.len().saturating_sub(ADMIN_ROWS_MAX) as u64;
+    topic.readers.truncate(ADMIN_ROWS_MAX);
 }
 
 pub(super) fn no_topic(name: &str) -> Response {
@@ -68,7 +107,8 @@ pub(super) fn id_text(id: TopicId) -> String {
 fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
     let limit = part.limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
     let from = part.from.unwrap_or(0);
-    let (mut topic, logs, after) = broker.with(|core| see(core, visible, name, from, limit))?;
+    let stopped = StoppedGroups::of(broker);
+    let (mut topic, logs, after) = broker.with(|core| see(core, &stopped, visible, name, from, limit))?;
     let records = broker.backend.records();
     topic.bytes = logs.iter().filter_map(|log| records.size(*log)).sum();
     for (partition, log) in topic.partitions.iter_mut().zip(logs.into_iter().skip(from)) {
@@ -82,6 +122,7 @@ fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> 
 /// Returns a topic without its sizes, the logs of all its partitions, and the entry that makes it durable.
 fn see(
     core: &Core,
+    stopped: &StoppedGroups,
     visible: &Visibility,
     name: &str,
     from: usize,
@@ -105,7 +146,7 @@ fn see(
         .resource(TOPIC, name)
         .and_then(|topic| node.describe_configs(&topic, None));
     let entries = entries.ok().filter(|_| visible.topic_configs(name));
-    let mut readers = readers(core, found.id);
+    let mut readers = readers(core, stopped, found.id);
     readers.retain(|id, _| visible.group(id));
     let shown = readers.len().min(ADMIN_ROWS_MAX);
     let topic = Topic {
@@ -120,7 +161,12 @@ fn see(
         partitions_left_out: found.logs.len().saturating_sub(from + listed.len()) as u64,
         configs: entries.unwrap_or_default().into_iter().map(config).collect(),
         readers_left_out: (readers.len() - shown) as u64,
-        has_hidden_groups: node.groups().groups().keys().any(|id| !visible.group(id)),
+        has_hidden_groups: node
+            .groups()
+            .groups()
+            .keys()
+            .chain(stopped.ids())
+            .any(|id| !visible.group(id)),
         readers: readers.into_values().take(shown).collect(),
     };
     Some((topic, found.logs.clone(), node.state_lsn()))
@@ -142,15 +188,19 @@ pub(super) fn config(entry: ConfigEntry) -> Config {
     }
 }
 
-fn readers(core: &Core, topic: TopicId) -> BTreeMap<String, Reader> {
+fn readers(core: &Core, stopped: &StoppedGroups, topic: TopicId) -> BTreeMap<String, Reader> {
     let node = core.node();
     let mut readers = BTreeMap::new();
-    for id in node.groups().groups().keys() {
+    let keys = (topic, i32::MIN)..=(topic, i32::MAX);
+    for id in node.groups().groups().keys().chain(stopped.ids()) {
+        let stored = stopped.offsets(id).range(keys.clone());
+        let stored = stored.filter(|(key, _)| node.groups().cursor_of(id, **key).is_none());
+        let stored = KafkaOffsets::from_iter(stored.map(|(key, offset)| (*key, *offset)));
         let mut reader = Reader {
             group: id.clone(),
             ..Reader::default()
         };
-        for progress in progress::of(node, id, (topic, i32::MIN)..=(topic, i32::MAX)) {
+        for progress in progress::of(node, id, keys.clone()).chain(progress::in_kafka(node, &stored)) {
             reader.partitions += 1;
             reader.lag = reader.lag.saturating_add(progress.lag());
         }

@@ -279,13 +279,7 @@ pub(crate) fn list(call: Call<'_>, request: ListGroupsRequest) -> Result<Pending
     let (listed, after) = call
         .broker
         .group_read(|coordinator, _| coordinator.list(&request.states_filter, &request.types_filter));
-    let group = |one: anabranch_core::group::Listed| ListedGroup {
-        group_id: one.group_id,
-        protocol_type: one.protocol_type,
-        group_state: one.state.to_owned(),
-        group_type: one.group_type.to_owned(),
-    };
-    groups.extend(listed.into_iter().map(group));
+    groups.extend(listed.into_iter().map(listed_group));
     call.after(
         &ListGroupsResponse {
             groups,
@@ -293,6 +287,15 @@ pub(crate) fn list(call: Call<'_>, request: ListGroupsRequest) -> Result<Pending
         },
         after,
     )
+}
+
+pub(crate) fn listed_group(listed: anabranch_core::group::Listed) -> ListedGroup {
+    ListedGroup {
+        group_id: listed.group_id,
+        protocol_type: listed.protocol_type,
+        group_state: listed.state.to_owned(),
+        group_type: listed.group_type.to_owned(),
+    }
 }
 
 pub(crate) fn describe(call: Call<'_>, request: DescribeGroupsRequest) -> Result<Pending, Close> {

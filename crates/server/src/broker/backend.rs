@@ -208,9 +208,10 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Waits until the engine has a topic and the present ends of its logs, if the topic exists.
-    fn refresh_topic<'a>(&'a self, _topic: &'a str) -> Later<'a, ()> {
-        Box::pin(async { Ok(()) })
+    /// Waits until the engine has a topic and the present ends of its logs, if the topic exists. Returns the partitions
+    /// whose leaders have not reported.
+    fn refresh_topic<'a>(&'a self, _topic: &'a str) -> Later<'a, BTreeSet<i32>> {
+        Box::pin(async { Ok(BTreeSet::new()) })
     }
 
     /// Waits until the engine has the settings that other brokers have changed.
@@ -236,6 +237,16 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the committed offsets of a group that the engine does not have.
     fn stored_offsets<'a>(&'a self, _group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(async { Ok(KafkaOffsets::new()) })
+    }
+
+    /// Describes a group at its other coordinator, with its offsets in the topics that `is_wanted`; `None` if there is
+    /// no such group. The caller has checked that its user may ask there.
+    fn kafka_group<'a>(
+        &'a self,
+        _group: &'a str,
+        _is_wanted: &'a (dyn Fn(&str) -> bool + Sync),
+    ) -> Later<'a, Option<KafkaGroup>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Returns the latest known offsets of the groups whose members have left, and whose cursors the engine has dropped.
@@ -276,6 +287,16 @@ pub(crate) struct Identity {
     pub(crate) instance: Vec<u8>,
     /// No ACL opens a topic or group whose name begins with this.
     pub(crate) hidden_prefix: Option<&'static str>,
+}
+
+/// A group that does not use this broker, as Kafka describes it.
+pub(crate) struct KafkaGroup {
+    /// Its state under Kafka's names.
+    pub(crate) state: String,
+    pub(crate) members: usize,
+    /// Where those are, as a clause; `None` without members.
+    pub(crate) whereabouts: Option<String>,
+    pub(crate) offsets: KafkaOffsets,
 }
 
 /// Why a request does not have its group held. Each reason is a clause.

@@ -23,6 +23,7 @@ mod settings;
     reason = "a method path is not generic over its type's lifetime"
 )]
 mod shares;
+pub(crate) mod stopped;
 pub(crate) mod timed_lock;
 pub(crate) mod unread;
 

@@ -158,7 +158,7 @@ impl<'a> GroupProgress<'a> {
         let start = self.node.groups().start_without_commit(self.now, self.group, key);
         let start =
             start.filter(|start| self.reads(&progress.topic.name) && progress.records_from(*start) > 0);
-        progress.committed = start.unwrap_or(progress.end);
+        progress.committed = start.map_or(progress.end, |start| start.max(progress.start));
         progress.basis = start.map_or(Basis::Assignment, |_| Basis::Start);
         Some(progress)
     }

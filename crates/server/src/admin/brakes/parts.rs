@@ -353,7 +353,8 @@ impl<'a> PartRequest<'a> {
 
     async fn refresh(&self, topic: &str) -> Result<(), Rejection> {
         let refreshed = self.broker.backend.refresh_topic(topic).await;
-        refreshed.map_err(|why| unavailable("unavailable", &why).into())
+        refreshed.map_err(|why| unavailable("unavailable", &why))?;
+        Ok(())
     }
 
     /// Samples the group's topics for the keys that get this kind of brake only now, and judges the sample.

@@ -42,6 +42,7 @@ use super::state::Admin;
 use super::visibility::Visibility;
 use super::{custody, groups};
 use crate::broker::apart::GroupApart;
+use crate::broker::backend::KafkaOffsets;
 use crate::broker::{Broker, Core, lags, unread};
 use apart::Report;
 use backlog::add_backlog;
@@ -79,10 +80,8 @@ pub(super) async fn lag(
     Extension(visible): Extension<Visibility>,
     Path(group): Path<String>,
 ) -> Result<Json<LagHistory>, Rejection> {
-    if !broker.with(|core| {
-        core.node().groups().groups().contains_key(&group)
-            || core.node().shares().groups().contains_key(&group)
-    }) {
+    let is_share_group = broker.with(|core| core.node().shares().groups().contains_key(&group));
+    if !is_share_group && !custody::is_known(&broker, &group) {
         return Err(no_group(&group));
     }
     Ok(Json(LagHistory {
@@ -124,7 +123,7 @@ pub(super) async fn take(
     let mut set_apart = None;
     let snapshot = broker.look_at(&group, &counted).map(|(snapshot, _)| snapshot);
     let facts = broker.with(|core| {
-        let mut facts = members(&broker, core, &group)?;
+        let mut facts = members(&broker, core, &group, &in_kafka)?;
         let apart = GroupApart::of(core.node(), &group);
         add_backlog(
             &mut facts,
@@ -149,7 +148,9 @@ pub(super) async fn take(
         facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
         Some(facts)
     });
-    let mut facts = facts.ok_or_else(|| no_group(&group))?;
+    let Some(mut facts) = facts else {
+        return super::in_kafka::health(&broker, &visible, SeesRecords(sees_records), group).await;
+    };
     facts.may_be_elsewhere = broker.backend.has_other_coordinators();
     let custody = broker.backend.custody(&group);
     let passed = custody.as_ref().filter(|custody| custody.state == "passed");
@@ -282,10 +283,11 @@ fn add_losses(health: &mut Health, core: &Core, visible: &Visibility) {
 }
 
 /// Starts the facts of a group with its members; `None` if there is no such group.
-fn members(broker: &Broker, core: &Core, group: &str) -> Option<Facts> {
+fn members(broker: &Broker, core: &Core, group: &str, in_kafka: &KafkaOffsets) -> Option<Facts> {
     let groups = core.node().groups();
     // A node forgets a passed group when its last member has failed.
-    if !groups.groups().contains_key(group) && groups.failing_records(group).is_empty() {
+    if !groups.groups().contains_key(group) && groups.failing_records(group).is_empty() && in_kafka.is_empty()
+    {
         return None;
     }
     let now = core.group_clock.now(broker.clock.now());

@@ -21,7 +21,7 @@ use super::messages::read_off_worker;
 use super::model::{Decision, GroupHistory, HistoryEntry, Verdict};
 use super::routes::{Live, Rejection, refused};
 use super::visibility::{Visibility, replace_topics};
-use super::{decisions, order_watch};
+use super::{decisions, order_watch, ordering};
 use crate::broker::Broker;
 
 /// Which entries are asked for.
@@ -72,8 +72,15 @@ fn list(
     let decisions = broker.with(|core| decisions::of_group(core, visible, &group));
     let mut entries: Vec<HistoryEntry> = decisions.into_iter().map(of_decision).collect();
     let mut hidden = BTreeSet::new();
+    let mut topics: BTreeSet<String> = broker.with(|core| {
+        let read = core.node().share_topics(&group).into_iter();
+        read.filter(|topic| visible.topic(topic))
+            .map(str::to_owned)
+            .collect()
+    });
     for event in history.events() {
         if event.topic.is_empty() || visible.topic(&event.topic) {
+            topics.insert(event.topic.clone());
             entries.push(of_event(event));
         } else {
             hidden.insert(event.topic);
@@ -92,8 +99,15 @@ fn list(
             broker.with(|core| visible.redact(core.node(), &group, &mut entry.text));
         }
     }
+    let ordering_keys = broker.with(|core| {
+        let keys = topics
+            .iter()
+            .filter_map(|topic| ordering::of_topic(core.node(), &group, topic));
+        keys.collect()
+    });
     GroupHistory {
         group,
+        ordering_keys,
         begins_ms: history.begins_ms(),
         entries,
         has_earlier: earlier > 0,

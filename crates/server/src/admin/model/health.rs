@@ -14,7 +14,7 @@ pub struct Health {
     /// Id of the group.
     pub group: String,
     /// `suspending`, `suspended`, `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `deferring`,
-    /// `set-apart`, `open-transaction`, `caught-up`, `hot-key`, `falling-behind` or `backlog`.
+    /// `set-apart`, `open-transaction`, `caught-up`, `hot-key`, `falling-behind`, `backlog` or `on-kafka`.
     pub condition: String,
     /// The condition as one sentence.
     pub summary: String,

@@ -14,6 +14,9 @@ pub struct GroupHistory {
     pub entries: Vec<HistoryEntry>,
     /// Whether `limit` has left out earlier entries.
     pub has_earlier: bool,
+    /// The topics in which the route `owners` takes the value of an ordering key, and not a record's key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ordering_keys: Vec<super::TopicOrdering>,
 }
 
 /// Something that has happened to a group, or that the planner has decided or refused.

@@ -117,7 +117,7 @@ pub struct GroupRow {
     pub group: String,
     /// State under Kafka's names: `Stable`, `Empty`, ...
     pub state: String,
-    /// `Consumer`, `Classic` or `Share`.
+    /// `Consumer`, `Classic` or `Share`; at a node `Unknown` for a group that has had no members for some minutes.
     pub kind: String,
     /// Whether the broker assigns its partitions, so that `GET /api/v1/groups/{group}` knows it.
     pub assigned_here: bool,

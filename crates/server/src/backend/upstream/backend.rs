@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
+use anabranch_core::limits::TOPIC_NAME_BYTES_MAX;
 use anabranch_core::node::Node;
 use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Scan, Source};
@@ -29,7 +30,9 @@ use tokio::time::{Instant, timeout};
 
 use super::skip::HeldGroup;
 use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
-use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, NotHeld, Statistics, TimeLookup};
+use crate::broker::backend::{
+    Backend, Hold, Identity, KafkaGroup, KafkaOffsets, Later, NotHeld, Statistics, TimeLookup,
+};
 use crate::broker::bottleneck::Bottleneck;
 use crate::broker::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::broker::retention::RetentionLimits;
@@ -312,16 +315,23 @@ impl Backend for Shard {
         })
     }
 
-    fn refresh_topic<'a>(&'a self, topic: &'a str) -> Later<'a, ()> {
+    fn refresh_topic<'a>(&'a self, topic: &'a str) -> Later<'a, BTreeSet<i32>> {
         let refresh = async move {
-            let adopted = topics::adopt(self, &topics::missing(self, [topic])).await;
+            if topic.len() > TOPIC_NAME_BYTES_MAX {
+                return Ok(BTreeSet::new());
+            }
+            let adopted = topics::adopt(self, &[topic.to_owned()]).await;
             adopted.map_err(|failure| format!("cannot look up topic {topic:?} in Kafka: {failure}"))?;
             let logs = self
                 .host
                 .0
                 .with(|core| Some(core.node().topic_by_name(topic)?.logs.clone()));
-            self.logs.refresh(&logs.unwrap_or_default()).await;
-            Ok(())
+            let logs = logs.unwrap_or_default();
+            let reports = self.logs.refresh(&logs).await;
+            let silent = (0..)
+                .zip(&logs)
+                .filter(|(_, log)| !matches!(reports.get(*log), Some(Ok(_))));
+            Ok(silent.map(|(partition, _)| partition).collect::<BTreeSet<i32>>())
         };
         let late = "Kafka has not described the topic in time; retry";
         Box::pin(async move { timeout(KAFKA_WAIT_MAX, refresh).await.or(Err(late))? })
@@ -346,6 +356,14 @@ impl Backend for Shard {
 
     fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(shown::kafka_offsets(self, group))
+    }
+
+    fn kafka_group<'a>(
+        &'a self,
+        group: &'a str,
+        is_wanted: &'a (dyn Fn(&str) -> bool + Sync),
+    ) -> Later<'a, Option<KafkaGroup>> {
+        Box::pin(shown::kafka_group(self, group, is_wanted))
     }
 
     fn offsets_of_empty_groups(&self) -> Vec<(String, Arc<KafkaOffsets>)> {

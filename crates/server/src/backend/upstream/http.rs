@@ -6,6 +6,7 @@ use axum::response::Response;
 
 use super::Shard;
 use crate::admin::routes::refused;
+use crate::broker::backend::Backend;
 
 /// Returns whether a route below `/api/v1/` is served. A new one is not, until it is listed here.
 fn is_served(method: &Method, route: &str) -> bool {
@@ -50,7 +51,10 @@ pub(super) fn reject(shard: &Shard, request: &Request) -> Option<Response> {
         return None;
     }
     if !shard.is_owner {
-        let text = format!("this node is a standby; {}", owner_of(shard));
+        let text = match shard.outage() {
+            Some(outage) => format!("this node is not ready: {}", outage.trim_end()),
+            None => format!("this node is a standby; {}", owner_of(shard)),
+        };
         return Some(refused(StatusCode::SERVICE_UNAVAILABLE, "standby", &text));
     }
     let text = "not available in upstream mode: read records, change topics and reset offsets with a Kafka client \

@@ -18,7 +18,7 @@
 //! | `shared_logins` | the connections that clients with the same credentials share |
 //! | `peers` | requests to the other nodes |
 //! | `liveness` | which of Kafka's brokers are silent |
-//! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
+//! | `shown` | the nodes, and Kafka's groups and offsets, for the HTTP API |
 //! | `skip` | holding a group while an operator skips a record |
 //! | `backend` | the shard as the broker sees it |
 //! | `api`, `http` | what is served, forwarded or rejected |
@@ -49,6 +49,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anabranch_upstream::cluster::Cluster;
 use anabranch_upstream::directory::{Directory, Item, Profile};
 use anabranch_upstream::nodes::View;
+use anabranch_upstream::shard::empty_groups;
 use anabranch_upstream::shard::spread::{Layout, Location};
 use tokio::sync::{Semaphore, watch};
 
@@ -109,6 +110,11 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
+    /// Returns whether the shard follows the offsets of a group whose members have left. The engine may have forgotten it.
+    fn has_stopped(&self, group: &str) -> bool {
+        empty_groups::offsets(self).iter().any(|(id, _)| id == group)
+    }
+
     /// Returns whether a topic is placed on another node, and that node is alive.
     fn has_other_leader(&self, topic: &str) -> bool {
         let item = Item::Topic(topic);

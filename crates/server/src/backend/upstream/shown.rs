@@ -1,4 +1,4 @@
-//! What the HTTP API shows of a deployment, and of the offsets that only Kafka has.
+//! What the HTTP API shows of a deployment, and of the groups and offsets that only Kafka has.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,12 +6,13 @@ use std::time::Duration;
 use anabranch_client::Address;
 use anabranch_core::ids::LogId;
 use anabranch_upstream::nodes::{Node, Placement};
-use anabranch_upstream::placeholder;
 use anabranch_upstream::shard::topics;
+use anabranch_upstream::{Failure, Membership, placeholder};
+use anabranch_wire::ErrorCode;
 
-use super::Shard;
+use super::{RESERVED_PREFIX, Shard};
 use crate::admin::model::{Cluster, ClusterKnot, ClusterNode, ClusterShard};
-use crate::broker::backend::KafkaOffsets;
+use crate::broker::backend::{KafkaGroup, KafkaOffsets};
 
 /// How long a response waits for Kafka's offsets.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -97,7 +98,7 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
 }
 
 /// Returns the offsets that a group has in Kafka and not here, and updates the bounds of their logs. They are empty
-/// for a group that has never used this shard: the HTTP port must not open Kafka's other groups.
+/// for a group that does not use this shard: not every user of the HTTP port may see Kafka's other groups.
 ///
 /// # Errors
 /// Why the offsets of a group without members are not known.
@@ -106,7 +107,7 @@ pub(crate) async fn kafka_offsets(shard: &Shard, group: &str) -> Result<KafkaOff
     let (lacks_offsets, has_members) = broker.with(|core| {
         let groups = core.node().groups();
         let has_members = groups.has_members(group);
-        let lacks_offsets = groups.groups().get(group).is_some_and(|state| {
+        let lacks_offsets = groups.groups().get(group).map(|state| {
             let topics = BTreeSet::from_iter(state.cursors.keys().map(|(topic, _)| *topic));
             let topics = topics.into_iter().filter_map(|id| core.node().topic_by_id(id));
             let partitions: usize = topics.map(|topic| topic.logs.len()).sum();
@@ -114,42 +115,89 @@ pub(crate) async fn kafka_offsets(shard: &Shard, group: &str) -> Result<KafkaOff
         });
         (lacks_offsets, has_members)
     });
-    if !lacks_offsets {
+    if !lacks_offsets.unwrap_or_else(|| shard.has_stopped(group)) {
         return Ok(KafkaOffsets::new());
     }
+    match in_time(committed(shard, group, &|_| true)).await {
+        Ok(offsets) => Ok(offsets.unwrap_or_default()),
+        // The members and their splits are worth showing without them.
+        Err(_) if has_members => Ok(KafkaOffsets::new()),
+        Err(why) => Err(format!("the group's offsets in Kafka are not known: {why}")),
+    }
+}
+
+/// Describes a group in Kafka, with its offsets in the wanted topics; `None` if it has neither members nor offsets.
+///
+/// # Errors
+/// Why that is not known.
+pub(super) async fn kafka_group(
+    shard: &Shard,
+    group: &str,
+    is_wanted: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Option<KafkaGroup>, String> {
+    // Kafka's protocol cannot carry a longer id.
+    if group.starts_with(RESERVED_PREFIX) || i16::try_from(group.len()).is_err() {
+        return Ok(None);
+    }
     let asked = async {
-        let committed = placeholder::committed(&shard.node.cluster, group, None, false).await?;
-        let missing = topics::missing(shard, committed.keys().map(String::as_str));
-        topics::adopt(shard, &missing).await?;
-        let (mut offsets, mut logs) = (KafkaOffsets::new(), Vec::<LogId>::new());
-        broker.with(|core| {
-            let node = core.node();
-            for (name, partitions) in &committed {
-                let Some(topic) = node.topic_by_name(name) else {
-                    continue;
-                };
-                for one in partitions.values().filter(|one| one.offset >= 0) {
-                    let key = (topic.id, one.partition);
-                    if let Some(log) = topic.log(one.partition)
-                        && node.groups().cursor_of(group, key).is_none()
-                    {
-                        offsets.insert(key, one.offset);
-                        logs.push(log);
-                    }
+        let own_name = shard.settings.placeholder_name();
+        let membership = Membership::of(&shard.node.cluster, group, &own_name).await?;
+        let offsets = match committed(shard, group, is_wanted).await {
+            Err(Failure::Rejected(ErrorCode::GroupIdNotFound)) => None,
+            offsets => offsets?,
+        };
+        Ok((membership.members > 0 || offsets.is_some()).then(|| KafkaGroup {
+            state: membership.state,
+            members: membership.members,
+            whereabouts: membership.whereabouts,
+            offsets: offsets.unwrap_or_default(),
+        }))
+    };
+    let described = in_time(asked).await;
+    described.map_err(|why| format!("Kafka has not described group {group:?} to the node: {why}"))
+}
+
+async fn in_time<T>(asked: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
+    let late = |_| format!("no response within {} s", WAIT_MAX.as_secs());
+    let response = tokio::time::timeout(WAIT_MAX, asked).await.map_err(late)?;
+    response.map_err(|failure| failure.to_string())
+}
+
+/// Returns a group's offsets in Kafka, in the partitions of the wanted topics that have no cursor here. Adopts those
+/// topics, and updates their bounds. `None`: the group has no offset in any topic.
+async fn committed(
+    shard: &Shard,
+    group: &str,
+    is_wanted: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Option<KafkaOffsets>, Failure> {
+    let mut committed = placeholder::committed(&shard.node.cluster, group, None, false).await?;
+    if committed.is_empty() {
+        return Ok(None);
+    }
+    committed.retain(|name, _| is_wanted(name));
+    let missing = topics::missing(shard, committed.keys().map(String::as_str));
+    topics::adopt(shard, &missing).await?;
+    let mut offsets = KafkaOffsets::new();
+    let mut logs = Vec::<LogId>::new();
+    shard.host.0.with(|core| {
+        let node = core.node();
+        for (name, partitions) in &committed {
+            let Some(topic) = node.topic_by_name(name) else {
+                continue;
+            };
+            for fetched in partitions.values().filter(|fetched| fetched.offset >= 0) {
+                let key = (topic.id, fetched.partition);
+                if let Some(log) = topic.log(fetched.partition)
+                    && node.groups().cursor_of(group, key).is_none()
+                {
+                    offsets.insert(key, fetched.offset);
+                    logs.push(log);
                 }
             }
-        });
-        shard.logs.refresh(&logs).await;
-        Ok::<_, anabranch_upstream::Failure>(offsets)
-    };
-    let why = match tokio::time::timeout(WAIT_MAX, asked).await {
-        Ok(Ok(offsets)) => return Ok(offsets),
-        // The members and their splits are worth showing without them.
-        _ if has_members => return Ok(KafkaOffsets::new()),
-        Ok(Err(failure)) => failure.to_string(),
-        Err(_) => format!("no response within {} s", WAIT_MAX.as_secs()),
-    };
-    Err(format!("the group's offsets in Kafka are not known: {why}"))
+        }
+    });
+    shard.logs.refresh(&logs).await;
+    Ok(Some(offsets))
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ impl<'a> HeldGroup<'a> {
         partition: i32,
     ) -> Result<Option<Self>, NotHeld> {
         let broker = &shard.host.0;
-        if !broker.with(|core| core.node().groups().groups().contains_key(group)) {
+        if !broker.with(|core| core.node().groups().groups().contains_key(group)) && !shard.has_stopped(group)
+        {
             return Ok(None);
         }
         let failed =

@@ -1,6 +1,7 @@
-//! The metrics of a group whose members have all left the node.
+//! The metrics, lists and pages of a group whose members have all left the node.
 
-use anabranch_wire::msg::DeleteGroupsRequest;
+use anabranch_wire::msg::{DeleteGroupsRequest, ListGroupsRequest};
+use serde_json::json;
 
 use super::passage::custody;
 use super::*;
@@ -84,7 +85,7 @@ async fn go_down(node: &Node) {
         .client
         .call_coordinator(1, &request::leave(&member.joined))
         .await;
-    until(async || status(node, "health").await == 404).await;
+    until(async || status(node, "reset-plan?topic=t&partition=0&offset=0").await == 404).await;
     until_lag_is(node, Some(2.0)).await;
 }
 
@@ -139,6 +140,87 @@ async fn a_group_that_is_down_keeps_its_lag_and_its_stay_over_a_restart_until_ka
         0
     );
     until(async || find_metric(&node, MEMBERS).await.is_none()).await;
+}
+
+/// Checks that all lists and the group's own routes have it, with a lag of 2.
+async fn check_is_shown(node: &Node) {
+    let overview = spread::get(node, "overview").await;
+    let row = &overview["groups"][0];
+    let shown = json!([
+        row["group"],
+        row["state"],
+        row["lag"],
+        row["unread"],
+        row["topics"]
+    ]);
+    assert_eq!(shown, json!(["g", "Empty", 2, 2, ["t"]]), "{overview}");
+    assert_eq!(overview["totals"]["unread"], 2);
+    let readers = json!([{"group": "g", "lag": 2, "partitions": 1}]);
+    assert_eq!(spread::get(node, "topics/t").await["readers"], readers);
+    let health = spread::get(node, "groups/g/health").await;
+    assert_eq!(
+        json!([health["condition"], health["unread"]]),
+        json!(["no-members", 2])
+    );
+    assert_eq!(
+        spread::get(node, "groups/g/offsets").await["places"][0]["committed"],
+        1
+    );
+    for route in ["lag", "custody", "brakes", "ordering", "signs"] {
+        assert_eq!(status(node, route).await, 200, "{route}");
+    }
+    for (states, count) in [(&[][..], 1), (&["empty"], 1), (&["Stable"], 0)] {
+        let request = ListGroupsRequest {
+            states_filter: states.iter().map(|state| (*state).to_owned()).collect(),
+            types_filter: vec!["Classic".to_owned(), "Consumer".to_owned()],
+        };
+        assert_eq!(
+            client(node).await.call(5, &request).await.groups.len(),
+            count,
+            "{states:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_group_that_has_just_stopped_is_shown_with_its_lag() {
+    let (_kafka, node) = start().await;
+    visit(&node).await;
+    check_is_shown(&node).await;
+}
+
+#[tokio::test]
+async fn a_group_that_the_engine_has_forgotten_is_shown_and_takes_requests_until_it_is_released() {
+    let kafka = with_three_records().await;
+    let node = start_forgetful(&kafka).await;
+    go_down(&node).await;
+    check_is_shown(&node).await;
+    for (verb, body) in [
+        ("limit", r#"{"records_per_second":5}"#),
+        ("limit", r#"{"records_per_second":null}"#),
+        ("suspend", "{}"),
+        ("continue", "{}"),
+        ("enable", "{}"),
+        ("release", "{}"),
+    ] {
+        let path = format!("/api/v1/groups/g/{verb}");
+        let response = http_post(node.http_address().unwrap(), &path, body).await;
+        assert_eq!(parts(&response).0, 200, "{verb}: {response}");
+    }
+    until(async || spread::get(&node, "overview").await["groups"] == json!([])).await;
+}
+
+#[tokio::test]
+async fn a_record_is_skipped_for_a_group_that_the_engine_has_forgotten() {
+    let kafka = with_three_records().await;
+    let node = start_forgetful(&kafka).await;
+    go_down(&node).await;
+    let record = r#"{"topic":"t","partition":0,"offset":1}"#;
+    let response = http_post(node.http_address().unwrap(), "/api/v1/groups/g/skip", record).await;
+    assert_eq!(parts(&response).0, 200, "{response}");
+    let mut direct = kafka.client().await;
+    until(async || direct.call(5, &request::offset()).await.topics[0].partitions[0].committed_offset == 2)
+        .await;
 }
 
 #[tokio::test]

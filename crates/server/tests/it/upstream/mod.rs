@@ -19,6 +19,7 @@ pub(crate) mod link;
 mod mirror;
 mod new_coordinator;
 mod owners;
+mod pages;
 mod passage;
 mod reads;
 mod records;

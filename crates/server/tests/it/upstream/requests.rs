@@ -182,7 +182,8 @@ async fn a_pattern_adopts_only_the_topics_that_it_matches() {
     };
     assert_eq!(client(&node).await.call(1, &request).await.error_code, 0);
     for (name, status) in names.into_iter().zip([200, 200, 404]) {
-        let page = http_get(node.http_address().unwrap(), &format!("/api/v1/topics/{name}")).await;
+        let path = format!("/api/v1/topics/{name}?local=true");
+        let page = http_get(node.http_address().unwrap(), &path).await;
         assert_eq!(parts(&page).0, status, "{name}");
     }
 }

@@ -126,7 +126,7 @@ impl<H: Host> Mirror<H> {
         let found = self.compare_members().await?.ok_or(NotTaken::Rebalancing)?;
         let passage = lock(&self.lock.passage);
         let members = self.check_copy(&passage, urgency)?;
-        if urgency == Urgency::Planned && !passage.is_draining && !found.is_stable {
+        if urgency == Urgency::Planned && !passage.is_draining && !found.is_stable() {
             return Err(NotTaken::Rebalancing);
         }
         if found.protocol.is_none() && members.iter().any(Member::is_classic) {

@@ -13,16 +13,20 @@ use anabranch_wire::msg::*;
 use super::{Handled, Shard, configured, group, learn, topic, versions};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names};
+use crate::broker::stopped::{StoppedGroups, UNKNOWN_TYPE};
 use crate::net::connection::Close;
 
-/// Lists the groups that the shard knows. Kafka lists them all.
+/// Lists the groups that the shard knows, and those that have stopped there. Kafka lists them all.
 pub(super) fn list(shard: &Shard, call: Call<'_>, mut request: ListGroupsRequest) -> Handled {
     if !shard.is_owner {
         return call.now(&ListGroupsResponse::default());
     }
     let types = std::mem::take(&mut request.types_filter);
     call.prepare(|mut call| async move {
-        let (known, _) = call.broker.group_read(|groups, _| groups.list(&[], &[]));
+        let stopped = StoppedGroups::of(&call.broker);
+        let mut known = call
+            .broker
+            .with(|core| stopped.list_after(core.node(), None, usize::MAX));
         let shares = api::share::members::listed(&call.broker, &request);
         let resources = known
             .iter()
@@ -30,21 +34,31 @@ pub(super) fn list(shard: &Shard, call: Call<'_>, mut request: ListGroupsRequest
             .chain(shares.iter().map(|listed| group(&listed.group_id)))
             .chain([configured(0, "")]);
         learn(&call, resources.collect()).await?;
+        let lists_empty = is_selected(&request.states_filter, "Empty");
+        let lists_consumers = is_selected(&types, "Classic") || is_selected(&types, "Consumer");
+        known.retain(|listed| listed.group_type == UNKNOWN_TYPE && lists_empty && lists_consumers);
+        let forgotten = Vec::from_iter(known.into_iter().map(api::groups::listed_group));
         let mut call = call.call();
-        // The copy of a streams group is stored as a classic one.
         call.amend(move |response: &mut ListGroupsResponse| {
+            let ids = BTreeSet::from_iter(response.groups.iter().map(|listed| listed.group_id.clone()));
+            // The copy of a streams group is stored as a classic one.
             response.groups.retain_mut(|listed| {
                 if listed.protocol_type == STREAMS {
                     "Streams".clone_into(&mut listed.group_type);
                 }
-                types.is_empty()
-                    || types
-                        .iter()
-                        .any(|wanted| wanted.eq_ignore_ascii_case(&listed.group_type))
+                is_selected(&types, &listed.group_type)
             });
+            // A member may have joined meanwhile.
+            let missing = forgotten.iter().filter(|listed| !ids.contains(&listed.group_id));
+            response.groups.extend(missing.cloned());
         });
         api::groups::list(call, request)
     })
+}
+
+/// Returns whether a filter of ListGroups lets a state or a type pass.
+fn is_selected(filter: &[String], name: &str) -> bool {
+    filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
 }
 
 /// Returns those of these groups whose members the shard does not coordinate.

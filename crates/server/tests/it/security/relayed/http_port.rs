@@ -147,6 +147,52 @@ async fn only_the_health_routes_need_no_login() {
 }
 
 #[tokio::test]
+async fn kafkas_unused_topics_and_groups_are_shown_only_by_kafkas_rights() {
+    let site = Site::new().await;
+    site.grant(&[(Group, Describe), (Topic, Describe)]).await;
+    for (group, topic) in [("g", "t"), ("g", "hidden"), ("hidden-group", "t")] {
+        let mut commit = request::commit(group, 0, 0);
+        topic.clone_into(&mut commit.topics[0].name);
+        assert_eq!(
+            site.kafka.client().await.call(7, &commit).await.topics[0].partitions[0].error_code,
+            0
+        );
+    }
+    let token = file("0123456789abcdef");
+    let mut config = Site::config();
+    config.admin_token_file = Some(token.path().to_owned());
+    let node = Node::start(config, site.upstream.clone()).await.unwrap();
+    let bearer = "Authorization: Bearer 0123456789abcdef\r\n";
+    let ann = basic(PASSWORD);
+    // What is hidden cannot be told from what does not exist.
+    for (login, route, name, expected) in [
+        (bearer, "topics/NAME", "t", 404),
+        (bearer, "groups/NAME/offsets", "g", 404),
+        (bearer, "groups/NAME/health", "g", 404),
+        (&ann, "topics/NAME", "hidden", 403),
+        (&ann, "groups/NAME/health", "hidden-group", 403),
+    ] {
+        let ask =
+            async |name: &str| page(&node, &format!("/api/v1/{}", route.replace("NAME", name)), login).await;
+        let existing = ask(name).await;
+        let absent = ask("other").await.replace("\\\"other", &format!("\\\"{name}"));
+        assert_eq!(parts(&existing), (expected, parts(&absent).1), "{route}");
+    }
+    assert_eq!(status(&node, "GET", "/api/v1/topics/t", &ann).await, 200);
+    assert_eq!(
+        status(&node, "GET", "/api/v1/topics/t/record?partition=0&offset=0", &ann).await,
+        403
+    );
+    let offsets = page(&node, "/api/v1/groups/g/offsets", &ann).await;
+    assert!(
+        offsets.contains(r#""topic":"t""#) && !offsets.contains("hidden"),
+        "{offsets}"
+    );
+    let all = page(&node, "/api/v1/overview", bearer).await;
+    assert!(!all.contains("hidden"), "{all}");
+}
+
+#[tokio::test]
 async fn a_listener_that_lends_the_account_to_this_machine_opens_the_port_to_no_other() {
     let (_kafka, node) = relaying().await;
     let proxied = "X-Forwarded-For: 192.0.2.7\r\n";
